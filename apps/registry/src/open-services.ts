@@ -8,6 +8,7 @@ import type { TlsSource } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import { EVENT } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
+import { findSharedAppHost } from '@xylem/policy';
 import { AccessReports } from './access-report/reports.ts';
 import { getOriginalId } from './access-requests/access-request-record.ts';
 import { listRuleNames } from './access-requests/request-view.ts';
@@ -47,6 +48,8 @@ import { ResourceReconciler } from './resources/reconciler.ts';
 import { openRegistryStore } from './store/registry-store.ts';
 import { CallerChecker } from './users/callers.ts';
 import type { PasswordCost } from './users/passwords.ts';
+import { encodePublications } from './publish/wire.ts';
+import { AppService } from './publish/apps.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -137,6 +140,7 @@ export async function openServices(
       addresses,
       resources,
       accessReports,
+      apps: new AppService({ ...core, settings: context.settings, acme }),
       webCertificate: () => acme && encodeAcmeStatus(acme),
     },
     tls,
@@ -166,7 +170,7 @@ function openResources(
 async function openFeatures(
   context: Context,
   core: CoreServices,
-): Promise<Omit<RegistryServices, 'webCertificate' | 'addresses' | 'resources' | 'accessReports'>> {
+): Promise<Omit<RegistryServices, 'apps' | 'webCertificate' | 'addresses' | 'resources' | 'accessReports'>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
   const { store, caService, signer, verifier, access, callers } = core;
   const { domain, root = '', authority } = settings;
@@ -261,7 +265,10 @@ function startAcme(
     names: getWebUiHostNames(settings),
     apps: () => [
       ...(access.activePolicy.rules.policy.apps?.keys() ?? []),
-      ...[...access.activePolicy.rules.published.keys()].filter((at) => parsePort(at) === undefined).toReversed(),
+      ...[...access.activePolicy.rules.published.values()]
+        .filter(({ at, passthrough }) => (parsePort(at) ?? findSharedAppHost(at) ?? passthrough) === undefined)
+        .map(({ at }) => at)
+        .toReversed(),
     ],
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,
@@ -271,7 +278,10 @@ function startAcme(
       else log.error(EVENT.pageCertificateFailed, fields);
     },
   });
-  closers.push(() => certificates.close());
+  closers.push(
+    () => certificates.close(),
+    access.activePolicy.onChange(() => certificates.checkNames()),
+  );
   observeAcme(metrics, certificates);
   certificates.start();
   return certificates;
@@ -293,10 +303,6 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
     groups,
     published,
   } = activePolicy.rules;
-  const publications = [...published.values()].map(({ at, user, leaf, node, port, keys }) => ({
-    served: { at, target: { leaf, node, port }, user },
-    keys,
-  }));
   return {
     policyVersion: BigInt(version),
     policy: version === 0 ? '' : canonical,
@@ -318,8 +324,7 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
         originalId: getOriginalId(record),
       })),
     groups: [...groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([user, own]) => ({ user, groups: [...own] })),
-    published: publications.flatMap(({ keys, served }) => (keys === undefined ? served : [])),
-    keyedHosts: publications.flatMap(({ keys, served }) => (keys === undefined ? [] : { published: served, keys })),
+    ...encodePublications([...published.values()]),
   };
 }
 

@@ -33,6 +33,7 @@ import { addPolicyCommand } from './admin/policy.ts';
 import { addProfilesCommand } from './account/profiles.ts';
 import { addBackgroundCommands } from './background/commands.ts';
 import { addProxyCommand } from './connect/proxy.ts';
+import { addAppsCommand } from './connect/apps.ts';
 import { addPublishCommand } from './connect/publish.ts';
 import { addReadyCommand } from './host/ready.ts';
 import { addResourceCommands } from './resources/commands.ts';
@@ -74,7 +75,7 @@ const GROUPS = new Map([
       'completion',
     ],
   ],
-  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'publish', 'delegate', 'access']],
+  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'apps', 'publish', 'delegate', 'access']],
   ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
   [
     'Administration (log in as an administrator, or run on the server):',
@@ -133,6 +134,7 @@ const COMMANDS: readonly AddCommand[] = [
   addProfilesCommand,
   addBackgroundCommands,
   addProxyCommand,
+  addAppsCommand,
   addPublishCommand,
   addReadyCommand,
   addResourceCommands,

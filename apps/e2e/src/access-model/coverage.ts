@@ -47,8 +47,8 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
   files: ['files'],
   'web-app': ['web-app', 'web-app-ingress'],
   'http-connect': ['http-connect'],
-  'published-port': ['published-tcp', 'published-udp'],
-  'published-host': ['published-host'],
+  'published-port': ['published-tcp', 'published-udp', 'published-passthrough'],
+  'published-host': ['published-host', 'published-app'],
 };
 
 export const POLICY_KEYS: Readonly<Record<PolicyKey, keyof Policy>> = {
@@ -126,6 +126,10 @@ export const ADMIN_METHODS: Readonly<
   setPolicy: ['setPolicy', 'expireRule'],
   listPolicies: READS,
   checkPolicy: READS,
+  listApps: READS,
+  getApp: READS,
+  putApp: ['setApp'],
+  removeApp: ['setApp'],
   getAccessReport: ['report', 'hostReport'],
   revoke: ['revokeUser', 'revokeTokyo', 'lateRenewal'],
   unlock: ENROLS,

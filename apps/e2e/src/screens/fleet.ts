@@ -20,6 +20,7 @@ type Screens = Readonly<Record<string, readonly [path: string, text: string]>>;
 const EMPTY: Screens = {
   'overview-empty': ['/overview', 'has no second factor'],
   'workloads-empty': ['/administration/workloads', 'No workload rules yet.'],
+  apps: ['/apps', 'Add an app'],
   'published-empty': ['/published', 'Nothing is published'],
 };
 const POPULATED: Screens = {

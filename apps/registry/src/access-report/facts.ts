@@ -29,7 +29,7 @@ export type Fact = readonly [key: string, value: string | undefined];
 
 const texts = z.array(z.string());
 const keyFact = z
-  .object({ name: z.string(), sinceMs: z.int(), expiresAtMs: z.int() })
+  .object({ name: z.string(), sinceMs: z.int(), expiresAtMs: z.int(), pathPrefix: z.string().optional() })
   .transform((key) => ({ ...key, hash: '' }));
 const userFact = z.object({
   name: z.string(),

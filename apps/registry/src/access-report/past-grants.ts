@@ -1,5 +1,5 @@
 /** Works out when approved requests and publications were in effect, with the functions that enforce them. */
-import { evaluatePolicy, mayPublish } from '@xylem/policy';
+import { findSharedAppHost, evaluatePolicy, mayPublish } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
 import {
@@ -154,11 +154,17 @@ function toPublishedRows(
   const targets = [{ leaf, host: node, period: always }];
   const row = { kind: 'published', publishedAt: at, period, rule, ...terms, users, targets } as const;
   if (keys === undefined) return [row];
-  return keys.flatMap(({ name: publishedKey, expiresAtMs: untilMs }) => {
+  return keys.flatMap(({ name: publishedKey, expiresAtMs: untilMs, pathPrefix = '' }) => {
     const valid = { fromMs: 0, untilMs };
     const expiring = { ...rule, untilMs: Math.min(untilMs, rule.untilMs ?? untilMs) };
     return overlaps(period, valid)
-      ? { ...row, publishedKey, rule: expiring, period: intersectPeriods(period, valid) }
+      ? {
+          ...row,
+          publishedKey,
+          publishedAt: `${findSharedAppHost(at) ?? at}${pathPrefix}`,
+          rule: expiring,
+          period: intersectPeriods(period, valid),
+        }
       : [];
   });
 }

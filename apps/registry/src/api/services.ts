@@ -29,6 +29,7 @@ import type { CallerChecker } from '../users/callers.ts';
 import type { ChangeConfirmations } from '../membership/confirmations.ts';
 import type { RollbackDetector } from '../membership/rollback-detector.ts';
 import type { PublicAddresses } from '../membership/public-addresses.ts';
+import type { AppService } from '../publish/apps.ts';
 
 /** Everything that the handler of an operation may use. `open-services.ts` creates it. */
 export interface RegistryServices {
@@ -62,6 +63,7 @@ export interface RegistryServices {
   readonly callers: CallerChecker;
   readonly labels: LabelStore;
   readonly resources: ResourceReconciler;
+  readonly apps: AppService;
   readonly appPins: AppPinStore;
   readonly grants: GrantIssuer;
   readonly standings: UserStandings;

@@ -17,6 +17,8 @@ export type SecurityPolicyFields = Pick<
   | 'groups'
   | 'published'
   | 'keyedHosts'
+  | 'appKeys'
+  | 'passthroughHosts'
   | 'appsWithOptions'
   | 'appPins'
   | 'approvedRequests'
@@ -197,6 +199,8 @@ function serializeContent(security: wire.Security): string {
     browserKeys?.keySet,
     published,
     security.keyedHosts,
+    security.appKeys,
+    security.passthroughHosts,
     security.appPins,
     security.acmeKeyAuthorizations,
     security.approvedRequests,

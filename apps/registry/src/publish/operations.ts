@@ -2,12 +2,15 @@ import { publishRequestSchema } from '@xylem/api';
 import type { PublishResponse } from '@xylem/api';
 import { operation } from '@xylem/operations/operation';
 import { parseBody } from '@xylem/operations/request-body';
-import { UserService, selectPage } from '@xylem/wire/admin';
+import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
 import type { user } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Operation } from '../api/services.ts';
 
-/** Published ports and host names, and the certificates of web apps. */
+/** An edit parses the policy several times, which blocks the event loop. */
+const POLICY_EDITS = { perSecond: 0.5, burst: 30 };
+
+/** Published ports and host names, and web apps. */
 export const PUBLISH_OPERATIONS: readonly Operation[] = [
   operation(UserService.listPublications, {
     route: 'GET /v1/publications',
@@ -15,7 +18,11 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: async (request, { access, callerName, issuedAtMs }) => {
       const { published } = await access.publications.answer(callerName, issuedAtMs, {});
-      const { records, nextPageToken } = selectPage(published, ({ at }) => at, request);
+      const { records, nextPageToken } = selectPage(
+        published,
+        ({ at, isApp, user: owner }) => (isApp === true ? `${at}/${owner}` : at),
+        request,
+      );
       return { publications: records.map(encodePublication), nextPageToken };
     },
   }),
@@ -25,13 +32,13 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to }, { access, callerName, issuedAtMs }) => {
+    handle: async ({ at, to, passthrough }, { access, callerName, issuedAtMs }) => {
       const answer = await access.publications.answer(
         callerName,
         issuedAtMs,
-        parseBody(publishRequestSchema, { at, to }),
+        parseBody(publishRequestSchema, { at, to, passthrough }),
       );
-      return { publication: findPublished(answer), root: answer.root };
+      return { publication: findPublished(answer, callerName), root: answer.root };
     },
   }),
   operation(UserService.unpublish, {
@@ -50,10 +57,10 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, name, ttlSeconds }, { access, callerName, issuedAtMs }) => {
-      const request = parseBody(publishRequestSchema, { at, to, key: { name, ttlSeconds } });
+    handle: async ({ at, to, name, ttlSeconds, pathPrefix }, { access, callerName, issuedAtMs }) => {
+      const request = parseBody(publishRequestSchema, { at, to, key: { name, ttlSeconds, pathPrefix } });
       const answer = await access.publications.answer(callerName, issuedAtMs, request);
-      return { publication: findPublished(answer), secret: answer.secret ?? '' };
+      return { publication: findPublished(answer, callerName), secret: answer.secret ?? '' };
     },
   }),
   operation(UserService.revokePublicationKey, {
@@ -70,6 +77,34 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
       return {};
     },
   }),
+  operation(AdminService.listApps, {
+    route: 'GET /v1/apps',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (request, { apps }) => apps.list(request),
+  }),
+  operation(AdminService.getApp, {
+    route: 'GET /v1/apps/{host}',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: ({ host }, { apps }) => apps.get(host),
+  }),
+  operation(AdminService.putApp, {
+    route: 'PUT /v1/apps/{host}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    rateLimit: POLICY_EDITS,
+    handle: async (request, { apps, actor }) => ({ change: await apps.put(request, actor) }),
+  }),
+  operation(AdminService.removeApp, {
+    route: 'DELETE /v1/apps/{host}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    rateLimit: POLICY_EDITS,
+    handle: async ({ host }, { apps, actor }) => ({ change: await apps.remove(host, actor) }),
+  }),
   // A root proxy calls this when it first connects to an HTTPS app.
   operation(RegistryService.pinAppCertificate, {
     caller: 'root-proxy',
@@ -78,8 +113,8 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-function findPublished({ published, at }: PublishResponse): user.Publication | undefined {
-  return published.filter((each) => each.at === at).map(encodePublication)[0];
+function findPublished({ published, at }: PublishResponse, owner: string): user.Publication | undefined {
+  return published.filter((each) => each.at === at && each.user === owner).map(encodePublication)[0];
 }
 
 function encodePublication({ keys, ...publication }: PublishResponse['published'][number]): user.Publication {

@@ -1,5 +1,7 @@
+import { hash } from 'node:crypto';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import {
+  findSharedAppHost,
   parseHostName,
   formatPublishLocation,
   formatDenial,
@@ -10,9 +12,9 @@ import {
 } from '@xylem/policy';
 import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
-import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
+import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { addPublication, createPublicationKey } from '../users/publication-keys.ts';
+import { addPublication, assertSupportsPassthrough, createPublicationKey } from '../users/publication-keys.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
 import type { UserDirectory } from '../users/user-directory.ts';
@@ -25,6 +27,9 @@ export interface PublicationServiceDeps {
   /** Host names of the web UI, with the root cluster's host name first. Empty if none is configured. */
   readonly hosts: readonly string[];
 }
+
+/** The longest `at` of a user record. */
+const MAX_PLACE_LENGTH = 100;
 
 interface ServedPublication extends UserPublication {
   /**
@@ -43,6 +48,8 @@ export class PublicationService {
 
   constructor(deps: PublicationServiceDeps) {
     this.#deps = deps;
+    // A failed removal is tried again after the next change. Until then, nothing serves the keys.
+    deps.activePolicy.onChange(() => void this.removeObsoleteAppKeys().catch(() => undefined));
   }
 
   /** @param issuedAtMs The issue time of the user's login. */
@@ -50,21 +57,25 @@ export class PublicationService {
     const { hosts, activePolicy } = this.#deps;
     await activePolicy.catchUp();
     const key = 'to' in update ? update.key && createPublicationKey(update.at, update.key) : undefined;
-    const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to, key && [key.record]) : '';
+    let at = '';
+    if ('to' in update) {
+      if (update.passthrough === true) assertSupportsPassthrough(update.at, key !== undefined);
+      const restriction = key
+        ? { keys: [key.record] }
+        : update.passthrough === true
+          ? { passthrough: true as const }
+          : {};
+      at = await (key !== undefined && update.to === ''
+        ? this.#shareApp(user, issuedAtMs, canonicalPlace(update.at), key.record)
+        : this.#publish(user, issuedAtMs, update.at, update.to, restriction));
+    }
     if ('remove' in update) await this.#remove(user, update.remove, update.key);
     const all = [...activePolicy.rules.published.values()];
     const visible = activePolicy.mayAudit(user) ? all : all.filter((publication) => publication.user === user);
     return {
       root: hosts[0] ?? '',
       at,
-      published: visible.map((publication) => ({
-        at: publication.at,
-        to: formatTarget(publication),
-        user: publication.user,
-        ...(publication.keys && {
-          keys: publication.keys.map(({ name, expiresAtMs }) => ({ name, expiresAt: formatExpiry(expiresAtMs) })),
-        }),
-      })),
+      published: visible.map(describePublication),
       ...(key && { secret: key.secret }),
     };
   }
@@ -88,7 +99,7 @@ export class PublicationService {
     issuedAtMs: number,
     wanted: string,
     to: string,
-    keys: PublicationRecord['keys'],
+    restriction: Pick<PublicationRecord, 'keys' | 'passthrough'>,
   ): Promise<string> {
     const target = parsePublishedTarget(to);
     const { leaf, node, port } = target;
@@ -96,14 +107,83 @@ export class PublicationService {
     const at = wanted === '' ? this.#findFreePort(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
     // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
-    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), ...(keys && { keys }) };
+    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), ...restriction };
     await this.#change(user, `user/${user}`, at, (own) => addPublication(own, published), issuedAtMs);
     return at;
+  }
+
+  async #shareApp(
+    user: string,
+    issuedAtMs: number,
+    host: string,
+    key: NonNullable<PublicationRecord['keys']>[number],
+  ): Promise<string> {
+    const { activePolicy } = this.#deps;
+    const { policy } = activePolicy.rules;
+    if (!activePolicy.isAdmin(user)) throw new RegistryRequestError('denied', 'only an administrator can share an app');
+    const app = policy.apps?.get(host);
+    if (app === undefined)
+      throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}; see: xylem apps ls`);
+    const at = `${host}/${isName(user) && user.length <= 16 ? user : hash('sha256', user).slice(0, 17)}`;
+    if (at.length > MAX_PLACE_LENGTH)
+      throw new RegistryRequestError(
+        'invalid',
+        `${host} is too long for keys; use a host name of at most 82 characters`,
+      );
+    const query = this.#buildQuery(user, app);
+    this.#assertAdmitsVisitors(query);
+    const keys = this.listAppKeys(host).flatMap((one) => one.keys ?? []);
+    if (keys.some(({ name, expiresAtMs }) => name === key.name && expiresAtMs > Date.now()))
+      throw new RegistryRequestError(
+        'exists',
+        `${host} already has the key ${key.name}; choose another --name, or revoke it: xylem apps unshare ${host} ${key.name}`,
+      );
+    const { leaf, node, port } = app;
+    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), keys: [key] };
+    await this.#change(user, `user/${user}`, at, (own) => addPublication(own, published), issuedAtMs);
+    return host;
+  }
+
+  /** Returns the keys of an app, as one publication for each user who has created some. */
+  listAppKeys(host: string): readonly UserPublication[] {
+    return [...this.#deps.activePolicy.rules.published.values()].filter(({ at }) => findSharedAppHost(at) === host);
+  }
+
+  /** Removes the keys of the apps that are gone or have another upstream, so that a later app does not inherit them. */
+  async removeObsoleteAppKeys(): Promise<void> {
+    const { activePolicy } = this.#deps;
+    const { policy, published } = activePolicy.rules;
+    if (activePolicy.isUnreadable) return;
+    for (const { at, user, sinceMs, ...target } of published.values()) {
+      const host = findSharedAppHost(at);
+      const app = policy.apps?.get(host ?? '');
+      if (host === undefined || (app !== undefined && formatTarget(app) === formatTarget(target))) continue;
+      const remove = (own: readonly PublicationRecord[]): PublicationRecord[] => {
+        const kept = own.filter((each) => each.at !== at || each.sinceMs !== sinceMs);
+        if (kept.length === own.length)
+          throw new RegistryRequestError('conflict', 'another registry has removed the keys');
+        return kept;
+      };
+      await this.#change(user, 'policy', at, remove).catch((error: unknown) => {
+        if (!(error instanceof RegistryRequestError)) throw error;
+      });
+    }
   }
 
   async #remove(user: string, place: string, keyName: string | undefined): Promise<void> {
     const at = canonicalPlace(place);
     const { activePolicy } = this.#deps;
+    const shared = this.listAppKeys(at).filter(
+      ({ keys = [] }) => keyName === undefined || keys.some(({ name }) => name === keyName),
+    );
+    for (const each of shared) await this.#remove(user, each.at, keyName);
+    if (shared.length > 0) return;
+    if (
+      keyName !== undefined &&
+      activePolicy.rules.policy.apps?.has(at) === true &&
+      !activePolicy.rules.published.has(at)
+    )
+      throw notFoundError('invalid', `${at} has no key of that name; see: xylem apps show ${at}`);
     const publication = activePolicy.rules.published.get(at);
     if (publication === undefined || (publication.user !== user && !activePolicy.isAdmin(user)))
       throw notFoundError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
@@ -120,7 +200,7 @@ export class PublicationService {
   async #change(...change: Parameters<UserStore['changePublished']>): Promise<void> {
     const [, , at] = change;
     const version = (one: PublicationRecord | undefined): string =>
-      [one?.sinceMs, one?.keys?.map(({ hash }) => hash)].join();
+      [one?.sinceMs, one?.keys?.map((key) => key.hash).sort()].join();
     const { published } = await this.#deps.users.changePublished(...change);
     const wanted = version(published.find((each) => each.at === at));
     await this.#deps.activePolicy.until((rules) => version(rules.published.get(at)) === wanted);
@@ -146,7 +226,16 @@ export class PublicationService {
     const { activePolicy } = this.#deps;
     const places = allowedPublishLocations(activePolicy.rules.policy, question);
     if (places.length > 0) return places;
-    const decision = activePolicy.decide(question);
+    const decision = this.#assertAdmitsVisitors(question);
+    const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
+    throw new RegistryRequestError(
+      'denied',
+      `the policy allows you to connect to ${formatTarget(question)} but not to publish it; ${remedy}`,
+    );
+  }
+
+  #assertAdmitsVisitors(question: PolicyQuery): ReturnType<ActivePolicy['decide']> {
+    const decision = this.#deps.activePolicy.decide(question);
     if (!decision.allowed) throw new RegistryRequestError('denied', formatDenial(decision, question));
     if (question.isDatabase === true) {
       const cause = 'it is a database, to which each user logs in as themselves; use xylem db connect';
@@ -156,11 +245,10 @@ export class PublicationService {
       const cause = `rule ${decision.mfa.rule} of the policy requires a second factor, which anonymous clients cannot present`;
       throw new RegistryRequestError('denied', `cannot publish ${formatTarget(question)}: ${cause}`);
     }
-    const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
-    throw new RegistryRequestError(
-      'denied',
-      `the policy allows you to connect to ${formatTarget(question)} but not to publish it; ${remedy}`,
-    );
+    const rule = decision.recordedBy ?? decision.sealedBy;
+    if (rule === undefined) return decision;
+    const cause = `rule ${rule} of the policy requires ${decision.recordedBy === undefined ? 'sealed' : 'recorded'} connections, which anonymous clients cannot open`;
+    throw new RegistryRequestError('denied', `cannot publish ${formatTarget(question)}: ${cause}`);
   }
 
   /** Returns the lowest allowed port that is not in use. */
@@ -187,10 +275,39 @@ export class PublicationService {
         'denied',
         `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists those`,
       );
-    const holder = published.get(at)?.user ?? (policy.apps?.has(at) === true ? 'an app in the policy' : user);
+    if (policy.apps?.has(at) === true)
+      throw new RegistryRequestError(
+        'exists',
+        `${at} is taken by an app in the policy; choose another host name, or give the app a key: xylem apps share ${at}`,
+      );
+    const holder = published.get(at)?.user ?? user;
     if (holder !== user)
       throw new RegistryRequestError('exists', `${at} is taken by ${holder}; choose another port or host name`);
   }
+}
+
+function describePublication({
+  at,
+  user,
+  keys,
+  passthrough,
+  ...target
+}: UserPublication): PublishResponse['published'][number] {
+  const appHost = findSharedAppHost(at);
+  return {
+    at: appHost ?? at,
+    to: formatTarget(target),
+    user,
+    ...(keys && {
+      keys: keys.map(({ name, expiresAtMs, pathPrefix }) => ({
+        name,
+        expiresAt: formatExpiry(expiresAtMs),
+        ...(pathPrefix !== undefined && { pathPrefix }),
+      })),
+    }),
+    ...(passthrough && { passthrough }),
+    ...(appHost !== undefined && { isApp: true }),
+  };
 }
 
 /** Throws a RegistryRequestError unless the text names a port of a node. */

@@ -88,7 +88,17 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   // Of two publications at one port or host name, the older one is served.
   for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs)) {
     const keys = one.keys && { keys: one.keys.map(({ name }) => name).sort() };
-    add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one), ...keys }, one.id);
+    add(
+      {
+        kind: 'Publication',
+        name: one.at,
+        user: one.record.name,
+        to: formatTarget(one),
+        ...keys,
+        ...(one.passthrough && { passthrough: true }),
+      },
+      one.id,
+    );
   }
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
   const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));

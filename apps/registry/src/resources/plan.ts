@@ -1,5 +1,6 @@
 /** Compares the files with the deployment, and lists the changes in the order in which they are written. */
 import { isDeepStrictEqual } from 'node:util';
+import { findSharedAppHost } from '@xylem/policy';
 import { isDisabledByScim } from '../scim/records.ts';
 import { outlastsFiles } from '../users/disabling.ts';
 import { extractSshKey } from '../users/user-record.ts';
@@ -121,7 +122,7 @@ class Planner {
     if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM has deactivated or deleted them`);
     const after =
       resource.kind === 'Publication'
-        ? this.#keepExistingKeys(resource, before)
+        ? this.#keepExistingKeys(keepPassthrough(resource, before), before)
         : this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };
@@ -216,19 +217,20 @@ class Planner {
   #keepExistingKeys(wanted: PublicationResource, before: Resource | undefined): PublicationResource {
     const { name, user, to } = wanted;
     const earlier = before?.kind === 'Publication' ? before : undefined;
-    const names = wanted.keys ?? (earlier === undefined && this.#deployment.keyedHosts.has(name) ? [] : earlier?.keys);
+    const appHost = findSharedAppHost(name);
+    const neededKey = appHost !== undefined || this.#deployment.keyedHosts.has(name);
+    const names = wanted.keys ?? (earlier === undefined && neededKey ? [] : earlier?.keys);
     if (names === undefined) return wanted;
-    if (wanted.keys === undefined)
+    if (wanted.keys === undefined && appHost === undefined)
       this.warnings.push(
         `${name} still needs a key, although these files list none; add keys: [${names.join(', ')}], or to open it to anyone, run as ${user}: xylem publish rm ${name}; xylem publish ${name}:${to}`,
       );
     const keys =
       (earlier?.user === user && earlier.to === to && earlier.keys?.filter((key) => names.includes(key))) || [];
     const missing = names.filter((key) => !keys.includes(key));
+    const command = appHost === undefined ? `publish ${name}:${to} --key` : `apps share ${appHost} --name`;
     if (missing.length > 0)
-      this.warnings.push(
-        `${name} has no key ${missing.join(' or ')}; as ${user}, run: xylem publish ${name}:${to} --key ${missing[0]}`,
-      );
+      this.warnings.push(`${name} has no key ${missing.join(' or ')}; as ${user}, run: xylem ${command} ${missing[0]}`);
     return { ...wanted, keys };
   }
 
@@ -292,4 +294,13 @@ function rank({ action, kind, after }: Change): number {
   // A rule's labels must agree with those that its site already has.
   const labels = action === 'create' ? 6 : 3;
   return { Policy: 2, Labels: labels, User: 4, ServiceAccount: 4, WorkloadRule: 5, Publication: 8 }[kind];
+}
+
+/** Only `passthrough: false` lets the server decrypt a host, so that older files do not remove the protection. */
+function keepPassthrough(
+  { passthrough, ...wanted }: PublicationResource,
+  before: Resource | undefined,
+): PublicationResource {
+  const isOn = passthrough ?? (before?.kind === 'Publication' && before.passthrough === true);
+  return isOn ? { ...wanted, passthrough: true } : wanted;
 }

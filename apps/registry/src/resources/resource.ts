@@ -39,6 +39,8 @@ export interface PublicationResource {
   readonly to: string;
   /** The names of its keys, if clients need one. Files cannot create a key, so they never bring back a revoked one. */
   readonly keys?: readonly string[] | undefined;
+  /** Whether TLS ends at the node. Files that omit it leave it on. */
+  readonly passthrough?: boolean | undefined;
 }
 
 export type Resource = PolicyResource | UserResource | WorkloadRuleResource | LabelsResource | PublicationResource;

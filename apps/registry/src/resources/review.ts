@@ -124,7 +124,7 @@ function describeGrantee(resource: Resource | undefined): string {
 
 function listGrants(resource: Resource | undefined): Set<string> {
   if (resource?.kind === 'Publication') {
-    const access = `${resource.to} at ${resource.name}`;
+    const access = `${resource.to} at ${resource.name}${resource.passthrough === true ? ' with TLS passthrough' : ''}`;
     return new Set(resource.keys?.map((key) => `${access} with the key ${key}`) ?? [access]);
   }
   if (resource?.kind === 'WorkloadRule')

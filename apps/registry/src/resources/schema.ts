@@ -145,6 +145,7 @@ const publication = z
   .strictObject({
     name: text.max(100, 'expected a port, or a host name of at most 100 characters').transform(canonicalPlace),
     user: userName,
+    passthrough: boolean.optional(),
     to: text.transform(checked((to) => formatTarget(parsePublishedTarget(to)))),
     keys: z
       .preprocess(

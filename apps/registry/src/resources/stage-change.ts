@@ -5,6 +5,7 @@ import { revocationKey, userKey } from '@xylem/pki';
 import { NO_LABELS, emptySiteLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { formatTarget } from '@xylem/base';
+import { findSharedAppHost } from '@xylem/policy';
 import { decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { LabelStore } from '../labels/label-store.ts';
 import { PolicyStore } from '../policy/policies.ts';
@@ -26,7 +27,7 @@ import type { LabelsResource, PublicationResource, Resource, UserResource } from
 import { ownerKey } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
 import type { StagedStore } from './staged-store.ts';
-import { assertSupportsKeys } from '../users/publication-keys.ts';
+import { assertSupportsKeys, assertSupportsPassthrough } from '../users/publication-keys.ts';
 
 export interface StageSettings {
   readonly passwords: PasswordHasher;
@@ -222,10 +223,11 @@ class ResourceWriter {
     for (const change of changes) await store.update(name, change, this.#actor);
   }
 
-  async #publish({ name: at, user, to, keys }: PublicationResource): Promise<void> {
+  async #publish({ name: at, user, to, keys, passthrough }: PublicationResource): Promise<void> {
     const { leaf, node, port } = parsePublishedTarget(to);
-    checkPublishLocation(at, port, this.#settings.hosts);
+    checkPublishLocation(findSharedAppHost(at) ?? at, port, this.#settings.hosts);
     if (keys !== undefined) assertSupportsKeys(at);
+    if (passthrough === true) assertSupportsPassthrough(at, keys !== undefined);
     // A revocation removes the publications that are older than it.
     const sinceMs = Math.max(Date.now(), (await this.#users.read(user)).state?.revokedBeforeMs ?? 0);
     await this.#users.changePublished(user, this.#actor, at, (own) => {
@@ -233,7 +235,8 @@ class ResourceWriter {
       const earlier = own.find((each) => each.at === at);
       if (earlier?.keys !== undefined && formatTarget(earlier) === to)
         return [...others, { ...earlier, keys: earlier.keys.filter(({ name }) => keys?.includes(name) ?? true) }];
-      const added = { at, leaf, node, port, sinceMs, ...((keys ?? earlier?.keys) && { keys: [] }) };
+      const restriction = (keys ?? earlier?.keys) ? { keys: [] } : passthrough === true && { passthrough };
+      const added = { at, leaf, node, port, sinceMs, ...restriction };
       if (others.length < MAX_PUBLISHED) return [...others, added];
       throw new RegistryRequestError('invalid', `a user can have at most ${MAX_PUBLISHED} publications`, 'remove one');
     });

@@ -71,6 +71,6 @@ function listAllFields(resource: Resource): object {
       return { labels: parseLabels(resource.labels), nodes };
     }
     case 'Publication':
-      return { user: resource.user, to: resource.to, keys: resource.keys };
+      return { user: resource.user, to: resource.to, keys: resource.keys, passthrough: resource.passthrough };
   }
 }

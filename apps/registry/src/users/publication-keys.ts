@@ -1,6 +1,6 @@
 /** The keys of a user's published hosts. */
 import { randomBytes } from 'node:crypto';
-import { PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
+import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
 import type { NewPublicationKey } from '@xylem/api';
 import { formatTarget, isName, parsePort } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -18,7 +18,7 @@ const MAX_KEYS_PER_USER = 100;
 /** Throws a RegistryRequestError if the request is invalid. */
 export function createPublicationKey(
   at: string,
-  { name, ttlSeconds }: NewPublicationKey,
+  { name, ttlSeconds, pathPrefix }: NewPublicationKey,
 ): { readonly secret: string; readonly record: PublicationKey } {
   assertSupportsKeys(at);
   if (!isName(name))
@@ -28,10 +28,24 @@ export function createPublicationKey(
     );
   if (ttlSeconds > MAX_DAYS * DAY_SECONDS)
     throw new RegistryRequestError('invalid', `a key lasts at most ${MAX_DAYS}d`);
+  if (pathPrefix !== undefined && !isUnambiguousPath(pathPrefix))
+    throw new RegistryRequestError(
+      'invalid',
+      `invalid path prefix ${JSON.stringify(pathPrefix)}; write it as in a URL, such as /api/hooks, without a query, dot segments or encoded separators`,
+    );
   const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
   const sinceMs = Date.now();
   const expiresAtMs = (Math.ceil(sinceMs / 1_000) + (ttlSeconds || DEFAULT_DAYS * DAY_SECONDS)) * 1_000;
-  return { secret, record: { name, hash: hashPublicationKey(secret), sinceMs, expiresAtMs } };
+  return {
+    secret,
+    record: {
+      name,
+      hash: hashPublicationKey(secret),
+      sinceMs,
+      expiresAtMs,
+      ...(pathPrefix !== undefined && { pathPrefix }),
+    },
+  };
 }
 
 export function assertSupportsKeys(at: string): void {
@@ -42,12 +56,30 @@ export function assertSupportsKeys(at: string): void {
     );
 }
 
+export function assertSupportsPassthrough(at: string, hasKeys: boolean): void {
+  if (hasKeys)
+    throw new RegistryRequestError(
+      'invalid',
+      'with passthrough, the server sees no request and cannot check a key; let the node check a client certificate instead',
+    );
+  if (at === '' || parsePort(at) !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      'passthrough needs a host name, such as vault.example.com; a published port is never decrypted',
+    );
+}
+
 /**
  * Adds a publication, or its keys to the host that has keys already. Such a host is never replaced, which would open it
  * to anyone or make its keys valid for another target. Throws a RegistryRequestError.
  */
 export function addPublication(own: readonly PublicationRecord[], wanted: PublicationRecord): PublicationRecord[] {
   const earlier = own.find(({ at }) => at === wanted.at);
+  if (earlier?.passthrough === true && wanted.passthrough !== true)
+    throw new RegistryRequestError(
+      'exists',
+      `${wanted.at} passes TLS through to its node; add --passthrough, or to let the server decrypt it, first run: xylem publish rm ${wanted.at}`,
+    );
   const added = earlier?.keys === undefined ? wanted : addKeys(earlier, wanted);
   const all = [...own.filter((each) => each !== earlier), added];
   if (all.length > MAX_PUBLISHED) {

@@ -8,6 +8,7 @@ import {
   unescapeUserName,
 } from '@xylem/base';
 import * as z from 'zod';
+import { findSharedAppHost } from '@xylem/policy';
 import { jsonDecoder } from '../store/collection.ts';
 
 const ENCODED_GROUP = 'b64:';
@@ -73,10 +74,11 @@ const publicationKey = z.object({
   hash: text.regex(/^[0-9a-f]{64}$/),
   sinceMs: instant,
   expiresAtMs: instant,
+  pathPrefix: text.optional(),
 });
 
 const published = z.object({
-  /** The public port (`25565`, `5353/udp`) or host name. */
+  /** The public port (`25565`, `5353/udp`) or host name, or `HOST/USER` for the keys of an app. */
   at: text.min(1).max(100),
   leaf: text.refine(isName),
   node: text.refine(isName),
@@ -84,6 +86,8 @@ const published = z.object({
   sinceMs: instant,
   /** If present, even if empty, clients need one of these. */
   keys: z.array(publicationKey).optional(),
+  /** Whether TLS ends at the node. */
+  passthrough: z.literal(true).optional(),
 });
 
 const invitation = z.object({
@@ -114,10 +118,25 @@ const userRecord = z.object({
   changedAtMs: instant,
 });
 
-/** Hosts with keys are stored apart, because a 0.4 registry would ignore their keys and serve them to anyone. */
+const keyedHosts = z.array(
+  published
+    .extend({ keys: z.array(publicationKey), pathKeys: z.array(publicationKey).default([]) })
+    .transform(({ keys, pathKeys, ...host }) => ({
+      ...host,
+      keys: [...keys, ...pathKeys].sort((a, b) => a.sinceMs - b.sinceMs),
+    })),
+);
+
 const storedUser = userRecord
-  .extend({ keyedHosts: z.array(published.required()).default([]) })
-  .transform(({ keyedHosts, ...user }) => ({ ...user, published: [...user.published, ...keyedHosts] }));
+  .extend({
+    keyedHosts: keyedHosts.default([]),
+    appKeys: keyedHosts.default([]),
+    passthroughHosts: z.array(published).default([]),
+  })
+  .transform(({ keyedHosts: keyed, appKeys, passthroughHosts, ...user }) => ({
+    ...user,
+    published: [...user.published, ...keyed, ...appKeys, ...passthroughHosts],
+  }));
 
 /** A stored scrypt hash and its parameters. It is never sent to clients. */
 export type PasswordHash = z.output<typeof passwordHash> & { readonly needsMfa?: boolean };
@@ -134,17 +153,37 @@ export type Invitation = z.output<typeof invitation>;
 /** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;
 
+type PublicationList = 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts';
+
+/**
+ * Gives each restriction a list of its own, in the store and for root proxies. A release that does not know a
+ * restriction then misses the publication or key, instead of serving it without the restriction.
+ */
+export function splitByRestriction<Publication extends PublicationRecord>(
+  all: readonly Publication[],
+): Partial<Record<PublicationList, (Publication & { readonly pathKeys?: PublicationRecord['keys'] })[]>> {
+  const split = all.map((one) => {
+    const { keys = [], pathKeys } = Object.groupBy(one.keys ?? [], (key) =>
+      key.pathPrefix === undefined ? 'keys' : 'pathKeys',
+    );
+    return one.keys === undefined ? one : { ...one, keys, pathKeys };
+  });
+  return Object.groupBy(split, ({ at, keys, passthrough }): PublicationList => {
+    if (keys === undefined) return passthrough === true ? 'passthroughHosts' : 'published';
+    return findSharedAppHost(at) === undefined ? 'keyedHosts' : 'appKeys';
+  });
+}
+
 /** Encodes a user, escaping names so that a 0.2 registry on the same store preserves the record and its groups. */
 export function encodeUser(record: UserRecord): string {
   const password = record.password && encodePassword(record.password);
-  const { open = [], keyed } = Object.groupBy(record.published, ({ keys }) => (keys === undefined ? 'open' : 'keyed'));
   return JSON.stringify({
     ...record,
     name: escapeUserName(record.name),
     groups: record.groups.map(encodeGroup),
     password,
-    published: open,
-    keyedHosts: keyed,
+    published: [],
+    ...splitByRestriction(record.published),
   });
 }
 

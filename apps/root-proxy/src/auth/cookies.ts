@@ -4,6 +4,8 @@ import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 
 /** The `__Host-` prefix prevents other sites and plain HTTP responses from setting the cookie. */
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;
+/** A copy of an app's session cookie that browsers also send with a cross-site POST. */
+export const FORM_POST_COOKIE = '__Host-xylem-post';
 const SIGN_ON_COOKIE_SUFFIX = '-sign-on';
 const LOCAL_HOST = /^(?:127\.[0-9.]+|\[::1\]|(?:[a-z0-9-]+\.)*localhost)(?::[0-9]+)?$/;
 const BEARER = /^Bearer ([A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+)$/i;
@@ -29,7 +31,7 @@ export function splitCookies({ cookie = '', host = '' }: Headers): { readonly ow
 }
 
 export function isSessionCookie(name: string): boolean {
-  return name === COOKIE.https || name === COOKIE.http;
+  return name === COOKIE.https || name === COOKIE.http || name === FORM_POST_COOKIE;
 }
 
 /**

@@ -83,9 +83,16 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
   const relays = new PeerRelays(peers, recorder);
   const enrolments = new EnrolmentRelay(recorder);
   const [gateway] = features.flatMap((feature) => feature.gateway ?? []);
-  const behindPorts = { acceptor, frontDoor, gateway, relays, enrolments };
+  const behindPorts = {
+    acceptor,
+    frontDoor,
+    gateway,
+    relays,
+    enrolments,
+    published: makePublished(context, dials, security),
+  };
   const ports = makePorts(context, { ...behindPorts, ...limiters }, link);
-  return { ...behindPorts, ports, servers, lanes, published: makePublished(context, dials, security) };
+  return { ...behindPorts, ports, servers, lanes };
 }
 
 function makeHandshakeLimiters({ limits }: ProxyConfig): HandshakeLimiters {
@@ -128,7 +135,8 @@ function makeServers(
 
 function makePorts(
   { proxy, config, recorder, enrolment }: BuildContext,
-  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments'> & HandshakeLimiters,
+  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments' | 'published'> &
+    HandshakeLimiters,
   link: RegistryChannel,
 ): Listeners['ports'] {
   const { frontDoor, ...behind } = components;

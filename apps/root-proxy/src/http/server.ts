@@ -2,8 +2,8 @@ import { createServer as createHttpServer } from 'node:http';
 import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { createServer as createTlsServer, TLSSocket } from 'node:tls';
-import type { Server as TlsServer, TlsOptions } from 'node:tls';
+import { createSecureContext, createServer as createTlsServer, TLSSocket } from 'node:tls';
+import type { SecureContext, Server as TlsServer, TlsOptions } from 'node:tls';
 import { PreAuthLimiter } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
@@ -49,7 +49,7 @@ export interface HttpConnectRequest {
 interface ProxyHttpServerOptions {
   readonly tls: TlsSource;
   /** Provides the certificate for browsers. */
-  readonly certificate: Pick<WebCertificateSource, 'for' | 'keyAuthorizations'>;
+  readonly certificate: Pick<WebCertificateSource, 'for' | 'forAddress' | 'keyAuthorizations'>;
   /** Takes over the request and its sockets. */
   readonly onConnect: (request: HttpConnectRequest) => void;
   readonly onRefused: (source: string, cause: HttpRejectionCause, detail: string) => void;
@@ -127,10 +127,14 @@ export class ProxyHttpServer {
   readonly #latest = new WeakMap<Duplex, ServerResponse>();
   readonly #http2 = new AppHttp2Sessions();
   readonly #starts = new FairScheduler(START_BUDGET);
+  /** The certificate for clients without a server name, and while that is set, the root proxy's own for the others. */
+  #forAddress: WebCertificateSource['forAddress'];
+  #ownContext: SecureContext | undefined;
 
   constructor(options: ProxyHttpServerOptions) {
     this.#options = options;
-    const SNICallback: TlsOptions['SNICallback'] = (name, use) => use(null, options.certificate.for(name));
+    const SNICallback: TlsOptions['SNICallback'] = (name, use) =>
+      use(null, options.certificate.for(name) ?? this.#ownContext);
     const ALPNCallback: TlsOptions['ALPNCallback'] = ({ servername, protocols }) =>
       this.#selectProtocol(servername, protocols);
     this.#tls = createTlsServer(
@@ -164,7 +168,7 @@ export class ProxyHttpServer {
       this.#upgrade(request, socket, head),
     );
     this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#malformed(error, socket));
-    this.#stopRenewing = options.tls.onChange(() => this.#tls.setSecureContext(this.#tlsOptions()));
+    this.#stopRenewing = options.tls.onChange(() => this.#installCertificates());
   }
 
   reportReadiness(isReady: () => boolean): void {
@@ -182,6 +186,7 @@ export class ProxyHttpServer {
     this.#waiting.set(client.key, client);
     if (protocol === 'terminated') this.#terminated.add(client.raw);
     if (protocol === 'tls') {
+      if (this.#forAddress !== this.#options.certificate.forAddress) this.#installCertificates();
       this.#tls.emit('connection', client.raw);
     } else if (protocol === 'terminated' || client.loopback) {
       void this.#awaitRequest(client.raw);
@@ -283,6 +288,12 @@ export class ProxyHttpServer {
     const source = this.#browserAt(socket);
     if (source === undefined) socket.destroy();
     else this.#http2.accept(socket, (exchange) => this.#serveApp(exchange, socket, this.#sourceOf(exchange, source)));
+  }
+
+  #installCertificates(): void {
+    this.#forAddress = this.#options.certificate.forAddress;
+    this.#ownContext = this.#forAddress && createSecureContext(this.#tlsOptions());
+    this.#tls.setSecureContext({ ...this.#tlsOptions(), ...this.#forAddress });
   }
 
   #tlsOptions() {

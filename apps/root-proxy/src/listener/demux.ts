@@ -3,7 +3,7 @@ import { FairScheduler, START_BUDGET, LANE_PROTOCOL, findTicket } from '@xylem/c
 import { routeByServerName } from '@xylem/discovery';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello, peek, startsLikeProxyHeader, WebSocketStream } from '@xylem/net';
 import type { ClientHello, PeekResult, PeekStep } from '@xylem/net';
-import { errorMessage } from '@xylem/base';
+import { foldHostName, errorMessage } from '@xylem/base';
 import type { ProxyId, PreAuthLimiter } from '@xylem/base';
 import type { MtlsAcceptor } from './mtls-acceptor.ts';
 import { turnAway } from './turn-away.ts';
@@ -16,6 +16,8 @@ import { TcpListener } from '../net/tcp-listener.ts';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import type { ConnectionRejectionCause } from '../telemetry/events.ts';
 import type { Gateway } from '@xylem/proxy/feature';
+import type { PublishedPorts } from '../published/ports.ts';
+import type { TcpListenerOptions } from '../net/tcp-listener.ts';
 
 export interface PublicPortDemuxDeps {
   /** The value of `limits.clientTimeoutMs`. */
@@ -31,6 +33,7 @@ export interface PublicPortDemuxDeps {
   readonly http: ProxyHttpServer;
   /** Serves the clients that speak neither TLS nor HTTP, such as those of SSH. */
   readonly gateway: Gateway | undefined;
+  readonly published: Pick<PublishedPorts, 'passThrough'>;
   readonly relays: PeerRelays;
   readonly enrolments: EnrolmentRelay;
   /** Returns the registries' enrolment addresses as host:port, in order of preference. */
@@ -65,7 +68,7 @@ type FirstBytes =
 
 /**
  * Demultiplexes the public port, which serves agents, users, browsers and enrolment. It inspects the ClientHello
- * before the handshake. If the server name selects another root proxy or enrolment, the raw bytes are relayed.
+ * before the handshake. If the server name selects another root proxy, enrolment or a host with passthrough, the raw bytes are relayed.
  * Otherwise ALPN selects the local server. The TLS connection inside a WebSocket is routed in the same way.
  */
 export class PublicPortDemux {
@@ -84,7 +87,7 @@ export class PublicPortDemux {
    * @param key The configuration key that holds the address.
    */
   listen(address: string, key = 'listen'): Promise<number> {
-    return this.#open(address, key, (incoming) => void this.#sort(incoming));
+    return this.#open(address, key, (incoming, destination) => void this.#sort(incoming, destination));
   }
 
   /** Opens the plain HTTP listener for load balancers that terminate TLS. Resolves and rejects like `listen`. */
@@ -92,7 +95,7 @@ export class PublicPortDemux {
     return this.#open(address, 'http.listen', (incoming) => this.#deps.http.accept(incoming, 'terminated'));
   }
 
-  #open(address: string, key: string, onArrival: (incoming: IncomingConnection) => void): Promise<number> {
+  #open(address: string, key: string, onArrival: TcpListenerOptions['onArrival']): Promise<number> {
     const { limiter, balancers, refused, clientTimeoutMs } = this.#deps;
     const port = new TcpListener({
       key,
@@ -112,7 +115,7 @@ export class PublicPortDemux {
     for (const port of this.#ports) port.close();
   }
 
-  async #sort(incoming: IncomingConnection): Promise<void> {
+  async #sort(incoming: IncomingConnection, destination: string): Promise<void> {
     const { socket, source } = incoming;
     const { gateway } = this.#deps;
     const cancelGreeting = gateway?.greet(socket);
@@ -133,8 +136,12 @@ export class PublicPortDemux {
         'the client sent its first bytes too late and was already treated as an SSH client',
       );
     switch (first.value.kind) {
-      case 'tls':
+      case 'tls': {
+        // This comes first, so that the node also answers its own ACME challenges.
+        const name = foldHostName(first.value.name ?? '');
+        if (this.#isApp(name) && this.#deps.published.passThrough(name, incoming, destination)) return;
         return this.#steer(incoming, first.value);
+      }
       case 'plaintext':
         return this.#deps.http.accept(incoming, 'plaintext');
       case 'gateway':
@@ -197,13 +204,11 @@ export class PublicPortDemux {
    * proxy clients offer none. A gRPC client whose server name belongs to a web app is handled by the HTTP server.
    */
   async #serve(incoming: PublicConnection, { name = '', protocols }: ClientHello): Promise<void> {
-    const { handshakes, laneHandshakes, httpHandshakes, acceptor, http, domain } = this.#deps;
+    const { handshakes, laneHandshakes, httpHandshakes, acceptor, http } = this.#deps;
     const ticket = findTicket(protocols);
     if (ticket !== undefined) return acceptor.acceptTicket(incoming, ticket);
-    // An app must never take over the names that agents and the CLI connect to.
-    const isApp = !`.${name.toLowerCase()}`.endsWith(`.${domain}`) && http.servesApp(name);
     const isLane = protocols.includes(LANE_PROTOCOL);
-    const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1') && !isApp;
+    const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1') && !this.#isApp(name);
     if (!(await this.#turn(isLane ? laneHandshakes : isGrpc ? handshakes : httpHandshakes, incoming))) return;
     const { socket } = incoming;
     if (socket instanceof WebSocketStream) {
@@ -211,6 +216,11 @@ export class PublicPortDemux {
       else this.#refuse(incoming, 'malformed', NOT_FOR_WEBSOCKETS);
     } else if (isLane || isGrpc) void acceptor.accept({ ...incoming, socket }, 'public');
     else http.accept({ ...incoming, socket }, 'tls');
+  }
+
+  /** An app or published host must never take over the names that agents and the CLI connect to. */
+  #isApp(serverName: string): boolean {
+    return !`.${serverName.toLowerCase()}`.endsWith(`.${this.#deps.domain}`) && this.#deps.http.servesApp(serverName);
   }
 
   /** Starts the TLS handshake inside a WebSocket. If this version of Node cannot, only this connection fails. */

@@ -10,6 +10,8 @@ import type { DialRouter } from '../routing/router.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import { NotConnectedError, dialInProcess } from '@xylem/proxy/routing/in-process';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
+import { clientNetworkKey } from '@xylem/proxy/net/clients';
+import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import type { TokenSessions } from '../auth/token-sessions.ts';
 import { TcpListener } from '../net/tcp-listener.ts';
 import type { TcpListenerOptions } from '../net/tcp-listener.ts';
@@ -126,13 +128,31 @@ export class PublishedPorts {
       balancers,
       refused,
       clientTimeoutMs,
-      onArrival: ({ socket, source }, destination) =>
-        void this.#forward(publication, source, new SocketEndpoint(socket), {
-          publishedClient: { source, destination },
-          earlyData: new ClientEarlyData(peekEarlyData(socket)),
-        }),
+      onArrival: (incoming, destination) => this.#forwardTcp(publication, incoming, destination),
     });
     return [{ publication, close: () => port.close() }, port.listen(formatHostPort({ host, port: number }))];
+  }
+
+  /** Takes over a connection on the shared port if its TLS server name is published with passthrough. */
+  passThrough(serverName: string, incoming: IncomingConnection, destination: string): boolean {
+    const publication = this.#open.get(serverName)?.publication;
+    if (publication?.passthrough !== true) return false;
+    const { socket, source, leave } = incoming;
+    // The visitor never authenticates, and must not keep a place from the agents and users who are about to.
+    leave();
+    socket.once(
+      'close',
+      this.#clients.acquire(clientNetworkKey(source), () => socket.destroy()),
+    );
+    this.#forwardTcp(publication, incoming, destination);
+    return true;
+  }
+
+  #forwardTcp(publication: PublishedDial, { socket, source }: IncomingConnection, destination: string): void {
+    void this.#forward(publication, source, new SocketEndpoint(socket), {
+      publishedClient: { source, destination },
+      earlyData: new ClientEarlyData(peekEarlyData(socket)),
+    });
   }
 
   #udp(publication: PublishedDial, port: number): [OpenPort, Promise<unknown>] {

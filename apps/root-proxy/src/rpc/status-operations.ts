@@ -12,12 +12,14 @@ import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { VisibleNodes } from './visible-nodes.ts';
 import { operation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
+import type { WebAppProxy } from '../http/apps/apps.ts';
 
 /** The number of audit lines to look for when a request names none. */
 const DEFAULT_AUDIT_LINES = 100;
 
 export interface StatusServices {
   readonly authorizer: DialAuthorizer;
+  readonly apps: WebAppProxy;
   readonly dials: DialRouter;
   readonly overview: DeploymentOverview;
   readonly machines: MachineDirectory;
@@ -29,9 +31,12 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
   operation(AccessService.listNodes, {
     caller: 'user',
     acceptsDelegation: true,
-    handle: async ({ leaf, includeRequestable }, { overview, authorizer, caller: { user, delegation } }) => {
+    handle: async ({ leaf, includeRequestable }, { overview, authorizer, apps, caller: { user, delegation } }) => {
       const all = await overview.nodes(leaf);
-      const listed = withListedLabels(new VisibleNodes(authorizer, user, delegation).list(all), authorizer.labels);
+      const nodes = withListedLabels(new VisibleNodes(authorizer, user, delegation).list(all), authorizer.labels);
+      // A delegated login cannot sign in to an app.
+      const entries = delegation === undefined ? [...apps.of(user)] : [];
+      const listed = entries.length === 0 ? nodes : { ...nodes, apps: { entries } };
       return includeRequestable === true && delegation === undefined
         ? withRequestableNodes(listed, all, user, authorizer)
         : listed;

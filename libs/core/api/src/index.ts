@@ -74,6 +74,7 @@ export {
   PUBLISH_PATH,
   SHARE_LINK_PATH,
   hashPublicationKey,
+  isUnambiguousPath,
   sendPublishRequest,
   publishRequestSchema,
   publicationLoginId,

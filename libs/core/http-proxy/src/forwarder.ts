@@ -130,7 +130,7 @@ function buildRequest(
 
 async function relayResponse(
   exchange: HttpExchange,
-  { editResponse = unchanged }: UpstreamRoute,
+  { editResponse = unchanged, editBody }: UpstreamRoute,
   { status, reason, headers: received, body, tunnel }: UpstreamResponse,
 ): Promise<void> {
   const headers = editResponse(endToEndHeaders(received), 'headers', status);
@@ -144,7 +144,9 @@ async function relayResponse(
     trailers: () => editResponse(endToEndTrailers(body.trailers()), 'trailers', status),
   };
   // Keep the Upgrade header of a 426 response, because it lists the protocols that the client must request.
-  await exchange.respond({ status, reason, headers: status === 426 ? [...headers, ...upgrade] : headers }, edited);
+  const head = { status, reason, headers: status === 426 ? [...headers, ...upgrade] : headers };
+  const [sentHead, sentBody] = (edited && editBody?.(head, edited)) ?? [head, edited];
+  await exchange.respond(sentHead, sentBody);
 }
 
 function unchanged(fields: HeaderList): HeaderList {

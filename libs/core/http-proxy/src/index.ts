@@ -8,7 +8,7 @@ export { Http2Exchange, HTTP2_SERVER_OPTIONS } from './client/http2-exchange.ts'
 export { HttpForwarder } from './forwarder.ts';
 export { headerTokens, headerValues, MAX_HEAD_BYTES, withHeader, withoutHeaders } from './headers.ts';
 export type { HeaderField, HeaderList } from './headers.ts';
-export type { ErrorReply, HttpExchange, UpstreamRoute, UpstreamTls } from './types.ts';
+export type { HttpBody, ResponseHead, ErrorReply, HttpExchange, UpstreamRoute, UpstreamTls } from './types.ts';
 export { ForwardingError } from './forwarding-error.ts';
 export type { ForwardingFailure } from './forwarding-error.ts';
 export { joinTunnel, readChunk, writeChunk } from './streams.ts';

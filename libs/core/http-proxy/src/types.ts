@@ -83,6 +83,8 @@ export interface UpstreamRoute {
   readonly target: string;
   /** Edits the request's headers and trailers, after the hop-by-hop headers were removed. */
   readonly editRequest?: (fields: HeaderList, section: 'headers' | 'trailers') => HeaderList;
+  /** Returns a replacement for a final response that has a body, or undefined to forward that response as it is. */
+  readonly editBody?: (head: ResponseHead, body: HttpBody) => readonly [ResponseHead, HttpBody] | undefined;
   /** Edits the headers and trailers of every response, after the hop-by-hop headers were removed. */
   readonly editResponse?: (
     fields: HeaderList,

@@ -25,6 +25,7 @@ import {
   formatApprovedRequests,
   formatRequestableTable,
 } from './list-requestable.ts';
+import { addressAt } from './publish.ts';
 
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;
@@ -52,16 +53,23 @@ async function listNodes(
   if (leaf === '') cacheNames(config, response);
   if (flags.requestable === true) return listRequestable(response, selection.selector, flags, terminal);
   const { nodes, notice } = selectNodes(response, selection);
+  const names = new Set(nodes.map((node) => `${node.name}.${node.leaf}`));
+  const apps = (response.apps?.entries ?? [])
+    .filter(({ address }) => names.has(address.replace(/:.*/, '')))
+    .map(({ host, address }) => ({ url: addressAt(config, '', host), address: escapeUnprintable(address) }));
   if (format !== undefined) {
     const { text, warnings } = await format.format(config, nodes);
     terminal.out(text);
     for (const warning of warnings) terminal.note(warning);
-  } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector));
+  } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector, apps));
   else {
     const networks = selection.selector.length === 0 ? formatNetworkTable(response.leaves) : '';
     const tables = [
       nodes.length === 0 ? '' : `${listText(response, nodes)}${formatApprovedRequests(response)}`,
       networks,
+      apps.length === 0
+        ? ''
+        : `${formatColumns([['APP', 'UPSTREAM'], ...apps.map(({ url, address }) => [url, address])]).join('\n')}\n`,
       formatRequestableTable(response, selection.selector, MAX_REQUESTABLE_ROWS),
     ].filter((table) => table !== '');
     terminal.out(tables.length === 0 ? explainEmptyList(leaf, selection.selector) : tables.join('\n'));
@@ -86,6 +94,7 @@ function listJson(
   response: access.ListNodesResponse,
   selected: readonly LabelledNode[],
   selector: LabelSelector,
+  apps: readonly object[],
 ): string {
   const groups = Map.groupBy(selected, ({ leaf, offline }) => `${leaf}/${offline?.agent ?? ''}`);
   const describe = (leaf: string, agent: string): readonly object[] =>
@@ -127,6 +136,7 @@ function listJson(
     offline: offline.filter(isListed),
     ...(requestable.length > 0 && { requestable }),
     ...(expiring.length > 0 && { expiring }),
+    ...(apps.length > 0 && { apps }),
   });
 }
 

@@ -14,7 +14,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
-import { isKeyFieldUnknown } from '@xylem/client/compat/publish-request';
+import { isKeyFieldUnknown, isUnknownToRelease05 } from '@xylem/client/compat/publish-request';
 import { readSeconds } from '../admin/workload-options.ts';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
@@ -27,20 +27,31 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
   return { at: port === undefined ? foldCase(at) : String(formatPort(port)), to: formatTarget(target) };
 }
 
-interface PublishFlags extends JsonFlag {
+export interface PublishFlags extends JsonFlag {
   readonly key?: string;
   readonly for?: string;
+  readonly path?: string;
+  readonly passthrough?: boolean;
 }
 
-/** Publishes a node's port and returns a message with the public address, and with the key if one was asked for. */
-async function publish(config: ClientConfig, text: string, flags: PublishFlags): Promise<string> {
-  const wanted = { ...readPublication(text), key: readKey(flags) };
+/** Publishes a node's port, or without `to` gives an app a key. Returns a message with the address and any new key. */
+export async function publish(
+  config: ClientConfig,
+  place: { readonly at: string; readonly to: string },
+  flags: PublishFlags,
+): Promise<string> {
+  const wanted = { ...place, key: readKey(flags), passthrough: flags.passthrough };
   const { at, root, secret, published } = await requestPublication(config, wanted);
   const address = addressAt(config, root, at);
-  const listed = published.find((each) => each.at === at)?.keys?.find(({ name }) => name === flags.key);
+  const own = published.filter((each) => each.at === at);
+  const listed = own
+    .flatMap(({ keys = [] }) => keys)
+    .find(({ name, expiresAt }) => name === flags.key && Date.parse(expiresAt) > Date.now());
+  const to = wanted.to || (own[0]?.to ?? '');
   const key = secret === undefined ? undefined : { ...listed, secret, link: `${address}${SHARE_LINK_PATH}#${secret}` };
-  if (flags.json === true) return formatJsonOutput({ at: address, to: wanted.to, key });
-  const done = `${escapeUnprintable(wanted.to)} is published at ${address}`;
+  if (flags.json === true) return formatJsonOutput({ at: address, to, key, passthrough: flags.passthrough });
+  const done = `${escapeUnprintable(to)} is ${wanted.to === '' ? 'shared' : 'published'} at ${address}${flags.path ?? ''}`;
+  if (flags.passthrough === true) return `${done}; TLS ends at the node, which needs a certificate for that name\n`;
   if (key === undefined) return `${done}\n`;
   return `${done}, for clients with a key
 
@@ -51,10 +62,12 @@ Send it in the Xylem-Key header, as a bearer token, or as the password with any 
 `;
 }
 
-function readKey({ key: name, for: duration }: PublishFlags): NewPublicationKey | undefined {
-  if (duration === undefined) return name === undefined ? undefined : { name, ttlSeconds: 0 };
-  if (name === undefined) throw new CommandError(STATUS.usage, '--for is the lifetime of a key; add --key <name>');
-  return { name, ttlSeconds: readSeconds('--for', duration) };
+function readKey({ key: name, for: duration, path: pathPrefix }: PublishFlags): NewPublicationKey | undefined {
+  if (name !== undefined)
+    return { name, ttlSeconds: duration === undefined ? 0 : readSeconds('--for', duration), pathPrefix };
+  if (duration !== undefined) throw new CommandError(STATUS.usage, '--for is the lifetime of a key; add --key <name>');
+  if (pathPrefix !== undefined) throw new CommandError(STATUS.usage, '--path limits a key; add --key <name>');
+  return undefined;
 }
 
 /** Returns the output of `xylem publish ls`. */
@@ -63,10 +76,12 @@ async function listPublished(config: ClientConfig, json: boolean): Promise<strin
   const all = published.map((each) => ({ ...each, at: addressAt(config, root, each.at) }));
   if (json) return formatJsonOutput({ published: all });
   if (all.length === 0) return 'nothing is published\n';
-  const rows = all.flatMap(({ at, to, user, keys }) =>
-    describeClients(keys).map((clients) => [at, to, user, clients].map(escapeUnprintable)),
+  const rows = all.flatMap(({ at, to, user, keys, passthrough }) =>
+    (passthrough === true ? ['anyone, with TLS passthrough'] : describeClients(keys)).map((clients) =>
+      [at, to, user, clients].map(escapeUnprintable),
+    ),
   );
-  const width = all.some(({ keys }) => keys !== undefined) ? 4 : 3;
+  const width = all.some(({ keys, passthrough }) => (keys ?? passthrough) !== undefined) ? 4 : 3;
   return `${formatColumns([['AT', 'NODE', 'BY', 'FOR'], ...rows].map((row) => row.slice(0, width))).join('\n')}\n`;
 }
 
@@ -74,19 +89,20 @@ function describeClients(keys: PublishResponse['published'][number]['keys']): re
   if (keys === undefined) return ['anyone'];
   if (keys.length === 0) return ['nobody (no keys)'];
   return keys.map(
-    ({ name, expiresAt }) => `key ${name}, ${Date.parse(expiresAt) > Date.now() ? 'until' : 'expired'} ${expiresAt}`,
+    ({ name, expiresAt, pathPrefix }) =>
+      `key ${name}${pathPrefix === undefined ? '' : ` for ${pathPrefix}`}, ${Date.parse(expiresAt) > Date.now() ? 'until' : 'expired'} ${expiresAt}`,
   );
 }
 
 /** Removes a publication or one of its keys. `at` is the address that `xylem publish ls` shows, or only the port. */
-async function unpublish(config: ClientConfig, at: string, key: string | undefined): Promise<string> {
+export async function unpublish(config: ClientConfig, at: string, key: string | undefined): Promise<string> {
   const place = /^https:\/\/([^:/]+)/.exec(at)?.[1] ?? /:([^:]+)$/.exec(at)?.[1] ?? at;
   await requestPublication(config, { remove: place, key });
   return `${key === undefined ? 'stopped publishing' : `revoked the key ${key} of`} ${escapeUnprintable(place)}\n`;
 }
 
 /** Formats the public address of a publication. */
-function addressAt({ root: [known = ''] }: ClientConfig, host: string, at: string): string {
+export function addressAt({ root: [known = ''] }: ClientConfig, host: string, at: string): string {
   const [, knownHost = '', port = ''] = /^(.*):(\d+)$/.exec(known) ?? [];
   const shownHost = host || knownHost;
   if (parsePort(at) !== undefined)
@@ -98,6 +114,11 @@ async function requestPublication(config: ClientConfig, publication: PublishRequ
   try {
     return await sendPublishRequest(config.identityDir, publication, proxyTo);
   } catch (error) {
+    if (isUnknownToRelease05(publication, error))
+      throw new CommandError(
+        STATUS.protocol,
+        'the registry is too old for keys of apps, --path and --passthrough; upgrade it',
+      );
     if ('key' in publication && publication.key !== undefined && isKeyFieldUnknown(error))
       throw new CommandError(STATUS.protocol, 'the registry is too old for keys; upgrade it');
     throw toRegistryRequestError(error);
@@ -134,9 +155,14 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   })
     .option('--key <name>', 'require a key for the host name, and print a new one with this name', once)
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
+    .option('--path <prefix>', 'limit the key to this path and those below it')
+    .option(
+      '--passthrough',
+      "forward the host name's TLS connections without decrypting them; the node has the certificate",
+    )
     .option(...JSON_OPTION)
     .action(async (what: string, flags: PublishFlags, self: Command) => {
-      terminal.out(await publish(loadClientConfig(connectionFlags(self)), what, flags));
+      terminal.out(await publish(loadClientConfig(connectionFlags(self)), readPublication(what), flags));
     });
   command('ls', 'list your published ports and hosts; administrators see those of all users')
     .option('--json', 'print as JSON')

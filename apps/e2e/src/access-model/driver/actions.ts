@@ -21,7 +21,7 @@ import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
-import { keysOf } from '../oracle/world.ts';
+import { PATH_KEY, keysOf } from '../oracle/world.ts';
 import { applyChange, applyHost } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { refused } from './channel.ts';
@@ -29,7 +29,7 @@ import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { forgetCertificates } from './paths/cli.ts';
-import { KEEPER, formatPolicy } from './policy-text.ts';
+import { APP_HOST, KEEPER, formatPolicy } from './policy-text.ts';
 import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
 
 /** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
@@ -115,6 +115,15 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
 const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   reset,
   setPolicy: (deployment, { policy }) => deployment.setPolicy(policy),
+  async setApp(deployment, { isPresent }, { policy: { apps: _apps, ...others } }) {
+    const { registry, nodes } = deployment;
+    const request = admin.PutAppRequest.fromPartial({ host: APP_HOST, upstream: nodes.locate('web:http').text });
+    const { change } = await (isPresent
+      ? registry.call(AdminService.putApp, request)
+      : registry.call(AdminService.removeApp, request));
+    // After a run of `xylem apply`, files manage the policy, and their owner must make the change.
+    if (change?.managedBy !== '') await deployment.setPolicy(isPresent ? { ...others, apps: true } : others);
+  },
   async expireRule(deployment, { rule }, { policy }) {
     const at = new Date(Date.now() + EXPIRY_MS);
     await deployment.setPolicy(policy, { rule, at });
@@ -258,10 +267,12 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   decide: ({ people, requestIds }, { id, decision }) =>
     sendAccessCommand(people.session(KEEPER).directory, { action: decision, id: requestIds.get(id) ?? '' }),
   async publish({ people, places, nodes, publicationKeys }, { login, place, target, key: name }) {
-    const key = name === undefined ? undefined : { name, ttlSeconds: 0 };
-    const request = { at: places[place], to: nodes.locate(target).text, key };
+    const key =
+      name === undefined ? undefined : { name, ttlSeconds: 0, pathPrefix: name === PATH_KEY ? `/${name}` : undefined };
+    const to = place === 'published-app' ? '' : nodes.locate(target).text;
+    const request = { at: places[place], to, key, passthrough: place === 'published-passthrough' };
     const { secret = '' } = await sendPublishRequest(people.session(login).directory, request);
-    publicationKeys.set(name, secret);
+    publicationKeys.set(`${place} ${name}`, secret);
   },
   unpublish: ({ people, places }, { login, place, key }) =>
     sendPublishRequest(people.session(login).directory, { remove: places[place], key }),

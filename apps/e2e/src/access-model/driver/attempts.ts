@@ -1,7 +1,10 @@
 /** Opens a connection on each access path. */
+import { once } from 'node:events';
 import { connect } from 'node:net';
+import { duplexPair } from 'node:stream';
+import { connect as startTls } from 'node:tls';
 import type { Attempt } from '../oracle/steps.ts';
-import type { Path } from '../oracle/world.ts';
+import type { Path, Place } from '../oracle/world.ts';
 import { greetOn, greetOverHttp } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
@@ -16,6 +19,7 @@ import { openStandby } from './paths/standby.ts';
 import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
 import { openFlow } from './paths/udp.ts';
 import { APP_HOST } from './policy-text.ts';
+import { PATH_KEY } from '../oracle/world.ts';
 
 /** `userId` is the oracle's ID of the user, with which a shell marks its recording. */
 type Opener = (deployment: ModelDeployment, attempt: Attempt, userId: number) => Promise<Observation>;
@@ -55,13 +59,32 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
     ),
   'published-tcp': ({ places }) => greetOn(connect(Number(places['published-tcp']), LOOPBACK)),
   'published-udp': ({ places }) => openFlow(Number.parseInt(places['published-udp'], 10)),
-  'published-host': (deployment, { as, keep }) =>
-    greetOverHttp(deployment.connectToRoot(), {
-      host: deployment.places['published-host'],
-      ...(as && { authorization: `Xylem-Key: ${deployment.publicationKeys.get(as) ?? 'unknown'}` }),
-      isKept: keep !== undefined,
-    }),
+  'published-host': visit('published-host'),
+  'published-app': visit('published-app'),
+  'published-passthrough': async ({ root, places }) => {
+    const hello = await createClientHello(places['published-passthrough']);
+    return greetOn(connect(Number(root.split(':')[1]), LOOPBACK), hello);
+  },
 };
+
+function visit(place: Place): Opener {
+  return (deployment, { as, keep, isOutsidePrefix }) =>
+    greetOverHttp(deployment.connectToRoot(), {
+      host: deployment.places[place],
+      url: isOutsidePrefix ? `/${PATH_KEY}s` : `/${PATH_KEY}/push`,
+      ...(as && { authorization: `Xylem-Key: ${deployment.publicationKeys.get(`${place} ${as}`) ?? 'unknown'}` }),
+      isKept: keep !== undefined,
+    });
+}
+
+/** The echo server greets whatever it receives. A root proxy that ends TLS itself refuses the unknown protocol. */
+async function createClientHello(servername: string): Promise<Buffer> {
+  const [near, far] = duplexPair();
+  const client = startTls({ socket: near, servername, ALPNProtocols: ['echo'] }).on('error', () => undefined);
+  const [hello] = (await once(far, 'data')) as [Buffer];
+  client.destroy();
+  return hello;
+}
 
 function openWebAppWith(header: string): Opener {
   return (deployment, { as = '', keep }) => {

@@ -4,7 +4,7 @@ import type { Effect, Effects } from './effect.ts';
 import { MACHINE_EFFECTS } from './machine.ts';
 import { REQUEST_EFFECTS } from './requests.ts';
 import { listGainers, restore, takeBackup } from './restore.ts';
-import { grantingRules, mayDial, mustPresentFactor, entitlementsOfRule } from './rules.ts';
+import { isAdministrator, grantingRules, mayDial, mustPresentFactor, entitlementsOfRule } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
@@ -55,6 +55,12 @@ function giveSecret(state: State, user: User): void {
 function giveInvitation(state: State, user: User): void {
   user.hasInvitation = true;
   state.issued.invitations.add(user.name);
+}
+
+/** The keys of an app end with it. */
+function setPolicy(state: State, policy: State['policy']): void {
+  state.policy = policy;
+  if (policy.apps === undefined) state.published.delete('published-app');
 }
 
 /** Ends the user's logins and removes what they have published. */
@@ -332,7 +338,9 @@ const LOGIN_EFFECTS = {
       if (['distrusted', 'retired'].includes(state.logins.get(login)?.issuedIn ?? '')) return undefined;
       if (user === undefined) return isLoginValid(state, login);
       if (user.signOn?.age === 'brief') return undefined;
-      if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
+      if (place === 'published-app') {
+        if (key === undefined || state.policy.apps === undefined || isAdministrator(state, user) !== true) return false;
+      } else if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
       // A registry knows no addresses, so it may accept a publication that the agent will refuse to serve.
       return when(mayDial(state, user, target, { isSealed: false, isRecorded: false, factor: 'none' }) === true);
     },
@@ -386,7 +394,14 @@ const DEPLOYMENT_EFFECTS = {
     apply: (state) =>
       void Object.assign(state, createState(), { connections: state.connections, nextUserId: state.nextUserId }),
   },
-  setPolicy: withdrawal({ succeeds: always, apply: (state, { policy }) => void (state.policy = policy) }),
+  setPolicy: withdrawal({ succeeds: always, apply: (state, { policy }) => setPolicy(state, policy) }),
+  setApp: withdrawal({
+    succeeds: ({ policy }, { isPresent }) => when(isPresent !== (policy.apps === true)),
+    apply(state, { isPresent }) {
+      const { apps: _apps, ...others } = state.policy;
+      setPolicy(state, isPresent ? { ...others, apps: true } : others);
+    },
+  }),
   expireRule: withdrawal({
     succeeds: ({ policy }, { rule }) =>
       when(policy.rules.some(({ name, until }) => name === rule && until === 'later')),

@@ -1,6 +1,7 @@
 /** Which new connections are allowed, and what becomes of open ones. */
 import { noteSession } from './report.ts';
 import {
+  isAdministrator,
   admitsChannel,
   entitlements,
   grantingRules,
@@ -21,6 +22,7 @@ import type { Action, Attempt, Expectation, Fate, RecordingKind } from './steps.
 import {
   HOSTS,
   PATHS,
+  PATH_KEY,
   PLACES,
   channelOf,
   databaseOf,
@@ -45,7 +47,7 @@ function viewThrough(state: State, login: string | undefined, user: User | undef
 }
 
 /** Returns the user whose permissions an attempt uses, or else the verdict on an attempt that has none. */
-function authenticate(state: State, { open: path, as = '', target }: Attempt): User | Verdict {
+function authenticate(state: State, { open: path, as = '', target, isOutsidePrefix }: Attempt): User | Verdict {
   switch (PATHS[path].by) {
     case 'login':
       if (state.logins.get(as)?.isOrphaned) return undefined;
@@ -61,7 +63,8 @@ function authenticate(state: State, { open: path, as = '', target }: Attempt): U
     }
     case 'anyone': {
       const publication = findPublication(state, path, as);
-      if (publication === undefined) return false;
+      if (publication === undefined || (publication.keys !== undefined && as === PATH_KEY && isOutsidePrefix))
+        return false;
       return publication.target === target ? state.users.get(publication.user) : undefined;
     }
   }
@@ -138,7 +141,9 @@ function permits(state: State, user: User, connection: Connection, factor: Dial[
     database === undefined || needs.length > 0,
     channel === undefined || admitsChannel(state, user, dialled, channel),
     channel !== 'forward' || isCluster(target) || mayForward(state, user, connection, factor),
-    PATHS[path].by !== 'anyone' || grantingRules(state, user, target).some(({ publish }) => publish),
+    path === 'published-app'
+      ? isAdministrator(state, user)
+      : PATHS[path].by !== 'anyone' || grantingRules(state, user, target).some(({ publish }) => publish),
   );
 }
 

@@ -82,7 +82,14 @@ export function listHostUsers(state: State): readonly string[] {
 }
 
 /** These may use a connection that is open already. */
-const SHARING_PATHS: readonly Path[] = ['files', 'web-app', 'web-app-ingress', 'published-host', 'terminal-watch'];
+const SHARING_PATHS: readonly Path[] = [
+  'files',
+  'web-app',
+  'web-app-ingress',
+  'published-host',
+  'published-app',
+  'terminal-watch',
+];
 
 /** A session is found by each label of its host, by whichever name it was dialled. */
 export function noteSession(state: State, { path, holder, target, channel, earlierLogins }: Connection): void {

@@ -88,6 +88,8 @@ export interface Actions {
   publish: OfLogin & { readonly place: Place; readonly target: Target; readonly key?: string };
   /** With `key`, revokes only that key. */
   unpublish: OfLogin & { readonly place: Place; readonly key?: string };
+  /** Adds or removes the web app with `xylem apps`. */
+  setApp: { readonly isPresent: boolean };
   /** Revokes every key of the published host but one, in one run of `xylem apply`. */
   revokeKeys: { readonly except: string };
   /** Applies files from before the first key of a host whose publication has since ended. */
@@ -159,6 +161,8 @@ export type Check<Kind extends keyof Checks = keyof Checks> = {
 export interface Attempt {
   readonly open: Path;
   readonly target: Target;
+  /** Whether a client with a key asks for a path outside that of `PATH_KEY`. */
+  readonly isOutsidePrefix?: true;
   /** A login. For `gateway-key` it is a user name, and for `published-host` the name of a key, if any. */
   readonly as?: string;
   readonly account?: Account;

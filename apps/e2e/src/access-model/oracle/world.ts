@@ -144,6 +144,9 @@ const TRAITS = {
   'http-connect': { targets: STREAMS, by: 'login' },
   'published-tcp': { targets: ['web:echo', 'db:echo'], by: 'anyone' },
   'published-udp': { targets: ['web:udp'], by: 'anyone' },
+  /** A key of the web app. */
+  'published-app': { targets: ['web:http'], by: 'anyone' },
+  'published-passthrough': { targets: ['web:echo'], by: 'anyone' },
   'published-host': { targets: ['web:http'], by: 'anyone' },
 } as const satisfies Record<string, PathTraits>;
 
@@ -162,7 +165,15 @@ export function dialledFor(target: Target, channel: SshChannel | undefined): Tar
 
 /** Each of these paths has one port or host name at which something can be published. */
 export type Place = Extract<Path, `published-${string}`>;
-export const PLACES: readonly Place[] = ['published-tcp', 'published-udp', 'published-host'];
+export const PLACES: readonly Place[] = [
+  'published-tcp',
+  'published-udp',
+  'published-host',
+  'published-app',
+  'published-passthrough',
+];
+/** The key of this name is limited to the path of the same name. */
+export const PATH_KEY = 'hook';
 
 /** Returns the keys of a table, with their type. */
 export function keysOf<Key extends string>(table: Readonly<Partial<Record<Key, unknown>>>): Key[] {

@@ -1,6 +1,6 @@
 /** The opening for published hosts with keys. */
 import type { Step } from '../oracle/steps.ts';
-import { ALICE, EVERYTHING, join, open, policy } from './phrases.ts';
+import { ALICE, EVERYTHING, join, open, policy, rule } from './phrases.ts';
 
 const HOST = { login: ALICE, place: 'published-host' } as const;
 const add = (key: string): Step => ({ do: 'publish', ...HOST, target: 'web:http', key });
@@ -10,7 +10,46 @@ const KEYS = ['hook', 'phone', 'link', 'spare'];
 /** Together these names are longer than a detail of an audit event. */
 const MANY_KEYS = Array.from({ length: 14 }, (_, index) => `customer-webhook-key-${index + 10}`);
 
+const APP = { login: ALICE, place: 'published-app' } as const;
+const PASSED = { login: ALICE, place: 'published-passthrough' } as const;
+const AS_ADMIN = { admins: ['alice'] };
+const share = (key: string): Step => ({ do: 'publish', ...APP, target: 'web:http', key });
+const visitApp = (key: string, keep?: string): Step =>
+  open('published-app', key, 'web:http', keep === undefined ? {} : { keep });
+
 export const KEY_OPENINGS = {
+  'app-keys': [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    share('link'),
+    policy([EVERYTHING], AS_ADMIN),
+    ...['hook', 'link'].flatMap((key) => [
+      share(key),
+      visitApp(key, key),
+      open('published-app', key, 'web:http', { isOutsidePrefix: true }),
+    ]),
+    { do: 'publish', ...PASSED, target: 'web:echo' },
+    { open: PASSED.place, target: 'web:echo', keep: 'passed' },
+    { do: 'backUp' },
+    { do: 'unpublish', ...APP, key: 'link' },
+    { do: 'unpublish', ...PASSED },
+    { do: 'restore' },
+    { open: PASSED.place, target: 'web:echo' },
+    ...['', 'link'].map((key) => visitApp(key)),
+    open('published-app', 'hook', 'web:http', { isOutsidePrefix: true }),
+    visitApp('hook', 'of-admin'),
+    policy([EVERYTHING]),
+    ...(['seal', 'record'] as const).flatMap((effect) => [
+      policy([EVERYTHING, rule('strict', effect, 'alice', { nodes: ['web'] })], AS_ADMIN),
+      visitApp('hook'),
+    ]),
+    policy([EVERYTHING], AS_ADMIN),
+    visitApp('hook', 'of-app'),
+    { do: 'setApp', isPresent: false },
+    { do: 'setApp', isPresent: true },
+    visitApp('hook'),
+    open('web-app', ALICE, 'web:http'),
+  ],
   'publication-keys': [
     policy([EVERYTHING]),
     ...join(ALICE, 'dev'),
@@ -19,6 +58,7 @@ export const KEY_OPENINGS = {
     ...KEYS.flatMap((key) => [add(key), visit(key), stay(key)]),
     visit(''),
     visit('wrong'),
+    open('published-host', 'hook', 'web:http', { isOutsidePrefix: true }),
     { do: 'unpublish', ...HOST, key: 'hook' },
     ...MANY_KEYS.map(add),
     { do: 'backUp', isSnapshot: true },

@@ -29,7 +29,7 @@ function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonl
   });
 }
 
-const PUBLISH_ALL = PLACES.flatMap((place) =>
+const PUBLISH_ALL = PLACES.filter((place) => place !== 'published-app').flatMap((place) =>
   PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
 );
 

@@ -32,7 +32,7 @@ const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
 const ofReset = (source: Source) => ({ ...ofUser(source), keepPublications: source.index % 2 === 0 });
 const KEYS = ['hook', 'phone'];
 const keyAt = ({ random }: Source, place: string): { key?: string } =>
-  place === 'published-host' && random.chance(0.7) ? { key: random.pick(KEYS) } : {};
+  place === 'published-app' || (place === 'published-host' && random.chance(0.7)) ? { key: random.pick(KEYS) } : {};
 const ofLogin = ({ random }: Source) => ({ login: random.pick(LOGINS) });
 const someGroups = (random: Random) => [...(random.chance(0.4) ? OTHER_GROUPS : []), ...random.some(GROUPS)];
 const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: someGroups(random) });
@@ -51,6 +51,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
       return { policy: edit(random, state.policy) };
     },
   ],
+  setApp: [1, ({ state }) => ({ isPresent: state.policy.apps === undefined })],
   expireRule: [8, ({ random, state }) => ({ rule: random.pickName(state.policy.rules.map(({ name }) => name)) })],
   label: [
     6,
@@ -269,7 +270,7 @@ function proposeTry(source: Source): Attempt | Check {
   const attempt = {
     open,
     target: random.pick(targets),
-    ...(open === 'published-host' && { as: random.pick(['', ...KEYS]) }),
+    ...((open === 'published-host' || open === 'published-app') && { as: random.pick(['', ...KEYS]) }),
     ...(by !== 'anyone' && { as: random.pick(by === 'login' ? LOGINS : NAMES) }),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),

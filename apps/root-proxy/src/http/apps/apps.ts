@@ -31,7 +31,8 @@ import type { AppSignInDeps } from './sign-in.ts';
 import type { AppRequest } from './types.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
-import { KeyAuthenticator, isShareLink } from './key-authenticator.ts';
+import { KeyAuthenticator, isShareLink, presentsKey } from './key-authenticator.ts';
+import { addManifestCredentials } from './manifest-links.ts';
 
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly dials: Pick<DialRouter, 'dial'>;
@@ -46,6 +47,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     | 'epoch'
     | 'cutsOpenConnections'
     | 'published'
+    | 'publicationsAt'
     | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
@@ -153,15 +155,15 @@ export class WebAppProxy {
         await exchange.respond({ status: 204, reason: undefined, headers: preflight }, undefined);
         return exchange.discardBody();
       }
-      if (request.path === APP_SIGN_IN_PATH && request.published === undefined)
+      if (request.path === APP_SIGN_IN_PATH && this.#deps.authorizer.apps.has(request.host))
         return await redeemSignInPass(request, this.#deps);
-      if (request.published?.keys !== undefined && isShareLink(request))
-        return await this.#keys.serveShareLink(request, request.published);
+      if (request.publications[0]?.keys !== undefined && isShareLink(request))
+        return await this.#keys.serveShareLink(request);
       client = await this.#identify(request);
       await this.#forwarder.forward(exchange, this.#route(request, client));
     } catch (error) {
       const failure =
-        request !== undefined && request.published === undefined && needsSecondFactor(error)
+        request?.admission === 'sign-in' && needsSecondFactor(error)
           ? secondFactorRequired(request, this.#deps, error.message)
           : error;
       this.#fail(exchange, failure, request, client?.user ?? '');
@@ -174,7 +176,7 @@ export class WebAppProxy {
   }
 
   #publishedAt(host: string): PublishedDial | undefined {
-    return parsePort(host) === undefined ? this.#deps.authorizer.published.get(host) : undefined;
+    return parsePort(host) === undefined && !host.includes('/') ? this.#deps.authorizer.published.get(host) : undefined;
   }
 
   #resolve(exchange: HttpExchange, source: string, isTls: boolean): AppRequest {
@@ -184,33 +186,46 @@ export class WebAppProxy {
     const app = this.#deps.authorizer.apps.get(host) ?? published;
     if (this.#deps.authorizer.version === undefined)
       throw new HttpStatusError(503, 'The server is starting. Try again soon.');
-    // A browser may reuse an app's HTTP/2 connection for the web UI. Status 421 makes it open another one.
-    if (app === undefined || !this.isApp(host)) throw new HttpStatusError(421, 'There is no app with this host name.');
+    // A browser may reuse an app's HTTP/2 connection for the web UI, or for a host with passthrough that the same
+    // certificate covers. Status 421 makes it open another one.
+    if (app === undefined || !this.isApp(host) || published?.passthrough === true)
+      throw new HttpStatusError(421, 'There is no app with this host name.');
     const clientAddress = extractHost(source);
     const scheme = isLoopback(clientAddress) && !isTls ? 'http' : 'https';
     const rest = exchange.target.replace(ABSOLUTE_FORM, '');
     const path = rest.startsWith('/') || exchange.target === '*' ? rest : `/${rest}`;
-    return { exchange, path, app, published, host, authority, scheme, source, clientAddress };
+    const publications = this.#deps.authorizer.publicationsAt(host);
+    const usesKey = published === undefined ? presentsKey({ app, exchange, path }) : published.keys !== undefined;
+    const admission = usesKey ? 'key' : published === undefined ? 'sign-in' : 'public';
+    return { exchange, path, app, admission, publications, host, authority, scheme, source, clientAddress };
   }
 
-  #identifyVisitor(request: AppRequest, published: PublishedDial): AppClient {
-    const { host, clientAddress } = request;
-    const key = published.keys && this.#keys.authenticate(request, published);
+  #identifyVisitor(request: AppRequest): AppClient {
+    const { clientAddress } = request;
+    const admit = (
+      publications: readonly PublishedDial[],
+    ): { published: PublishedDial } & Pick<RouterDialRequest, 'key'> => {
+      const [published] = publications;
+      if (request.admission === 'public' && published !== undefined && published.keys === undefined)
+        return { published };
+      return this.#keys.authenticate({ ...request, publications });
+    };
+    const { published, key } = admit(request.publications);
     const authorizeDial: AppClient['authorizeDial'] = async () => {
       const dial = await this.#deps.sessions.visit(published).catch(() => undefined);
       // The host may have been removed, or its keys changed, while the registry answered.
-      const current = this.#publishedAt(host);
-      if (dial === undefined || current === undefined)
+      const current = this.#deps.authorizer.published.get(published.at);
+      if (dial === undefined || current === undefined || current.passthrough === true)
         throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
-      return { ...dial, key: (current.keys ?? key) && this.#keys.authenticate(request, current) };
+      return { ...dial, key: admit([current]).key };
     };
-    const grant = this.#grants.find(`${host} ${clientAddress}`, published);
+    const grant = this.#grants.find(`${published.at} ${clientAddress}`, published);
     return { user: '', assertion: '', id: `${clientAddress} ${key?.hash ?? ''}`, grant, authorizeDial };
   }
 
   async #identify(request: AppRequest): Promise<AppClient> {
-    const { app, host, published } = request;
-    if (published !== undefined) return this.#identifyVisitor(request, published);
+    const { app, host, admission } = request;
+    if (admission !== 'sign-in') return this.#identifyVisitor(request);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, notAfterMs, ask, reauthorize } = session;
     const target = { leaf: app.leaf, node: app.node, port: app.port };
@@ -229,7 +244,7 @@ export class WebAppProxy {
     return {
       poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
       dial: async () => {
-        const path = request.published === undefined ? 'web-app' : 'published-host';
+        const path = request.admission === 'sign-in' ? 'web-app' : 'published-host';
         const connection = await dialInProcess(this.#deps.dials, {
           ...(await client.authorizeDial()),
           path,
@@ -244,6 +259,7 @@ export class WebAppProxy {
       tls: upstreamTlsFor(request, this.#deps),
       http2: app.options?.protocol === 'http2',
       target: request.path,
+      editBody: (head, body) => addManifestCredentials(request, head, body),
       editRequest: (fields, section) =>
         section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields),
       editResponse: (fields, section, status) =>

@@ -2,6 +2,7 @@
 import { headerTokens, withHeader } from '@xylem/http-proxy';
 import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
 import type { AppRequest } from './types.ts';
+import { isAllowedFormPost } from './form-posts.ts';
 
 /** How long a browser may cache a preflight response. */
 const PREFLIGHT_MAX_AGE_S = 600;
@@ -19,7 +20,7 @@ export function isNavigation({ method, headers }: HttpExchange): boolean {
  * cannot isolate apps from each other, because all apps share one registrable domain.
  */
 export function isForbiddenCrossOrigin(request: AppRequest): boolean {
-  if (allowedOrigin(request) !== undefined) return false;
+  if (allowedOrigin(request) !== undefined || isAllowedFormPost(request)) return false;
   const { exchange, scheme, authority } = request;
   const { origin, 'sec-fetch-site': site, 'sec-fetch-dest': destination } = exchange.headers;
   if (site === undefined) return origin !== undefined && origin !== `${scheme}://${authority}`;

@@ -57,7 +57,13 @@ export function tunnelLostError(detail: string): ForwardingError {
 export function describeAppFailure(error: unknown, request: AppRequest | undefined): AppFailure | undefined {
   if (error instanceof HttpStatusError) {
     const headers: HeaderList = Object.entries(error.headers).map(([name, value]) => [name, String(value)]);
-    return { status: error.status, text: `${error.message}\n`, headers, cause: 'unavailable', detail: error.message };
+    return {
+      status: error.status,
+      text: `${error.message}\n`,
+      headers: [...headers, ['Xylem-Outcome', error.status < 500 ? 'denied' : 'unavailable']],
+      cause: 'unavailable',
+      detail: error.message,
+    };
   }
   if (error instanceof ForwardingError) return upstreamFailure(error.status, error.failure, error.message, request);
   if (!(error instanceof NotConnectedError)) return undefined;
@@ -66,7 +72,7 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   if (problem !== undefined) return upstreamFailure(status, error.outcome, `${problem} (${reason})`, request);
   const headers: HeaderList = [['Xylem-Outcome', error.outcome]];
   // A refusal names the node, and its remedy is of no use to an anonymous visitor.
-  const isHidden = request?.published !== undefined && error.outcome === 'denied';
+  const isHidden = request !== undefined && request.admission !== 'sign-in' && error.outcome === 'denied';
   return {
     status,
     text: `${isHidden ? 'Access to this app is restricted. Ask its publisher.' : reason}\n`,
@@ -84,7 +90,7 @@ function upstreamFailure(
 ): AppFailure {
   // Omit the remedy for published apps: their clients are anonymous, and the remedies refer to a policy entry that
   // published apps do not have.
-  const isListed = request !== undefined && request.published === undefined;
+  const isListed = request?.admission === 'sign-in';
   const upstream = isListed ? formatTarget(request.app) : 'the app';
   const remedy = isListed ? REMEDIES[cause] : undefined;
   const text = `Cannot forward the request to ${upstream}: ${detail}.\n${remedy === undefined ? '' : `${remedy}\n`}`;

@@ -6,6 +6,8 @@ import { addCorsHeaders } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import type { AppRequest } from './types.ts';
 import { readAuthorizationKey } from '../../published/keys.ts';
+import { limitPageEncodings } from './manifest-links.ts';
+import { offerFormPostCookie } from './form-posts.ts';
 
 /** Headers that only the root proxy may set. Some apps treat `_` as `-`. */
 const PROXY_HEADER = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/i;
@@ -40,7 +42,7 @@ export function buildAppRequestHeaders(
   { user, assertion }: ForwardedIdentity,
 ): HeaderList {
   const { hostHeader, requestHeaders } = request.app.options ?? {};
-  let headers = removeProxyFields(fields);
+  let headers = limitPageEncodings(removeProxyFields(fields), request);
   if (hostHeader !== undefined) {
     headers = withHeader(headers, 'Host', hostHeader).map(([name, value]) => [
       name,
@@ -69,14 +71,13 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
 /** Returns the headers of a final response to send to the client. */
 export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
-  if (request.published?.keys !== undefined)
-    return [...removeCacheFields(headers), ['Cache-Control', 'private, no-store']];
-  return addCorsHeaders(request.published === undefined ? markPrivate(headers, status) : headers, request);
+  if (request.admission === 'public') return headers;
+  return addCorsHeaders([...markPrivate(headers, status), ...offerFormPostCookie(request)], request);
 }
 
 /** Returns the trailers, or the headers of an interim response, to send to the client. */
 export function buildClientResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
-  const isPublic = request.published !== undefined && request.published.keys === undefined;
+  const isPublic = request.admission === 'public';
   return confineResponseFields(isPublic ? fields : removeCacheFields(fields), request);
 }
 

@@ -1,17 +1,18 @@
-/** Authenticates requests for published hosts that need a key, and turns a share link into a cookie. */
+/** Authenticates the requests that present the key of an app or a published host, and turns a share link into a cookie. */
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { SHARE_LINK_PATH } from '@xylem/api';
+import { PUBLICATION_KEY_PREFIX, isUnambiguousPath, SHARE_LINK_PATH } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import { RateQuota } from '@xylem/base';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { addressLimitKey } from '@xylem/service';
 import type { registry } from '@xylem/wire/registry';
-import { formatSessionCookie, splitCookies } from '../../auth/cookies.ts';
-import { findKey, readAuthorizationKey } from '../../published/keys.ts';
-import { isForbiddenCrossOrigin } from './cors.ts';
+import { formatExpiredCookie, formatSessionCookie } from '../../auth/cookies.ts';
+import { findKey, hasKeyHeader, readAuthorizationKey } from '../../published/keys.ts';
+import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
 import type { AppRequest } from './types.ts';
+import { readAppCookie } from './form-posts.ts';
 
 const WRONG_KEYS = { perSecond: 0.2, burst: 20 };
 const MAX_TRACKED = 10_000;
@@ -25,7 +26,7 @@ history.replaceState(null, '', location.pathname);
 onhashchange = () => location.reload();
 const show = (text) => (document.querySelector('p').textContent = text);
 fetch(location.pathname, { method: 'POST', headers: { 'Xylem-Key': key } }).then(
-  async (response) => (response.ok ? location.replace('/') : show(await response.text())),
+  async (response) => (response.ok ? location.replace(response.headers.get('Xylem-Path') ?? '/') : show(await response.text())),
   () => show('The site cannot be reached. Open the link again.'),
 );`;
 const STYLE =
@@ -49,6 +50,32 @@ export function isShareLink({ path }: AppRequest): boolean {
   return path.split('?', 1)[0] === SHARE_LINK_PATH;
 }
 
+/** Reports whether a request for an app must be admitted by a key. An access token takes precedence. */
+export function presentsKey(request: Pick<AppRequest, 'app' | 'exchange' | 'path'>): boolean {
+  const { headers } = request.exchange;
+  if (headers['xylem-authorization'] !== undefined) return false;
+  return hasKeyHeader(headers) || readAppCookie(request).startsWith(PUBLICATION_KEY_PREFIX);
+}
+
+interface PresentedKey {
+  readonly key: registry.PublicationKey;
+  readonly published: PublishedDial;
+}
+
+/** Throws an HttpStatusError unless every server would read the request's path as the prefix, or as a path below it. */
+function assertWithinPrefix({ path: target, exchange }: AppRequest, prefix: string): void {
+  const path = target.replace(/\?.*/, '');
+  // Some frameworks route by these headers instead of the path.
+  const isOverridden = exchange.fields.some(([name]) => /^x[-_](?:original|rewrite)[-_]ur[il]$/i.test(name));
+  if (isOverridden || !isUnambiguousPath(path))
+    throw new HttpStatusError(
+      400,
+      'This key is limited to a path, so the request must have no dot segments, encoded separators or headers that replace the path.',
+    );
+  if (path !== prefix && !path.startsWith(prefix.endsWith('/') ? prefix : `${prefix}/`))
+    throw new HttpStatusError(403, `This key opens only ${prefix} and the paths below it.`);
+}
+
 export class KeyAuthenticator {
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #byAddress = new RateQuota(WRONG_KEYS, MAX_TRACKED);
@@ -60,9 +87,9 @@ export class KeyAuthenticator {
   }
 
   /** Returns the request's key. Throws an HttpStatusError. */
-  authenticate(request: AppRequest, published: PublishedDial): registry.PublicationKey {
+  authenticate(request: AppRequest): PresentedKey {
     const { headers, fields } = request.exchange;
-    const cookie = splitCookies(headers).own;
+    const cookie = readAppCookie(request);
     const authorization = fields.map(readAuthorizationKey).find(Boolean) ?? '';
     const bearer = /^bearer /i.test(headers.authorization ?? '') ? authorization : '';
     const explicit = String(headers['xylem-key'] ?? '') || bearer;
@@ -74,15 +101,17 @@ export class KeyAuthenticator {
       );
     // git sends credentials only after a Basic challenge, which would hide the message behind a browser's password prompt.
     const scheme = explicit === '' && cookie === '' ? 'Basic' : 'Bearer';
-    return this.#verify(request, published, explicit === '' ? [authorization, cookie] : [explicit], scheme);
+    const presented = this.#verify(request, explicit === '' ? [authorization, cookie] : [explicit], scheme);
+    if (presented.key.pathPrefix !== undefined) assertWithinPrefix(request, presented.key.pathPrefix);
+    return presented;
   }
 
   /** The page reads the key from the fragment and posts it back, so a link preview never presents it. */
-  async serveShareLink(request: AppRequest, published: PublishedDial): Promise<void> {
+  async serveShareLink(request: AppRequest): Promise<void> {
     const { exchange } = request;
     if (exchange.method === 'POST') {
       const secret = String(exchange.headers['xylem-key'] ?? '');
-      const { expiresAtMs } = this.#verify(request, published, [secret], 'Bearer');
+      const { expiresAtMs, pathPrefix = '/' } = this.#verify(request, [secret], 'Bearer').key;
       const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
       await exchange.respond(
         {
@@ -90,6 +119,7 @@ export class KeyAuthenticator {
           reason: undefined,
           headers: [
             ['Set-Cookie', cookie],
+            ['Xylem-Path', pathPrefix],
             ['Cache-Control', 'no-store'],
           ],
         },
@@ -104,16 +134,16 @@ export class KeyAuthenticator {
   }
 
   /** A valid key passes whatever else its address has sent, because the clients of a reverse proxy share one address. */
-  #verify(
-    request: AppRequest,
-    published: PublishedDial,
-    secrets: readonly string[],
-    scheme: 'Basic' | 'Bearer',
-  ): registry.PublicationKey {
+  #verify(request: AppRequest, secrets: readonly string[], scheme: 'Basic' | 'Bearer'): PresentedKey {
     const challenge = { 'WWW-Authenticate': `${scheme} realm="${request.host}"` };
     if (!secrets.some(Boolean)) throw new HttpStatusError(401, MISSING, challenge);
-    const keys = secrets.filter(Boolean).flatMap((secret) => findKey(published, secret) ?? []);
-    const valid = keys.find(({ expiresAtMs }) => expiresAtMs > Date.now());
+    const keys = secrets.filter(Boolean).flatMap((secret) =>
+      request.publications.flatMap((published) => {
+        const key = findKey(published, secret);
+        return key === undefined ? [] : { key, published };
+      }),
+    );
+    const valid = keys.find(({ key }) => key.expiresAtMs > Date.now());
     if (valid !== undefined) return valid;
     const { host, source, clientAddress } = request;
     const permit = this.#byAddress.take(`${host} ${addressLimitKey(clientAddress)}`, performance.now());
@@ -125,9 +155,15 @@ export class KeyAuthenticator {
     const details =
       expired === undefined
         ? { source, cause: 'unknown key' }
-        : { source, cause: 'expired key', publishedKey: expired.name };
+        : { source, cause: 'expired key', publishedKey: expired.key.name };
     if (this.#auditedByHost.take(host, performance.now()).kind === 'granted')
       this.#audit.record({ kind: 'published.refused', outcome: 'denied', actor: 'anonymous', subject: host, details });
-    throw new HttpStatusError(401, INVALID, challenge);
+    // Without the cookie, an app's next request leads to the sign-in page.
+    const maySignIn =
+      request.publications[0]?.at !== host &&
+      secrets.includes(readAppCookie(request)) &&
+      isNavigation(request.exchange);
+    const forget = maySignIn && { 'Set-Cookie': formatExpiredCookie(request.exchange.headers) };
+    throw new HttpStatusError(401, INVALID, { ...challenge, ...forget });
   }
 }

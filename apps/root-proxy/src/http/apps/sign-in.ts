@@ -3,7 +3,7 @@ import { readBody, withDeadline } from '@xylem/net';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
-import { formatExpiredCookie, formatSessionCookie, splitCookies } from '../../auth/cookies.ts';
+import { formatExpiredCookie, formatSessionCookie } from '../../auth/cookies.ts';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
@@ -11,6 +11,7 @@ import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
 import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
 import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
 import type { AppRequest } from './types.ts';
+import { explainCrossSiteRefusal, readAppCookie } from './form-posts.ts';
 
 export interface AppSignInDeps {
   readonly browsers: Pick<BrowserSessions, 'page' | 'seal'>;
@@ -30,18 +31,15 @@ const FORM_TIMEOUT_MS = 30_000;
 
 /** Authenticates a request by its cookie or access token. Rejects with an HttpStatusError. */
 export async function authenticateAppRequest(request: AppRequest, deps: AppSignInDeps): Promise<Session> {
-  const { exchange, host } = request;
+  const { host } = request;
   const authorization = readAuthorization(request);
   if (authorization.kind === 'malformed') throw new HttpStatusError(401, authorization.problem);
   const usesCookie = authorization.kind === 'none';
   const token = usesCookie
-    ? deps.browsers.seal?.decrypt(splitCookies(exchange.headers).own, `cookie ${host}`)
+    ? deps.browsers.seal?.decrypt(readAppCookie(request), `cookie ${host}`)
     : authorization.token;
   if (token === undefined) throw signInRequired(request, deps);
-  if (usesCookie && isForbiddenCrossOrigin(request)) {
-    const remedy = "To allow an origin, add it to corsOrigins in the app's entry in the policy.";
-    throw new HttpStatusError(403, `Cross-site requests to this app are not allowed. ${remedy}`);
-  }
+  if (usesCookie && isForbiddenCrossOrigin(request)) throw new HttpStatusError(403, describeCrossSite(request));
   const session = await deps.sessions.enter(token, host);
   if (session.kind === 'entered') {
     // The agent checks the second factor only when dialling. Requests reuse connections, so each is checked here.
@@ -101,13 +99,18 @@ async function readForm({ exchange }: AppRequest): Promise<URLSearchParams> {
 }
 
 /** Redirects a browser to the sign-in page, and gives other clients instructions. */
-function signInRequired({ exchange, scheme, host, path }: AppRequest, { browsers }: AppSignInDeps): HttpStatusError {
+function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpStatusError {
+  const { exchange, scheme, host, path, publications } = request;
   const { page } = browsers;
   if (page === '')
     return new HttpStatusError(503, 'The sign-in address is not configured. Set root in the registry configuration.');
   if (!isNavigation(exchange)) {
     const remedy = `send an access token (xylem login --print-token): ${TOKEN_HEADER}: Bearer <token>`;
-    return new HttpStatusError(401, `Sign in at ${scheme}://${page}, or ${remedy}`, { 'WWW-Authenticate': 'Bearer' });
+    const isCrossSite = isForbiddenCrossOrigin(request) && path !== APP_SIGN_IN_PATH;
+    // git sends a key only after a Basic challenge, at which a browser would prompt for a password.
+    const mayHaveKey = publications.length > 0 && exchange.headers['sec-fetch-mode'] === undefined;
+    const text = isCrossSite ? describeCrossSite(request) : `Sign in at ${scheme}://${page}, or ${remedy}`;
+    return new HttpStatusError(401, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
   }
   return new HttpStatusError(302, 'Sign in first.', {
     // The URL fragment is never sent to a server.
@@ -119,4 +122,8 @@ function signInRequired({ exchange, scheme, host, path }: AppRequest, { browsers
 /** Formats an origin as browsers do, without the default port. */
 function formatOrigin(scheme: AppRequest['scheme'], page: string): string {
   return URL.parse(`${scheme}://${page}`)?.origin ?? '';
+}
+
+function describeCrossSite(request: AppRequest): string {
+  return `Cross-site requests to this app are not allowed. ${explainCrossSiteRefusal(request)}`;
 }

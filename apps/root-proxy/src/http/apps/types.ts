@@ -8,8 +8,10 @@ export interface AppRequest {
   /** The request target in origin form, such as `/path?query`, or `*`. */
   readonly path: string;
   readonly app: WebApp;
-  /** Set if the app is published and needs no sign-in. */
-  readonly published: PublishedDial | undefined;
+  /** How this request is admitted. An app with keys admits each request either by a key or by a sign-in. */
+  readonly admission: 'public' | 'key' | 'sign-in';
+  /** The publication at the host name, or those that hold the keys of its app. */
+  readonly publications: readonly PublishedDial[];
   /** The app's host name, normalized and without a port. */
   readonly host: string;
   /** The client's Host header. */

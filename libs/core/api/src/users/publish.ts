@@ -22,13 +22,30 @@ export function hashPublicationKey(secret: string): string {
   return hash('sha256', secret);
 }
 
-const newKey = z.strictObject({ name: z.string().max(100), ttlSeconds: z.int().min(0) });
+/** Reports whether every server reads a path as it is written. Some resolve dot segments, or decode separators twice. */
+export function isUnambiguousPath(path: string): boolean {
+  return /^\/[!-~]*$/.test(path) && !/[\\;#?]|\/\/|\/\.(?:\.|\/|$)|%(?:[01].|2[5ef]|3b|5c|c[01]|u)/i.test(path);
+}
+
+const newKey = z.strictObject({
+  name: z.string().max(100),
+  ttlSeconds: z.int().min(0),
+  pathPrefix: z.string().max(200).optional(),
+});
 export type NewPublicationKey = z.output<typeof newKey>;
 
 /** A request to publish a service, unpublish one, or only list them. It is signed as JSON. */
 export const publishRequestSchema = z.union([
-  /** `at` is `25565`, `5353/udp`, `demo.apps.example`, or empty for a free port. `to` is the target to publish. */
-  z.strictObject({ at: z.string().max(100), to: z.string().max(200), key: newKey.optional() }),
+  /**
+   * `at` is `25565`, `5353/udp`, `demo.apps.example`, or empty for a free port. `to` is the target to publish, or empty
+   * for a key of the app at that host name.
+   */
+  z.strictObject({
+    at: z.string().max(100),
+    to: z.string().max(200),
+    key: newKey.optional(),
+    passthrough: z.boolean().optional(),
+  }),
   /** With `key`, only the key of that name is revoked. */
   z.strictObject({ remove: z.string().max(100), key: z.string().max(100).optional() }),
   z.strictObject({}),
@@ -43,7 +60,14 @@ const responseSchema = z.object({
   at: line,
   /** The user's published services. Administrators get those of all users. */
   published: z.array(
-    z.object({ at: line, to: line, user: line, keys: z.array(z.object({ name: line, expiresAt: line })).optional() }),
+    z.object({
+      at: line,
+      to: line,
+      user: line,
+      keys: z.array(z.object({ name: line, expiresAt: line, pathPrefix: line.optional() })).optional(),
+      passthrough: z.boolean().optional(),
+      isApp: z.boolean().optional(),
+    }),
   ),
   /** The new key, if one was requested. */
   secret: line.optional(),

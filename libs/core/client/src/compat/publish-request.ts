@@ -1,4 +1,5 @@
 import { EnrolmentError } from '@xylem/api';
+import type { PublishRequest } from '@xylem/api';
 
 /** A registry up to 0.4 rejects a publish request with `key` as malformed, without a code that says why. */
 export function isKeyFieldUnknown(error: unknown): boolean {
@@ -8,4 +9,12 @@ export function isKeyFieldUnknown(error: unknown): boolean {
     /\bthe body\b/.test(error.message) &&
     !error.message.includes('"key"')
   );
+}
+
+/** Release 0.5 rejects `passthrough` and `pathPrefix` as malformed, and the empty target of an app's key as invalid. */
+export function isUnknownToRelease05(request: PublishRequest, error: unknown): boolean {
+  if (!(error instanceof EnrolmentError) || error.code !== 'invalid' || !('to' in request)) return false;
+  const { to, passthrough, key } = request;
+  if (to === '' && error.message.includes('<node>')) return true;
+  return (passthrough ?? key?.pathPrefix) !== undefined && /\bthe body\b|unrecognized key/i.test(error.message);
 }

@@ -59,15 +59,12 @@ const ca = z.string().refine((text) => text === 'system' || isCertificateBundle(
   error: 'invalid ca; write system, or the CA certificates as PEM (after "ca: |") without a private key',
 });
 
-const origin = checked(
-  'CORS origin',
-  'write a scheme and host without a path, such as https://ui.apps.example',
-  (text) => {
+const origin = (what: string): z.ZodType<string, string> =>
+  checked(what, 'write a scheme and host without a path, such as https://ui.apps.example', (text) => {
     const url = URL.parse(text);
     const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
     return isOrigin && !text.includes('*') ? url.origin : undefined;
-  },
-);
+  });
 
 const headers = z.record(z.string(), z.string()).transform((fields, context) => {
   const entries = Object.entries(fields);
@@ -88,7 +85,13 @@ const appShape = {
   hostHeader: authority('hostHeader').optional(),
   requestHeaders: headers.optional(),
   responseHeaders: headers.optional(),
-  corsOrigins: listOf(origin).optional(),
+  corsOrigins: listOf(origin('CORS origin')).optional(),
+  formPostOrigins: listOf(origin('entry in formPostOrigins')).optional(),
+  formPostPaths: listOf(
+    checked('entry in formPostPaths', 'write a path without a query, such as /saml/acs', (text) =>
+      /^\/[^\s?#]*$/.test(text) ? text : undefined,
+    ),
+  ).optional(),
   rewriteHosts: listOf(authority('entry in rewriteHosts')).optional(),
 };
 
@@ -106,6 +109,11 @@ export const appSchema = z
     }
     if (caText !== undefined && pins !== undefined)
       context.addIssue({ code: 'custom', message: `${name} has both ca and pin; keep one of them` });
+    if (rest.formPostPaths !== undefined && rest.formPostOrigins === undefined)
+      context.addIssue({
+        code: 'custom',
+        message: `${name} has formPostPaths; also name the provider in formPostOrigins`,
+      });
     const options: AppOptions = isHttps ? { ...rest, trust: toTrust(caText, pins) } : rest;
     return Object.keys(options).length === 0 ? target : { ...target, options };
   });

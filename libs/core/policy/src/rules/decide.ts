@@ -1,4 +1,4 @@
-import { isNetworkHost, isNetworkPattern } from '@xylem/base';
+import { formatTarget, isNetworkHost, isNetworkPattern } from '@xylem/base';
 import { formatDatabaseRole, listGrantedRoles } from './databases.ts';
 import type { GrantedRole } from './databases.ts';
 import { formatAccessDuration, formatExpiry, hasRuleExpired } from './expiry.ts';
@@ -8,7 +8,7 @@ import { stricterMfa } from './mfa.ts';
 import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { coversPort, firstPortOutside, includesPort } from './ports.ts';
-import { matchesSubject, resolvePrincipals, listSubjectKeys } from './principals.ts';
+import { isAdmin, matchesSubject, resolvePrincipals, listSubjectKeys } from './principals.ts';
 import type { Principals } from './principals.ts';
 import {
   explainAllow,
@@ -309,17 +309,37 @@ function firstByName(found: Rule | undefined, rule: Rule): Rule {
 /**
  * Whether the user may publish the target at a port or host name of the root cluster. A rule that allows the dial must
  * list that location. Targets that require recording, sealing or a second factor, and the host names of apps, cannot be
- * published.
+ * published. An administrator who may open an app can give it keys.
+ *
+ * @param apps A root proxy receives some apps apart from the policy.
  */
-export function mayPublish(policy: Policy, query: PolicyQuery, at: number | string): boolean {
-  const isTaken = typeof at === 'string' && policy.apps?.has(at) === true;
+export function mayPublish(policy: Policy, query: PolicyQuery, at: number | string, apps = policy.apps): boolean {
+  const appHost = findSharedAppHost(String(at));
+  if (appHost !== undefined) {
+    const app = apps?.get(appHost);
+    const isUpstream = app !== undefined && formatTarget(app) === formatTarget(query);
+    return isUpstream && isAdmin(policy, query.user, query.groups) && admitsVisitors(policy, query);
+  }
+  const isTaken = typeof at === 'string' && apps?.has(at) === true;
   return !isTaken && allowedPublishLocations(policy, query).some((place) => matchesPublishLocation(place, at));
+}
+
+/**
+ * The keys that a user has given an app are a publication of that user at `HOST/USER`. Returns the host name of such a
+ * location, and undefined for any other.
+ */
+export function findSharedAppHost(at: string): string | undefined {
+  return /^(?!\d+\/)([^/]+)\/[a-z0-9-]+$/.exec(at)?.[1];
+}
+
+function admitsVisitors(policy: Policy, query: PolicyQuery): boolean {
+  const { allowed, recordedBy, sealedBy, mfa } = evaluatePolicy(policy, query);
+  return allowed && recordedBy === undefined && sealedBy === undefined && mfa === undefined;
 }
 
 /** Returns the locations at which the user may publish the target. */
 export function allowedPublishLocations(policy: Policy, query: PolicyQuery): readonly PublishLocation[] {
-  const { allowed, recordedBy, sealedBy, mfa } = evaluatePolicy(policy, query);
-  if (!allowed || recordedBy !== undefined || sealedBy !== undefined || mfa !== undefined) return [];
+  if (!admitsVisitors(policy, query)) return [];
   return listMatchingRules(policy, query).flatMap(({ effect, publish = [] }) => (effect === 'allow' ? publish : []));
 }
 

@@ -3,6 +3,7 @@ import type { Target, Delegation } from '@xylem/base';
 import type { AccessEnd } from '@xylem/api';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import {
+  findSharedAppHost,
   decodeAppsWithOptions,
   evaluatePolicy,
   evaluatePolicyForAnyPort,
@@ -71,7 +72,12 @@ export interface DialAccessRequest extends Target {
 
 type PolicyPart = PolicyTexts &
   Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'published' | 'userLoginsDigest'> &
-  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins' | 'approvedRequests' | 'keyedHosts'>>;
+  Partial<
+    Pick<
+      wire.Security,
+      'appsWithOptions' | 'appPins' | 'approvedRequests' | 'keyedHosts' | 'appKeys' | 'passthroughHosts'
+    >
+  >;
 
 /** A target that a user has published for access without a Xylem client. */
 export interface PublishedDial extends DialAccessRequest {
@@ -79,6 +85,8 @@ export interface PublishedDial extends DialAccessRequest {
   readonly at: string;
   /** If present, clients need one of these. */
   readonly keys?: readonly wire.PublicationKey[];
+  /** Whether TLS ends at the node. */
+  readonly passthrough?: true;
 }
 
 /** Time within which agents normally have a policy that this root proxy has received. */
@@ -115,6 +123,7 @@ export class DialAuthorizer {
   #groupsText = '';
   /** Published targets that the policy allows, by public port or host name. */
   #published: ReadonlyMap<string, PublishedDial> = new Map();
+  #byHost: ReadonlyMap<string, readonly PublishedDial[]> = new Map();
   #apps: ReadonlyMap<string, WebApp> = new Map();
   #appsText = '';
   #appPins: readonly wire.AppPin[] = [];
@@ -155,7 +164,8 @@ export class DialAuthorizer {
     if (revision < this.#revision) return false;
     this.#revision = revision;
     this.#version = Number(policyVersion);
-    const groupsText = JSON.stringify([groups, published, update.keyedHosts, userLoginsDigest]);
+    const { keyedHosts = [], appKeys = [], passthroughHosts = [] } = update;
+    const groupsText = JSON.stringify([groups, published, keyedHosts, appKeys, passthroughHosts, userLoginsDigest]);
     this.#appPins = appPins;
     this.approvedRequests = update.approvedRequests ?? [];
     const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
@@ -167,9 +177,11 @@ export class DialAuthorizer {
     this.#changed();
     if (areRulesNew) this.#read(update);
     if (isAppsNew) this.#readApps(appsWithOptions);
-    const keyed =
-      update.keyedHosts?.flatMap(({ published: one, keys }) => (one === undefined ? [] : { ...one, keys })) ?? [];
-    this.#publications = [...published, ...keyed].flatMap(({ target, ...rest }) =>
+    const keyed = [...keyedHosts, ...appKeys].flatMap(({ published: one, keys, pathKeys }) =>
+      one === undefined ? [] : { ...one, keys: [...keys, ...pathKeys] },
+    );
+    const passed = passthroughHosts.map((one) => ({ ...one, passthrough: true as const }));
+    this.#publications = [...published, ...keyed, ...passed].flatMap(({ target, ...rest }) =>
       target === undefined ? [] : { ...target, ...rest },
     );
     this.#checkPublications();
@@ -194,8 +206,10 @@ export class DialAuthorizer {
     this.#changedAt = now();
   }
 
-  #checkPublications(): void {
-    this.#published = new Map(this.#publications.filter((one) => this.#mayPublish(one)).map((one) => [one.at, one]));
+  #checkPublications(candidates = this.#publications): void {
+    const allowed = candidates.filter((one) => this.#mayPublish(one));
+    this.#published = new Map(allowed.map((one) => [one.at, one]));
+    this.#byHost = Map.groupBy(allowed, ({ at }) => findSharedAppHost(at) ?? at);
   }
 
   #read({ policy: text, rules, temporaryRules, labelRules }: PolicyTexts): void {
@@ -217,7 +231,7 @@ export class DialAuthorizer {
 
   /** Removes the published targets whose rule has expired. */
   dropExpiredPublications(): void {
-    this.#published = new Map([...this.#published].filter(([, dial]) => this.#mayPublish(dial)));
+    this.#checkPublications([...this.#published.values()]);
   }
 
   #readApps(appsWithOptions: string): void {
@@ -397,10 +411,15 @@ export class DialAuthorizer {
     return this.#published;
   }
 
+  /** Returns the publication at a host name, or those that hold the keys of its app. */
+  publicationsAt(host: string): readonly PublishedDial[] {
+    return this.#byHost.get(host) ?? [];
+  }
+
   #mayPublish(dial: PublishedDial): boolean {
     // The result is kept, while a node's kind can change. Each dial to a database is refused anyway.
     const question = this.#questionOf({ ...dial, isDatabase: false });
-    return !this.#apps.has(dial.at) && mayPublish(this.#policy, question, parsePort(dial.at) ?? dial.at);
+    return mayPublish(this.#policy, question, parsePort(dial.at) ?? dial.at, this.#apps);
   }
 
   #questionOf({ user, leaf, node, port, isListedNode, isDatabase, userRequest }: DialAccessRequest): PolicyQuery {

@@ -68,13 +68,14 @@ export class YamlText {
     return this.#verify(removeItem(own.text, list, index), path, rest);
   }
 
-  /** Removes a top-level key, if it is there. */
-  delete(key: string): YamlText {
-    const map = this.#document.contents;
-    if (this.get([key]) === undefined || !isMap(map)) return this;
-    const rest = Object.entries(this.#values as object).filter(([each]) => each !== key);
+  /** Removes a key of the mapping at `path`, if it is there. */
+  delete(key: string, path: YamlPath = []): YamlText {
+    const map = this.#nodeAt(path);
+    if (this.get([...path, key]) === undefined || !isMap(map)) return this;
+    const rest = Object.entries(this.get(path) as object).filter(([each]) => each !== key);
+    if (rest.length === 0 && path.length > 0) return this.set(path, {});
     const index = map.items.findIndex((pair) => String(pair.key) === key);
-    return this.#verify(removeItem(this.text, map, index), [], Object.fromEntries(rest));
+    return this.#verify(removeItem(this.text, map, index), path, Object.fromEntries(rest));
   }
 
   /**

@@ -50,7 +50,23 @@ export interface ListNodesResponse {
     | SiteLabelsList
     | undefined;
   /** The signed public addresses of the deployment, as agents receive them with the gossip. */
-  addressStatement?: string | undefined;
+  addressStatement?:
+    | string
+    | undefined;
+  /** Absent if the caller may open no app. */
+  apps?: AccessibleApps | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AccessibleApps {
+  entries: AccessibleApp[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AccessibleApp {
+  host: string;
+  /** The node and port, such as `photos.home:2283`. */
+  address: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -706,6 +722,7 @@ function createBaseListNodesResponse(): ListNodesResponse {
     requestable: undefined,
     extendedLabels: undefined,
     addressStatement: undefined,
+    apps: undefined,
     _unknownFields: {},
   };
 }
@@ -732,6 +749,9 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     }
     if (message.addressStatement !== undefined) {
       writer.uint32(106).string(message.addressStatement);
+    }
+    if (message.apps !== undefined) {
+      AccessibleApps.encode(message.apps, writer.uint32(114).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -813,6 +833,14 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
             message.addressStatement = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.apps = AccessibleApps.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -851,6 +879,163 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
       ? SiteLabelsList.fromPartial(object.extendedLabels)
       : undefined;
     message.addressStatement = object.addressStatement ?? undefined;
+    message.apps = (object.apps !== undefined && object.apps !== null)
+      ? AccessibleApps.fromPartial(object.apps)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseAccessibleApps(): AccessibleApps {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const AccessibleApps: MessageFns<AccessibleApps> = {
+  encode(message: AccessibleApps, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      AccessibleApp.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AccessibleApps {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAccessibleApps();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(AccessibleApp.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AccessibleApps>, I>>(base?: I): AccessibleApps {
+    return AccessibleApps.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AccessibleApps>, I>>(object: I): AccessibleApps {
+    const message = createBaseAccessibleApps();
+    message.entries = object.entries?.map((e) => AccessibleApp.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseAccessibleApp(): AccessibleApp {
+  return { host: "", address: "", _unknownFields: {} };
+}
+
+export const AccessibleApp: MessageFns<AccessibleApp> = {
+  encode(message: AccessibleApp, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.address !== "") {
+      writer.uint32(18).string(message.address);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AccessibleApp {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAccessibleApp();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AccessibleApp>, I>>(base?: I): AccessibleApp {
+    return AccessibleApp.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AccessibleApp>, I>>(object: I): AccessibleApp {
+    const message = createBaseAccessibleApp();
+    message.host = object.host ?? "";
+    message.address = object.address ?? "";
     return message;
   },
 };

@@ -305,6 +305,12 @@ export interface Publication {
   /** Whether clients need a key. It stays true when the last key is revoked. */
   requiresKey: boolean;
   keys: PublicationKey[];
+  /** Whether TLS ends at the node. */
+  passthrough?:
+    | boolean
+    | undefined;
+  /** Whether these are keys of an app, which also admits signed-in users. */
+  isApp?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -312,6 +318,8 @@ export interface PublicationKey {
   name: string;
   /** In RFC 3339 format. */
   expiresAt: string;
+  /** The key opens only this path and those below it. */
+  pathPrefix?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -334,6 +342,8 @@ export interface PublishRequest {
   /** As in Publication. Empty selects a free port. */
   at: string;
   to: string;
+  /** Routes a host name's TLS connections to the node without decrypting them. Release 0.5 ignores this, so check the response. */
+  passthrough?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -362,10 +372,13 @@ export interface UnpublishResponse {
 export interface CreatePublicationKeyRequest {
   /** As in Publication. */
   at: string;
+  /** Empty if `at` is the host name of an app, for which only administrators may create keys. */
   to: string;
   name: string;
   /** The lifetime, at most 366 days. 0 selects 90 days. */
   ttlSeconds: number;
+  /** Limits the key to this path and those below it. Release 0.5 ignores this, so check the response. */
+  pathPrefix?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3432,7 +3445,16 @@ export const ListRequestableNodesResponse: MessageFns<ListRequestableNodesRespon
 };
 
 function createBasePublication(): Publication {
-  return { at: "", to: "", user: "", requiresKey: false, keys: [], _unknownFields: {} };
+  return {
+    at: "",
+    to: "",
+    user: "",
+    requiresKey: false,
+    keys: [],
+    passthrough: undefined,
+    isApp: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const Publication: MessageFns<Publication> = {
@@ -3451,6 +3473,12 @@ export const Publication: MessageFns<Publication> = {
     }
     for (const v of message.keys) {
       PublicationKey.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.passthrough !== undefined) {
+      writer.uint32(48).bool(message.passthrough);
+    }
+    if (message.isApp !== undefined) {
+      writer.uint32(56).bool(message.isApp);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3516,6 +3544,22 @@ export const Publication: MessageFns<Publication> = {
             message.keys.push(PublicationKey.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.passthrough = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isApp = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3546,12 +3590,14 @@ export const Publication: MessageFns<Publication> = {
     message.user = object.user ?? "";
     message.requiresKey = object.requiresKey ?? false;
     message.keys = object.keys?.map((e) => PublicationKey.fromPartial(e)) || [];
+    message.passthrough = object.passthrough ?? undefined;
+    message.isApp = object.isApp ?? undefined;
     return message;
   },
 };
 
 function createBasePublicationKey(): PublicationKey {
-  return { name: "", expiresAt: "", _unknownFields: {} };
+  return { name: "", expiresAt: "", pathPrefix: undefined, _unknownFields: {} };
 }
 
 export const PublicationKey: MessageFns<PublicationKey> = {
@@ -3561,6 +3607,9 @@ export const PublicationKey: MessageFns<PublicationKey> = {
     }
     if (message.expiresAt !== "") {
       writer.uint32(18).string(message.expiresAt);
+    }
+    if (message.pathPrefix !== undefined) {
+      writer.uint32(26).string(message.pathPrefix);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3602,6 +3651,14 @@ export const PublicationKey: MessageFns<PublicationKey> = {
             message.expiresAt = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.pathPrefix = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3629,6 +3686,7 @@ export const PublicationKey: MessageFns<PublicationKey> = {
     const message = createBasePublicationKey();
     message.name = object.name ?? "";
     message.expiresAt = object.expiresAt ?? "";
+    message.pathPrefix = object.pathPrefix ?? undefined;
     return message;
   },
 };
@@ -3800,7 +3858,7 @@ export const ListPublicationsResponse: MessageFns<ListPublicationsResponse> = {
 };
 
 function createBasePublishRequest(): PublishRequest {
-  return { at: "", to: "", _unknownFields: {} };
+  return { at: "", to: "", passthrough: undefined, _unknownFields: {} };
 }
 
 export const PublishRequest: MessageFns<PublishRequest> = {
@@ -3810,6 +3868,9 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     }
     if (message.to !== "") {
       writer.uint32(18).string(message.to);
+    }
+    if (message.passthrough !== undefined) {
+      writer.uint32(24).bool(message.passthrough);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3851,6 +3912,14 @@ export const PublishRequest: MessageFns<PublishRequest> = {
             message.to = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.passthrough = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3878,6 +3947,7 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     const message = createBasePublishRequest();
     message.at = object.at ?? "";
     message.to = object.to ?? "";
+    message.passthrough = object.passthrough ?? undefined;
     return message;
   },
 };
@@ -4126,7 +4196,7 @@ export const UnpublishResponse: MessageFns<UnpublishResponse> = {
 };
 
 function createBaseCreatePublicationKeyRequest(): CreatePublicationKeyRequest {
-  return { at: "", to: "", name: "", ttlSeconds: 0, _unknownFields: {} };
+  return { at: "", to: "", name: "", ttlSeconds: 0, pathPrefix: undefined, _unknownFields: {} };
 }
 
 export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest> = {
@@ -4142,6 +4212,9 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
     }
     if (message.ttlSeconds !== 0) {
       writer.uint32(32).uint32(message.ttlSeconds);
+    }
+    if (message.pathPrefix !== undefined) {
+      writer.uint32(42).string(message.pathPrefix);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4199,6 +4272,14 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
             message.ttlSeconds = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.pathPrefix = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4228,6 +4309,7 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
     message.to = object.to ?? "";
     message.name = object.name ?? "";
     message.ttlSeconds = object.ttlSeconds ?? 0;
+    message.pathPrefix = object.pathPrefix ?? undefined;
     return message;
   },
 };

@@ -352,6 +352,10 @@ export interface Security {
   published: Published[];
   /** The host names that need a key. `published` leaves them out, because older root proxies would serve them to anyone. */
   keyedHosts: KeyedHost[];
+  /** The keys of apps. `at` is the app's host name, a slash, and a tag for the user who created the keys. */
+  appKeys: KeyedHost[];
+  /** The host names whose TLS ends at the node. `published` leaves them out, because older root proxies would end it. */
+  passthroughHosts: Published[];
   /** The apps that use HTTPS or options, as JSON. `policy` leaves them out, so that older root proxies can still read it. */
   appsWithOptions: string;
   appPins: AppPin[];
@@ -476,6 +480,8 @@ export interface Published {
 export interface KeyedHost {
   published?: Published | undefined;
   keys: PublicationKey[];
+  /** The keys with a path prefix. `keys` leaves them out, because older root proxies would ignore the prefix. */
+  pathKeys: PublicationKey[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -485,6 +491,8 @@ export interface PublicationKey {
   hash: string;
   /** Unix time. */
   expiresAtMs: number;
+  /** The key opens only this path and those below it. */
+  pathPrefix?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3438,6 +3446,8 @@ function createBaseSecurity(): Security {
     browserKeys: undefined,
     published: [],
     keyedHosts: [],
+    appKeys: [],
+    passthroughHosts: [],
     appsWithOptions: "",
     appPins: [],
     temporaryRules: undefined,
@@ -3495,6 +3505,12 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.keyedHosts) {
       KeyedHost.encode(v!, writer.uint32(98).fork()).join();
+    }
+    for (const v of message.appKeys) {
+      KeyedHost.encode(v!, writer.uint32(106).fork()).join();
+    }
+    for (const v of message.passthroughHosts) {
+      Published.encode(v!, writer.uint32(114).fork()).join();
     }
     if (message.appsWithOptions !== "") {
       writer.uint32(162).string(message.appsWithOptions);
@@ -3638,6 +3654,22 @@ export const Security: MessageFns<Security> = {
             message.keyedHosts.push(KeyedHost.decode(reader, reader.uint32()));
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.appKeys.push(KeyedHost.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.passthroughHosts.push(Published.decode(reader, reader.uint32()));
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -3762,6 +3794,8 @@ export const Security: MessageFns<Security> = {
       : undefined;
     message.published = object.published?.map((e) => Published.fromPartial(e)) || [];
     message.keyedHosts = object.keyedHosts?.map((e) => KeyedHost.fromPartial(e)) || [];
+    message.appKeys = object.appKeys?.map((e) => KeyedHost.fromPartial(e)) || [];
+    message.passthroughHosts = object.passthroughHosts?.map((e) => Published.fromPartial(e)) || [];
     message.appsWithOptions = object.appsWithOptions ?? "";
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
     message.temporaryRules = object.temporaryRules ?? undefined;
@@ -4555,7 +4589,7 @@ export const Published: MessageFns<Published> = {
 };
 
 function createBaseKeyedHost(): KeyedHost {
-  return { published: undefined, keys: [], _unknownFields: {} };
+  return { published: undefined, keys: [], pathKeys: [], _unknownFields: {} };
 }
 
 export const KeyedHost: MessageFns<KeyedHost> = {
@@ -4565,6 +4599,9 @@ export const KeyedHost: MessageFns<KeyedHost> = {
     }
     for (const v of message.keys) {
       PublicationKey.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.pathKeys) {
+      PublicationKey.encode(v!, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4606,6 +4643,14 @@ export const KeyedHost: MessageFns<KeyedHost> = {
             message.keys.push(PublicationKey.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.pathKeys.push(PublicationKey.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4635,12 +4680,13 @@ export const KeyedHost: MessageFns<KeyedHost> = {
       ? Published.fromPartial(object.published)
       : undefined;
     message.keys = object.keys?.map((e) => PublicationKey.fromPartial(e)) || [];
+    message.pathKeys = object.pathKeys?.map((e) => PublicationKey.fromPartial(e)) || [];
     return message;
   },
 };
 
 function createBasePublicationKey(): PublicationKey {
-  return { name: "", hash: "", expiresAtMs: 0, _unknownFields: {} };
+  return { name: "", hash: "", expiresAtMs: 0, pathPrefix: undefined, _unknownFields: {} };
 }
 
 export const PublicationKey: MessageFns<PublicationKey> = {
@@ -4653,6 +4699,9 @@ export const PublicationKey: MessageFns<PublicationKey> = {
     }
     if (message.expiresAtMs !== 0) {
       writer.uint32(25).double(message.expiresAtMs);
+    }
+    if (message.pathPrefix !== undefined) {
+      writer.uint32(34).string(message.pathPrefix);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4702,6 +4751,14 @@ export const PublicationKey: MessageFns<PublicationKey> = {
             message.expiresAtMs = reader.double();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.pathPrefix = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4730,6 +4787,7 @@ export const PublicationKey: MessageFns<PublicationKey> = {
     message.name = object.name ?? "";
     message.hash = object.hash ?? "";
     message.expiresAtMs = object.expiresAtMs ?? 0;
+    message.pathPrefix = object.pathPrefix ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,117 @@
+/** Checks what a browser needs in order to open an app: its DNS name, its certificate and its upstream. */
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { get } from 'node:http';
+import type { IncomingMessage } from 'node:http';
+import { join } from 'node:path';
+import { connect } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { ACCESS_TOKEN_FILE } from '@xylem/api';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { openTls, parseHostPort, readBody, withDeadline } from '@xylem/net';
+import type { admin } from '@xylem/wire/admin';
+import { identityFiles, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import type { Finding } from '@xylem/client/terminal/finding';
+
+type Result = Omit<Finding, 'what'>;
+
+const TIMEOUT_MS = 15_000;
+const MAX_ERROR_BYTES = 4_096;
+
+/**
+ * @param root The deployment's public address.
+ * @param login Without one, no request is sent to the app.
+ */
+export async function checkApp(
+  app: admin.App,
+  root: string,
+  login: ClientConfig | undefined,
+): Promise<readonly Finding[]> {
+  const checks = {
+    dns: checkDns(app.host, root),
+    certificate: checkCertificate(app, root),
+    upstream: checkUpstream(app, login),
+  };
+  return Promise.all(
+    Object.entries(checks).map(async ([what, check]) => {
+      const { state, text } = await check.catch((error: unknown) => warn(`not checked: ${errorMessage(error)}`));
+      return { state, what, text: escapeUnprintable(text) };
+    }),
+  );
+}
+
+function warn(text: string): Result {
+  return { state: 'warn', text };
+}
+
+async function checkDns(host: string, root: string): Promise<Result> {
+  const server = parseHostPort(root)?.host;
+  if (server === undefined) return warn("not checked, because root is not set in the registry's configuration");
+  const resolve = async (name: string): Promise<readonly string[]> => {
+    const found = await withDeadline(
+      lookup(name, { all: true }).catch(() => []),
+      TIMEOUT_MS,
+    );
+    return found?.map(({ address }) => address) ?? [];
+  };
+  const [actual, wanted] = await Promise.all([resolve(host), resolve(server)]);
+  const others = actual.filter((address) => !wanted.includes(address));
+  const remedy = `at your DNS provider, point it to ${wanted.join(' and ') || server}`;
+  if (actual.length === 0) return warn(`${host} does not resolve here; ${remedy}`);
+  if (others.length === 0) return { state: 'ok', text: `${host} points to the server` };
+  return warn(`${host} points to ${others.join(' and ')}, but ${server} does not; unless that is your CDN, ${remedy}`);
+}
+
+function connectToRoot(address: string, options: ConnectionOptions): Promise<TLSSocket> {
+  const route = { address, proxy: proxyTo(address), timeoutMs: TIMEOUT_MS };
+  return openTls(route, (socket) => connect({ ...options, socket, ALPNProtocols: ['http/1.1'] }));
+}
+
+async function checkCertificate(
+  { host, certificateState, certificateProblem }: admin.App,
+  root: string,
+): Promise<Result> {
+  if (certificateState === 'issued') return { state: 'ok', text: 'issued through ACME' };
+  if (certificateState === 'failed') return warn(certificateProblem);
+  if (certificateState === 'pending') return warn(`not issued yet; check again with: xylem apps show ${host}`);
+  // Nothing is sent on this connection.
+  const socket = await connectToRoot(root, { servername: host, rejectUnauthorized: false });
+  socket.destroy();
+  if (socket.authorized) return { state: 'ok', text: 'trusted by this machine' };
+  return warn(
+    'browsers will warn about it; on the server, run xylem server --acme EMAIL --port 443, or add the name to web.cert',
+  );
+}
+
+async function checkUpstream(
+  { host, upstream, upstreamProblem }: admin.App,
+  login: ClientConfig | undefined,
+): Promise<Result> {
+  if (login === undefined)
+    return warn(
+      upstreamProblem || `${upstream} was not tried; for that, run xylem apps show ${host} where you are logged in`,
+    );
+  const {
+    root: [address = ''],
+    identityDir,
+    domain,
+  } = login;
+  const token = readFileSync(join(identityDir, ACCESS_TOKEN_FILE), 'utf8').trim();
+  const socket = await connectToRoot(address, { servername: domain, ca: readFileSync(identityFiles(identityDir).ca) });
+  try {
+    const headers = { Host: host, 'Xylem-Authorization': `Bearer ${token}` };
+    const request = get({ createConnection: () => socket, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const [response] = (await once(
+      request.on('error', () => undefined),
+      'response',
+    )) as [IncomingMessage];
+    if (response.headers['xylem-outcome'] === undefined)
+      return { state: 'ok', text: `${upstream} answers with status ${response.statusCode}` };
+    const body = await readBody(response, MAX_ERROR_BYTES, () => new Error('the response is too long'));
+    return warn(upstreamProblem || String(body).trim().replaceAll('\n', ' '));
+  } finally {
+    socket.destroy();
+  }
+}

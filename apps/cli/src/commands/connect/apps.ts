@@ -1,0 +1,195 @@
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { escapeUnprintable, foldHostName } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { selectAdminDirectory } from '@xylem/client/admin/admin-route';
+import {
+  addClientCommand,
+  addCommandGroup,
+  adminFlags,
+  append,
+  connectionFlags,
+  printFromRegistry,
+  withAdminOptions,
+} from '@xylem/client/options/common';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatFinding } from '@xylem/client/terminal/finding';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { withProgress } from '@xylem/client/terminal/progress';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { checkApp } from './app-checks.ts';
+import { publish, unpublish } from './publish.ts';
+import type { PublishFlags } from './publish.ts';
+
+const CERTIFICATE_WAIT_MS = 45_000;
+const POLL_MS = 1_000;
+const MAX_NAMED_USERS = 10;
+
+/** The flags for the keys of an app's entry in the policy. */
+const APP_OPTIONS = {
+  formPostOrigins: [
+    '--form-post-origin <origin>',
+    "identity provider that may post the app's own login form (repeatable)",
+  ],
+  formPostPaths: [
+    '--form-post-path <path>',
+    'accept that form only here, also if the provider hides its origin (repeatable)',
+  ],
+  corsOrigins: ['--cors-origin <origin>', 'origin whose pages may call the app as the user (repeatable)'],
+  hostHeader: ['--host-header <host>', 'Host header to send to the app'],
+  pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
+  protocol: ['--protocol <http1|http2>', 'HTTP version towards the app'],
+} as const;
+
+const EXAMPLES = `
+Examples:
+  xylem apps add photos.example.com photos.home:2283            users sign in, and the policy decides who may
+  xylem apps set photos.example.com --allow group:family        let a group open it
+  xylem apps share photos.example.com --for 7d                  print a link for a guest
+  xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;
+
+/** Registers `xylem apps`. */
+export function addAppsCommand(program: Command, terminal: Terminal): void {
+  const group = addCommandGroup(program, 'apps', 'give web apps a host name, with sign-in or a share link').addHelpText(
+    'after',
+    EXAMPLES,
+  );
+  const add = (
+    usage: string,
+    description: string,
+    run: (registry: Registry, self: Command) => Promise<string>,
+  ): Command => {
+    const command = withAdminOptions(group.command(usage))
+      .description(description)
+      .option(...JSON_OPTION);
+    return command.action(() => printFromRegistry(terminal, command, (registry) => run(registry, command)));
+  };
+  const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
+  withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
+  add('ls', 'list the apps; xylem ls shows those that you may open', listApps);
+  add('show <host>', 'check an app, and show its options, users and keys', (registry, self) =>
+    showApp(registry, self, 0),
+  );
+  withAppOptions(add('set <host> [node.site:port]', 'change an app; another node or port revokes its keys', put))
+    .option('--disallow <user|group:name>', 'undo an --allow (repeatable)', append)
+    .option('--unset <option>', 'remove an option by the name that show prints (repeatable)', append);
+  add('rm <host>', 'remove an app and revoke its keys', async ({ channel, deadlineMs }, self) => {
+    const host = readHost(self);
+    const { change } = await channel.unary(AdminService.removeApp, { host }, deadlineMs);
+    reportChange(change, terminal);
+    return self.opts<JsonFlag>().json === true
+      ? formatJsonOutput({ host, revokedKeys: change?.revokedKeys })
+      : `removed the app ${host}\n`;
+  });
+  addClientCommand(group, 'share <host>', 'print a share link and key, which open the app without a sign-in')
+    .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
+    .option('--name <name>', 'name of the key in lists and the audit log (default: generated)')
+    .option('--path <prefix>', 'limit the key to this path and those below it')
+    .option(...JSON_OPTION)
+    .action(async (_: string, flags: PublishFlags & { readonly name?: string }, self: Command) => {
+      const [at, key] = [readHost(self), flags.name ?? `link-${randomBytes(3).toString('hex')}`];
+      terminal.out(await publish(loadClientConfig(connectionFlags(self)), { at, to: '' }, { ...flags, key }));
+      if (flags.json !== true) terminal.out(`To revoke it: xylem apps unshare ${at} ${key}\n`);
+    });
+  addClientCommand(group, 'unshare <host> <key>', 'revoke a key by its name, and close its connections').action(
+    async (_: string, key: string, _flags: unknown, self: Command) =>
+      terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), readHost(self), key)),
+  );
+}
+
+function withAppOptions(command: Command): Command {
+  command.option('--allow <user|group:name>', 'add a rule that lets them open the app (repeatable)', append);
+  for (const [flags, description] of Object.values(APP_OPTIONS)) command.option(flags, description, append);
+  return command;
+}
+
+/** Also accepts the URL that the commands print. */
+function readHost({ args: [text = ''] }: Command): string {
+  return foldHostName(/^https?:\/\/([^/:]+)(?::\d+)?\/?$/i.exec(text)?.[1] ?? text);
+}
+
+async function putApp(registry: Registry, self: Command, terminal: Terminal): Promise<string> {
+  const { allow = [], disallow = [], unset = [], ...flags } = self.opts<Partial<Record<string, string[]>>>();
+  const given = Object.entries(APP_OPTIONS).flatMap(([name, [usage]]) => {
+    const values = flags[new Option(usage).attributeName()];
+    return values === undefined ? [] : { name, values };
+  });
+  const options = [...unset.map((name) => ({ name, values: [] })), ...given];
+  const request = {
+    host: readHost(self),
+    upstream: self.args[1] ?? '',
+    options,
+    allow,
+    disallow,
+    isUpdate: self.name() === 'set',
+  };
+  if (request.upstream === '' && options.length + allow.length + disallow.length === 0)
+    throw new CommandError(STATUS.usage, 'nothing to change; see: xylem apps set --help');
+  reportChange((await registry.channel.unary(AdminService.putApp, request, registry.deadlineMs)).change, terminal);
+  return showApp(registry, self, CERTIFICATE_WAIT_MS);
+}
+
+/** Throws a CommandError if the change must be made in files. */
+function reportChange(change: admin.AppChange | undefined, terminal: Terminal): void {
+  const { managedBy = '', lines = [], revokedKeys = [], warnings = [] } = change ?? {};
+  if (managedBy !== '') {
+    const cause = `nothing was changed, because files manage the policy (owner: ${managedBy}); make this change there, and run xylem apply:`;
+    throw new CommandError(STATUS.failed, [cause, ...lines].map(escapeUnprintable).join('\n'));
+  }
+  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  if (revokedKeys.length > 0) terminal.note(`revoked its keys: ${escapeUnprintable(revokedKeys.join(', '))}\n`);
+}
+
+async function listApps({ channel, deadlineMs }: Registry, self: Command): Promise<string> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listApps, page, deadlineMs));
+  const apps = pages.flatMap((page) => page.apps);
+  if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ apps });
+  if (apps.length === 0) return 'there are no apps; add one: xylem apps add HOST NODE.SITE:PORT\n';
+  const rows = apps.map(({ host, url, upstream, keys, upstreamProblem, certificateProblem }) => [
+    url,
+    upstream,
+    String(keys.filter(({ isValid }) => isValid).length),
+    upstreamProblem + certificateProblem === '' ? '' : `has a problem; see: xylem apps show ${host}`,
+  ]);
+  return `${formatColumns([['URL', 'UPSTREAM', 'KEYS', ''], ...rows.map((row) => row.map(escapeUnprintable))]).join('\n')}\n`;
+}
+
+/** @param waitMs How long to wait for a certificate that is being ordered. */
+async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs: number): Promise<string> {
+  const deadline = performance.now() + waitMs;
+  const fetchSettled = async (): Promise<admin.GetAppResponse> => {
+    const response = await channel.unary(AdminService.getApp, { host: readHost(self) }, deadlineMs);
+    const isPending = response.app?.certificateState === 'pending' && performance.now() < deadline;
+    return isPending ? sleep(POLL_MS).then(fetchSettled) : response;
+  };
+  const { app, root, users, userCount } = await withProgress('waiting for the certificate', fetchSettled());
+  if (app === undefined) throw new CommandError(STATUS.protocol, 'the registry did not describe the app');
+  const login =
+    selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
+  const findings = await checkApp(app, root, login);
+  if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ ...app, users, userCount, findings });
+  const more = userCount > MAX_NAMED_USERS ? ` and ${userCount - MAX_NAMED_USERS} more` : '';
+  const nobody = `nobody; to add someone: xylem apps set ${app.host} --allow USER`;
+  const lines = [
+    `${app.url} leads to ${app.upstream}`,
+    `may sign in: ${userCount === 0 ? nobody : users.slice(0, MAX_NAMED_USERS).join(', ')}${more}`,
+    ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
+    ...app.keys.map(describeKey),
+  ];
+  return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;
+}
+
+function describeKey({ name, user, pathPrefix, expiresAt, isValid }: admin.AppKey): string {
+  const ended =
+    Date.parse(expiresAt) > Date.now()
+      ? `suspended, because the policy no longer lets ${user} share the app`
+      : `expired ${expiresAt}`;
+  return `key ${name}${pathPrefix === '' ? '' : ` for ${pathPrefix}`}, by ${user}: ${isValid ? `until ${expiresAt}` : ended}`;
+}

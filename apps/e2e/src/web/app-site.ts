@@ -1,0 +1,68 @@
+/** A deployment whose administrator adds web apps, with the node `app.berlin`. */
+import assert from 'node:assert/strict';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { EVENT } from '@xylem/service';
+import { freeAddress } from '@xylem/testkit';
+import type { Browser, Page } from 'playwright-core';
+
+export const APP_POLICY = `# Who runs this place
+admins: [tester]
+rules:
+  - { name: all, allow: [tester], sites: ['*'], nodes: ['*'], publish: ['*.localhost', '*.test'] } # everything
+`;
+
+export interface AppSite {
+  readonly deployment: JoinedDeployment;
+  readonly port: number;
+  /** Runs `xylem` as the administrator, and resolves with its output and errors. */
+  readonly xylem: (line: string, status?: number) => Promise<string>;
+  /** Opens an app in a new browser profile, by signing in or with a new share link. */
+  readonly enter: (browser: Browser, host: string, by: 'sign-in' | 'link') => Promise<Page>;
+}
+
+/** @param ports The local ports behind ports 80, 81 and so on of the node. */
+export async function startAppSite(...ports: readonly number[]): Promise<AppSite> {
+  const root = await freeAddress();
+  const port = Number(root.split(':')[1]);
+  const registry = { keys: { root }, env: {} };
+  const deployment = await JoinedDeployment.create({
+    certificateTtlMs: 3_600_000,
+    policy: APP_POLICY,
+    isAudited: true,
+    registry,
+  });
+  await deployment.startRegistry();
+  await deployment.startProxy('p1', root);
+  await deployment.joinAgent('berlin', 'a1', root);
+  const nodes = [
+    { name: 'app', ports: ports.map((local, index) => ({ port: 80 + index, address: `127.0.0.1:${local}` })) },
+  ];
+  await deployment.startAgent('berlin', 'a1', root, { keys: { nodes } });
+  await deployment.recorder.until('a tunnel', () => deployment.recorder.events(EVENT.claimRecorded)[0], 120_000);
+  const xylem: AppSite['xylem'] = async (line, expected = 0) => {
+    const { status, out, err } = await deployment.xylem([
+      ...line.split(' '),
+      '--root',
+      root,
+      '--identity-dir',
+      deployment.userDir,
+    ]);
+    assert.equal(status, expected, `${line}: ${out}${err}`);
+    return out + err;
+  };
+  const enter: AppSite['enter'] = async (browser, host, by) => {
+    const page = await browser.newPage({ ignoreHTTPSErrors: true });
+    page.setDefaultTimeout(120_000);
+    const origin = `https://${host}:${port}`;
+    const link = by === 'link' ? /https:\S+#\S+/.exec(await xylem(`apps share ${host} --for 7d`))?.[0] : undefined;
+    await page.goto(link ?? origin, { waitUntil: 'commit' });
+    if (by === 'sign-in') {
+      await page.locator('[autocomplete^=username]').fill('tester');
+      await page.locator('[type=password]').fill('a long password');
+      await page.keyboard.press('Enter');
+    }
+    await page.waitForURL((url) => url.origin === origin && !url.pathname.startsWith('/.xylem/'));
+    return page;
+  };
+  return { deployment, port, xylem, enter };
+}

@@ -1,0 +1,177 @@
+/** `xylem apps`, with curl and Chromium, and TLS passthrough to nginx. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { freeAddress, guardChild, installDebianPackages, programPath } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { APP_POLICY, startAppSite } from './app-site.ts';
+
+const LIMIT = { timeout: 180_000 };
+const HOST = 'photos.localhost';
+const seen = [];
+let site, browser, tlsPort;
+
+/** It also plays other sites, whose page `/form` posts to the app. */
+const app = createServer(({ url, method, headers }, response) => {
+  seen.push({ url, ...headers });
+  const { pathname, searchParams } = new URL(url, 'http://app');
+  if (pathname === '/manifest.json') return void response.end('{"name":"Photos"}');
+  const form = `<form method=post action="${searchParams.get('to')}"><button>Send</button></form>`;
+  const page = `<link rel="manifest" href="/manifest.json"><body>${pathname === '/form' ? form : `${method} ${url}`}`;
+  const policy = searchParams.get('policy') ?? 'origin';
+  response.writeHead(200, { 'content-type': 'text/html', 'content-encoding': 'gzip', 'referrer-policy': policy });
+  response.end(gzipSync(page));
+});
+const url = (path = '', host = HOST) => `https://${host}:${site.port}${path}`;
+const curl = (...args) =>
+  programOutput('curl', ['-sSk', '--compressed', '--path-as-is', '--noproxy', '*', '-w', ' %{http_code}', ...args]);
+const share = async (flags) =>
+  `-HXylem-Key: ${JSON.parse(await site.xylem(`apps share ${HOST} --json ${flags}`)).key.secret}`;
+
+before(
+  async () => {
+    await once(app.listen(0, '127.0.0.1'), 'listening');
+    tlsPort = Number((await freeAddress()).split(':')[1]);
+    [site, browser] = await Promise.all([startAppSite(app.address().port, tlsPort), openBrowser()]);
+    const added = await site.xylem(
+      `apps add ${HOST} app.berlin:80 --form-post-origin http://idp.localhost:${app.address().port}`,
+    );
+    assert.match(added, /^https:\/\/photos\.localhost:\d+ leads to app\.berlin:80\nmay sign in: tester\n/);
+    assert.match(added, /^warn +certificate: browsers will warn.*\nok +upstream: .* status 200$/m);
+  },
+  { timeout: 600_000 },
+);
+after(async () => {
+  await Promise.all([browser.close(), site.deployment.close()]);
+  app.close();
+});
+
+test('an app is listed, leaves the rest of the policy alone, and explains what is wrong', LIMIT, async () => {
+  const { xylem } = site;
+  assert.match(await xylem('ls'), /^https:\/\/photos\.localhost:\d+ +app\.berlin:80$/m);
+  assert.match(await xylem(`apps add ${HOST} app.berlin:81`, 1), /already an app; .*xylem apps set/);
+  assert.match(await xylem('apps add down.localhost app.berlin:81 --allow group:family'), /warn +upstream: .*refused/);
+  assert.match(await xylem('policy get'), /group:family/);
+  await xylem('apps rm down.localhost');
+  assert.ok((await xylem('policy get')).includes(`${APP_POLICY}apps:\n  ${HOST}:\n`));
+});
+
+test('A257: a key stays within its path, yields no identity, and ends with its upstream', LIMIT, async () => {
+  const key = await share('--name hook --path /hooks');
+  assert.match(await curl(key, url('/hooks/push?to=../x')), / 200$/);
+  assert.deepEqual(
+    Object.keys(seen.at(-1)).filter((name) => name.startsWith('xylem')),
+    [],
+  );
+  const requests = seen.length;
+  for (const path of ['/', '/hooksx', '/HOOKS', '/?/hooks']) assert.match(await curl(key, url(path)), / 403$/);
+  for (const rest of ['../a', '%2e%2e/a', '..;/a', 'a%2F..', 'a%5c', '%252e', '..\\a', '/a', './a'])
+    assert.match(await curl(key, url(`/hooks/${rest}`)), / 400$/, rest);
+  assert.match(await curl(key, '-HX-Original-URL: /admin', url('/hooks')), / 400$/);
+  assert.match(await curl(url('/hooks')), / 401$/);
+  assert.equal(seen.length, requests);
+  assert.match(await site.xylem('access report'), /key hook .* photos\.localhost\/hooks/);
+  assert.match(await site.xylem(`apps set ${HOST} app.berlin:81`), /revoked its keys: hook/);
+  await site.xylem(`apps set ${HOST} app.berlin:80`);
+  assert.match(await curl(key, url('/hooks')), / 401$/);
+});
+
+test('A258: only a named origin can post a form, and only in a browser that is admitted', LIMIT, async () => {
+  const post = async (page, from, path = '/acs', policy = 'origin') => {
+    await page.goto(`http://${from}.localhost:${app.address().port}/form?to=${url(path)}&policy=${policy}`);
+    const [response] = await Promise.all([page.waitForResponse(url(path)), page.getByText('Send').click()]);
+    await page.waitForURL(url(path));
+    return response.ok();
+  };
+  const pages = [await site.enter(browser, HOST, 'sign-in'), await site.enter(browser, HOST, 'link')];
+  for (const page of pages) {
+    const devTools = await page.context().newCDPSession(page);
+    assert.equal((await devTools.send('Page.getAppManifest')).data, '{"name":"Photos"}');
+    assert.deepEqual(
+      [await post(page, 'idp'), await post(page, 'evil'), await post(page, 'evil', '/acs', 'no-referrer')],
+      [true, false, false],
+    );
+  }
+  assert.equal(await post(await browser.newPage({ ignoreHTTPSErrors: true }), 'idp'), false);
+  assert.match(await curl('-HSec-Fetch-Dest: manifest', url('/manifest.json')), / 401$/);
+  await site.xylem(`apps set ${HOST} --form-post-path /acs`);
+  const [page] = pages;
+  assert.deepEqual(
+    [await post(page, 'idp', '/acs', 'no-referrer'), await post(page, 'idp', '/delete', 'no-referrer')],
+    [true, false],
+  );
+  assert.doesNotMatch(JSON.stringify(seen), /xylem_pk_|__Host-xylem/);
+
+  await page.goto(url('/apps', '127.0.0.1'));
+  await page.getByRole('button', { name: 'Add an app' }).click();
+  await page.getByLabel('Host name').fill('wiki.localhost');
+  await page.getByLabel('Node and port').fill('app.berlin:80');
+  await page.keyboard.press('Enter');
+  assert.equal(
+    await page.getByRole('link', { name: 'wiki.localhost' }).getAttribute('href'),
+    url('', 'wiki.localhost'),
+  );
+});
+
+test(
+  'A259: with passthrough, nginx has the certificate and checks the client, through two root proxies',
+  LIMIT,
+  async (t) => {
+    const { deployment, xylem } = site;
+    const path = (name) => join(deployment.directory, name);
+    await installDebianPackages('nginx-light', 'openssl');
+    for (const name of ['vault.localhost', 'client']) {
+      const request = `req -x509 -newkey ed25519 -nodes -subj /CN=${name} -out ${path(name)} -keyout ${path(name)}.key`;
+      await programOutput('openssl', request.split(' '));
+    }
+    const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path tmp;`);
+    const config = `daemon off; master_process off; pid pid; events {} http { access_log off; ${temporary.join(' ')} server {
+    listen 127.0.0.1:${tlsPort} ssl http2; ssl_certificate vault.localhost; ssl_certificate_key vault.localhost.key;
+    ssl_client_certificate client; ssl_verify_client on; return 200 "$ssl_client_s_dn $server_protocol"; } }`;
+    writeFileSync(path('nginx.conf'), config);
+    const nginx = spawn(programPath('nginx', 'nginx-light'), [
+      '-p',
+      path(''),
+      '-e',
+      'stderr',
+      '-c',
+      path('nginx.conf'),
+    ]);
+    guardChild(nginx);
+    t.after(() => nginx.kill());
+    const second = (await deployment.startProxy('p2')).addresses.public.split(':')[1];
+    assert.match(await xylem('publish vault.localhost:app.berlin:81 --passthrough'), /TLS ends at the node/);
+    for (const port of [site.port, second]) {
+      const verified = ['--no-insecure', '--cacert', path('vault.localhost'), `https://vault.localhost:${port}`];
+      const withCertificate = () =>
+        curl('--cert', path('client'), '--key', path('client.key'), ...verified).catch(String);
+      await eventually(withCertificate, /^CN=client HTTP\/2\.0 200$/, LONG_WAIT);
+      assert.match(await curl(...verified), / 400$/);
+    }
+    assert.match(await curl('-HHost: vault.localhost', url()), / 421$/);
+    assert.match(await xylem('publish vault.localhost:app.berlin:81', 77), /passes TLS through/);
+  },
+);
+
+test('exported files apply unchanged, and then get the lines of a new app', LIMIT, async () => {
+  const key = await share('--name kept');
+  const file = join(site.deployment.directory, 'export.yaml');
+  const exported = await site.xylem('export --partial');
+  writeFileSync(file, exported.replace('passthrough: true\n', ''));
+  await site.xylem(`apply ${file}`);
+  assert.equal(await site.xylem('export --partial'), exported);
+  assert.match(await curl(key, url()), / 200$/);
+  await site.xylem(`apps unshare ${HOST} kept`);
+  assert.match(await curl(key, url()), / 401$/);
+  assert.match(
+    await site.xylem('apps add new.localhost app.berlin:80', 1),
+    /files manage the policy.*^\+ +new\.localhost: app/ms,
+  );
+});

@@ -1,0 +1,186 @@
+/** JupyterLab, Gitea and a login through Keycloak in Chromium, by sign-in and by link; and Caddy with passthrough. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, before, test } from 'node:test';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
+import { startKeycloak } from '@xylem/e2e-kit/keycloak';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { freeAddress, guardChild, installCondaPackage, startPebble } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
+import { startAppSite } from './app-site.ts';
+
+const LIMIT = { timeout: 900_000 };
+const SLOW = { timeoutMs: 240_000, intervalMs: 1_000, retryErrors: true };
+const WAYS = ['sign-in', 'link'];
+const ports = [];
+let site, browser, home;
+
+before(async () => {
+  while (ports.length < 4) ports.push(Number((await freeAddress()).split(':')[1]));
+  site = await startAppSite(...ports);
+  browser = await openBrowser();
+  home = site.deployment.directory;
+}, LIMIT);
+after(() => Promise.all([browser.close(), site.deployment.close()]));
+
+async function start(t, condaPackage, program, args) {
+  const bin = await installCondaPackage(condaPackage);
+  const env = { PATH: `${bin}:${process.env.PATH}`, HOME: home, USER: userInfo().username };
+  const child = spawn(join(bin, program), args, { env, cwd: home, stdio: 'ignore' });
+  guardChild(child);
+  t.after(() => child.kill());
+}
+
+const answers = (port) => eventually('the app to start', () => fetch(`http://127.0.0.1:${port}/`), SLOW);
+
+test('JupyterLab runs a cell, and reloads from the cache of the browser', LIMIT, async (t) => {
+  const offline = [
+    'news_url=None',
+    'check_for_updates_class=jupyterlab.NeverCheckForUpdate',
+    'extension_manager=readonly',
+  ];
+  const flags = [
+    '--allow-root',
+    '--no-browser',
+    '--ip=127.0.0.1',
+    '--IdentityProvider.token=',
+    '--ServerApp.allow_remote_access=True',
+  ];
+  await start(t, 'jupyterlab=4', 'jupyter-lab', [
+    ...flags,
+    `--port=${ports[0]}`,
+    ...offline.map((each) => `--LabApp.${each}`),
+  ]);
+  await answers(ports[0]);
+  await site.xylem('apps add lab.localhost app.berlin:80');
+  for (const by of WAYS) {
+    const page = await site.enter(browser, 'lab.localhost', by);
+    // Chromium caches nothing under a certificate that it does not trust, so this uses plain HTTP on loopback.
+    await page.goto(`http://lab.localhost:${site.port}/lab/workspaces/${by}`);
+    const notebook = page.locator('.jp-LauncherCard[data-category=Notebook]');
+    await notebook.waitFor();
+    await page.reload();
+    await notebook.waitFor();
+    const bytes = await page.evaluate(
+      "performance.getEntriesByType('resource').reduce((sum, each) => sum + each.transferSize, 0)",
+    );
+    t.diagnostic(`a reload by ${by} transfers ${bytes} bytes`);
+    assert.ok(bytes < 1_000_000, `${bytes} bytes`);
+    await notebook.click();
+    await page.getByText('| Idle').waitFor();
+    await page.locator('.jp-Cell .cm-content').fill('1234 * 2');
+    await page.keyboard.press('Shift+Enter');
+    await page.getByText('2468').waitFor();
+    await page.close();
+  }
+});
+
+test('Gitea registers a user', LIMIT, async (t) => {
+  const config = `I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\nWORK_PATH = ${home}
+[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = ${ports[1]}\nDISABLE_SSH = true
+[database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n`;
+  writeFileSync(join(home, 'app.ini'), config);
+  await start(t, 'gitea=1.25', 'gitea', ['web', '--config', join(home, 'app.ini')]);
+  await answers(ports[1]);
+  await site.xylem('apps add git.localhost app.berlin:81');
+  for (const by of WAYS) {
+    const page = await site.enter(browser, 'git.localhost', by);
+    await page.getByRole('link', { name: 'Register' }).click();
+    const fields = {
+      user_name: `by-${by}`,
+      email: `${by}@example.com`,
+      password: 'a long password',
+      retype: 'a long password',
+    };
+    for (const [id, value] of Object.entries(fields)) await page.locator(`#${id}`).fill(value);
+    await page.getByRole('button', { name: 'Register Account' }).click();
+    await page.getByText('Account was successfully created').waitFor();
+    await page.close();
+  }
+});
+
+test("an app receives Keycloak's form POST once the provider is named", LIMIT, async (t) => {
+  const origin = `https://sso.localhost:${site.port}`;
+  const person = { username: 'ada', email: 'ada@example.com', firstName: 'A', lastName: 'B', enabled: true };
+  const keycloak = await startKeycloak({
+    realm: 'home',
+    enabled: true,
+    clients: [{ clientId: 'app', publicClient: true, redirectUris: [`${origin}/callback`] }],
+    users: [{ ...person, credentials: [{ type: 'password', value: 'secret' }] }],
+  });
+  t.after(keycloak.stop);
+  const query = `client_id=app&scope=openid&response_type=code&response_mode=form_post&redirect_uri=${origin}/callback`;
+  const app = createServer(async (request, response) => {
+    if (request.url === '/login')
+      response.writeHead(302, { location: `${keycloak.issuer}/protocol/openid-connect/auth?${query}` });
+    response.end(new URLSearchParams(await text(request)).has('code') ? 'got the code' : 'welcome');
+  });
+  await once(app.listen(ports[2], '127.0.0.1'), 'listening');
+  t.after(() => app.close());
+  const logIn = async (by) => {
+    const page = await site.enter(browser, 'sso.localhost', by);
+    await page.goto(`${origin}/login`);
+    await page.locator('#username').fill('ada');
+    await page.locator('#password').fill('secret');
+    await page.keyboard.press('Enter');
+    await page.waitForURL(`${origin}/callback`);
+    return page.locator('body').innerText();
+  };
+  await site.xylem('apps add sso.localhost app.berlin:82');
+  const [, remedy] = /xylem (apps set .*)/.exec(await logIn('sign-in'));
+  t.diagnostic(remedy);
+  await site.xylem(remedy.replace('https://PROVIDER', new URL(keycloak.issuer).origin));
+  for (const by of WAYS) assert.equal(await logIn(by), 'got the code');
+});
+
+test('Caddy obtains its own certificate through a host with passthrough', LIMIT, async (t) => {
+  const tls = await CertificateForger.selfSigned({ uris: [], hosts: ['localhost'], usage: 'server' });
+  const pebble = await startPebble({ tls, challengePort: site.port, hasRenewalInfo: true });
+  await site.xylem('publish vault.test:app.berlin:83 --passthrough');
+  const globals = [
+    'admin off',
+    `https_port ${ports[3]}`,
+    'default_bind 127.0.0.1',
+    'auto_https disable_redirects',
+    'ocsp_stapling off',
+  ];
+  const issuer = [
+    `dir ${pebble.directory}`,
+    `test_dir ${pebble.directory}`,
+    `trusted_roots ${pebble.ca}`,
+    'disable_http_challenge',
+  ];
+  const lines = [
+    '{',
+    ...globals,
+    '}',
+    'vault.test {',
+    'tls {',
+    'issuer acme {',
+    ...issuer,
+    '}',
+    '}',
+    'respond secret',
+    '}',
+  ];
+  writeFileSync(join(home, 'Caddyfile'), lines.join('\n'));
+  writeFileSync(join(home, 'pebble.pem'), pebble.root);
+  await start(t, 'caddy=2', 'caddy', ['run']);
+  const args = [
+    '-sS',
+    '--noproxy',
+    '*',
+    '--cacert',
+    join(home, 'pebble.pem'),
+    '--resolve',
+    `vault.test:${site.port}:127.0.0.1`,
+  ];
+  await eventually(() => programOutput('curl', [...args, `https://vault.test:${site.port}`]), /^secret$/, SLOW);
+});

@@ -1,0 +1,76 @@
+/** Changes one app in the text of the policy, and leaves the other lines as they are. */
+import { hash } from 'node:crypto';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { APP_KEYS, appSchema } from '@xylem/policy';
+import type { YamlText } from '@xylem/service/yaml-text';
+import type { admin } from '@xylem/wire/admin';
+
+/** Returns the app's key in the policy's text, which may have capitals. */
+export function findAppKey(policy: YamlText, host: string): string | undefined {
+  return Object.keys(policy.get(['apps']) ?? {}).find((key) => key.toLowerCase() === host);
+}
+
+/** Throws a RegistryRequestError if the request is invalid. */
+export function putApp(policy: YamlText, { host, upstream, options, allow, disallow }: admin.PutAppRequest): YamlText {
+  const key = findAppKey(policy, host) ?? host;
+  const path = ['apps', key];
+  const unknown = options.find(({ name }) => !APP_KEYS.includes(name));
+  if (unknown !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      `an app has no option ${JSON.stringify(unknown.name)}; use one of ${APP_KEYS.join(', ')}`,
+    );
+  const before = policy.get(path) ?? upstream;
+  const entry = new Map(Object.entries(typeof before === 'string' ? { upstream: before } : before));
+  const changed = new Map(options.map(({ name, values }) => [name, values.length > 1 ? values : values[0]]));
+  if (upstream !== '') changed.set('upstream', upstream);
+  const wanted = Object.fromEntries<unknown>(
+    [...new Map<string, unknown>([...entry, ...changed])].filter(([, value]) => value !== undefined),
+  );
+  const { data: app, error } = appSchema.safeParse(wanted);
+  if (app === undefined)
+    throw new RegistryRequestError('invalid', error.issues.map(({ message }) => message).join('; '));
+  const value = Object.keys(wanted).length === 1 ? wanted['upstream'] : wanted;
+  let edited =
+    Object.keys(policy.get(['apps']) ?? {}).length === 0
+      ? policy.set(['apps'], { [key]: value })
+      : policy.merge(path, value);
+  for (const name of changed.keys()) if (!(name in wanted)) edited = edited.delete(name, path);
+
+  const index = findRule(edited, host);
+  const earlier = index === -1 ? [] : [edited.get(['rules', index, 'allow'])].flat();
+  const absent = disallow.find((subject) => !earlier.includes(subject));
+  if (absent !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      `the app's own rule does not list ${JSON.stringify(absent)}; to change another rule, run: xylem policy edit`,
+    );
+  const subjects = [...new Set([...earlier, ...allow])].filter((subject) => !disallow.some((each) => each === subject));
+  if (subjects.length === 0) return removeRule(edited, host);
+  const rule = { name: nameRule(host), allow: subjects, sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
+  return index === -1 ? edited.append(['rules'], rule) : edited.merge(['rules', index], rule);
+}
+
+export function removeApp(policy: YamlText, host: string): YamlText {
+  const isLast = Object.keys(policy.get(['apps']) ?? {}).length === 1;
+  const hasOtherKeys = Object.keys(policy.get([]) ?? {}).length > 1;
+  const edited =
+    isLast && hasOtherKeys ? policy.delete('apps') : policy.delete(findAppKey(policy, host) ?? host, ['apps']);
+  return removeRule(edited, host);
+}
+
+/** The hash keeps the name apart from those of other apps' rules, and of rules that people have named. */
+export function nameRule(host: string): string {
+  return `app-${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
+}
+
+function findRule(policy: YamlText, host: string): number {
+  return Object.keys(policy.get(['rules']) ?? []).findIndex(
+    (index) => policy.get(['rules', index, 'name']) === nameRule(host),
+  );
+}
+
+function removeRule(policy: YamlText, host: string): YamlText {
+  const index = findRule(policy, host);
+  return index === -1 ? policy : policy.remove(['rules'], index);
+}

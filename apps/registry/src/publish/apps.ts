@@ -1,0 +1,219 @@
+import { isNetworkHost, lineDiff, formatPort, formatTarget } from '@xylem/base';
+import { parseHostPort } from '@xylem/net';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import { formatExpiry, parseHostName } from '@xylem/policy';
+import type { WebApp } from '@xylem/policy';
+import { YamlText } from '@xylem/service/yaml-text';
+import type { access } from '@xylem/wire/access';
+import { selectPage } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { AccessServices } from '../access/open-access.ts';
+import type { AcmeManager } from '../ca/acme/renewal.ts';
+import { ORDER_FAILURE_NAME } from '../ca/acme/schedule.ts';
+import { getWebUiHostNames } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import { describeKnownAgent } from '../membership/inventory.ts';
+import { getResourceId } from '../resources/resource.ts';
+import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { findAppKey, nameRule, putApp, removeApp } from './app-edits.ts';
+
+interface AppServiceDeps {
+  readonly store: RegistryStore;
+  readonly settings: RegistrySettings;
+  readonly access: AccessServices;
+  readonly acme: AcmeManager | undefined;
+}
+
+const MAX_LISTED_USERS = 100;
+
+/** Describes and changes the web apps of the policy. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class AppService {
+  readonly #deps: AppServiceDeps;
+
+  constructor(deps: AppServiceDeps) {
+    this.#deps = deps;
+  }
+
+  list(request: admin.ListAppsRequest): admin.ListAppsResponse {
+    const all = [...(this.#deps.access.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
+    const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
+    const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
+    return { apps: records.map(([host, app]) => this.#describe(host, app, agents)), nextPageToken };
+  }
+
+  async get(text: string): Promise<admin.GetAppResponse> {
+    const {
+      access: { activePolicy },
+      settings,
+    } = this.#deps;
+    await activePolicy.catchUp();
+    const host = readHost(text);
+    const app = activePolicy.rules.policy.apps?.get(host);
+    if (app === undefined) throw missingAppError(host);
+    const { leaf, node, port } = app;
+    const allowed = activePolicy.users
+      .filter(({ disabled }) => !disabled)
+      .map(({ name: user }) => ({ user, ...activePolicy.decide({ user, leaf, node, port }) }))
+      .filter((decision) => decision.allowed);
+    const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
+      (recordedBy ?? sealedBy) === undefined ? user : [],
+    );
+    const described = this.#describe(host, app, this.#listAgents([leaf]));
+    const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
+    const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from it`;
+    return {
+      app: rule === undefined ? described : { ...described, upstreamProblem: restricted },
+      users: users.sort().slice(0, MAX_LISTED_USERS),
+      userCount: users.length,
+      root: settings.root ?? '',
+    };
+  }
+
+  put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
+    const host = readHost(request.host);
+    return this.#edit(host, actor, (policy) => {
+      const exists = findAppKey(policy, host) !== undefined;
+      if (request.isUpdate && !exists) throw missingAppError(host);
+      if (!request.isUpdate) this.#assertFree(host, exists);
+      return putApp(policy, { ...request, host });
+    });
+  }
+
+  remove(text: string, actor: string): Promise<admin.AppChange> {
+    const host = readHost(text);
+    return this.#edit(host, actor, (policy) => {
+      if (findAppKey(policy, host) === undefined) throw missingAppError(host);
+      return removeApp(policy, host);
+    });
+  }
+
+  #assertFree(host: string, isApp: boolean): void {
+    const {
+      settings,
+      access: { activePolicy },
+    } = this.#deps;
+    const publisher = activePolicy.rules.published.get(host)?.user;
+    if (isApp)
+      throw new RegistryRequestError('exists', `${host} is already an app; to change it, run: xylem apps set ${host}`);
+    if (publisher !== undefined)
+      throw new RegistryRequestError(
+        'exists',
+        `${host} is published by ${publisher}; choose another host name, or first run: xylem publish rm ${host}`,
+      );
+    if (getWebUiHostNames(settings).includes(host) || `.${host}`.endsWith(`.${settings.domain}`))
+      throw new RegistryRequestError(
+        'exists',
+        `${host} is reserved for Xylem itself; give the app a host name of its own`,
+      );
+  }
+
+  async #edit(host: string, actor: string, change: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
+    const { policies, activePolicy, publications } = this.#deps.access;
+    await activePolicy.catchUp();
+    const { version, yaml } = await policies.get();
+    const { text } = change(new YamlText(yaml || 'rules: []\n'));
+    const unchanged = { managedBy: '', lines: [], revokedKeys: [], warnings: [] };
+    if (text === yaml) return unchanged;
+    const { record: owner } = await this.#deps.store.read(
+      ownerKey(getResourceId({ kind: 'Policy', name: 'policy' })),
+      decodeOwner,
+    );
+    const listKeys = (): string[] =>
+      publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
+    const keys = listKeys();
+    const outcome = await policies.set(text, version, actor, owner !== undefined);
+    if (outcome.kind === 'invalid')
+      throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
+    if (outcome.kind === 'valid')
+      return { ...unchanged, managedBy: owner?.owner ?? '', lines: [...lineDiff(yaml, text)] };
+    await activePolicy.until((rules) => rules.version >= outcome.version);
+    await publications.removeObsoleteAppKeys();
+    await activePolicy.catchUp();
+    const warnings = outcome.warnings.filter((warning) => warning.includes(host) || warning.includes(nameRule(host)));
+    return { ...unchanged, revokedKeys: listKeys().length === 0 ? keys : [], warnings };
+  }
+
+  #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
+    const { mirror } = this.#deps.store;
+    return mirror
+      .under(`${IDENTITIES_PREFIX}leaf/`)
+      .flatMap((text) => decodeIdentity(text) ?? [])
+      .filter(({ identity, revoked }) => revoked === undefined && sites.includes(identity.split('/')[1] ?? ''))
+      .map((identity) => describeKnownAgent(mirror, identity));
+  }
+
+  #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[]): admin.App {
+    const {
+      settings,
+      acme,
+      access: { publications },
+    } = this.#deps;
+    const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
+    const { certificate, failures = [] } = acme?.status() ?? {};
+    const failure = failures.find(({ name }) => name === host || name === ORDER_FAILURE_NAME);
+    const isIssued = certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now();
+    const unissued = acme === undefined ? 'off' : failure === undefined ? 'pending' : 'failed';
+    return {
+      host,
+      url: `https://${host}${port === 443 ? '' : `:${port}`}`,
+      upstream: `${app.options?.trust === undefined ? '' : 'https://'}${formatTarget(app)}`,
+      options: describeOptions(app),
+      keys: publications.listAppKeys(host).flatMap(({ at, user, keys = [] }) =>
+        keys.map(({ name, expiresAtMs, pathPrefix = '' }) => {
+          const isValid = expiresAtMs > Date.now() && publications.at(at) !== undefined;
+          return { name, user, expiresAt: formatExpiry(expiresAtMs), pathPrefix, isValid };
+        }),
+      ),
+      upstreamProblem: findUpstreamProblem(app, agents),
+      certificateState: isIssued ? 'issued' : unissued,
+      certificateProblem:
+        isIssued || failure === undefined
+          ? ''
+          : `${failure.detail}; ${acme?.remedyFor(failure)}; next attempt at ${formatExpiry(failure.retryAtMs)}`,
+    };
+  }
+}
+
+function readHost(text: string): string {
+  const host = parseHostName(text);
+  if (host.ok) return host.value;
+  throw new RegistryRequestError('invalid', host.why);
+}
+
+function missingAppError(host: string): RegistryRequestError {
+  return notFoundError('invalid', `there is no app ${host}; see: xylem apps ls`);
+}
+
+/** The values of headers may be secrets, which auditors must not read. */
+function describeOptions({ options }: WebApp): admin.AppOption[] {
+  const { trust, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
+  const all = {
+    ...others,
+    requestHeaders: Object.keys(requestHeaders),
+    responseHeaders: Object.keys(responseHeaders),
+    pin: trust?.kind === 'pin' ? trust.fingerprints : [],
+    ca: trust?.kind === 'ca' ? [trust.pem === undefined ? 'system' : 'PEM'] : [],
+  };
+  return Object.entries(all)
+    .map(([name, value = []]) => ({ name, values: [value].flat() }))
+    .filter(({ values }) => values.length > 0);
+}
+
+function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly access.KnownAgent[]): string {
+  const atSite = agents.filter((agent) => agent.leaf === leaf);
+  const online = atSite.filter(({ absentMs }) => absentMs === 0n);
+  const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
+  const [offer] = offers.filter(({ ports }) => ports.includes(port));
+  if (atSite.length === 0)
+    return `no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`;
+  if (online.length === 0) return `site ${leaf} is offline; start its agent`;
+  if (offer?.restriction === 'locked')
+    return `its owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`;
+  if (offer?.restriction !== undefined)
+    return `its owner has closed ${node}.${leaf}; on its machine, run: xylem site open`;
+  // An address or DNS name in a network is not in any node list.
+  if (offer !== undefined || isNetworkHost(node)) return '';
+  return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port}`;
+}

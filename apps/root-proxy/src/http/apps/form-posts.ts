@@ -1,0 +1,49 @@
+/**
+ * Lets an identity provider post a form to an app, as SAML and OpenID Connect's `form_post` do. A browser omits the session
+ * cookie from that request, so an app with `formPostOrigins` gets a copy with `SameSite=None`, which counts only there.
+ */
+import type { HeaderList } from '@xylem/http-proxy';
+import { FORM_POST_COOKIE, splitCookies } from '../../auth/cookies.ts';
+import type { AppRequest } from './types.ts';
+
+type Request = Pick<AppRequest, 'app' | 'exchange' | 'path'>;
+
+const COPY = new RegExp(`(?:^|; *)${FORM_POST_COOKIE}=([^;]*)`);
+
+/** Reports whether the browser submits a form in its top window. Browsers without fetch metadata do not say. */
+function isFormPost({ exchange: { method, headers } }: Request): boolean {
+  return method === 'POST' && (headers['sec-fetch-dest'] ?? 'document') === 'document';
+}
+
+export function isAllowedFormPost(request: Request): boolean {
+  const { formPostOrigins: origins, formPostPaths: paths } = request.app.options ?? {};
+  if (origins === undefined || !isFormPost(request)) return false;
+  const { origin = '' } = request.exchange.headers;
+  if (paths === undefined) return origins.includes(origin);
+  // A page with `Referrer-Policy: no-referrer` hides its origin. Any site can do that, so it counts only at these paths.
+  return [...origins, 'null'].includes(origin) && paths.includes(request.path.replace(/\?.*/, ''));
+}
+
+/** Returns the remedy for a cross-site request that was refused. */
+export function explainCrossSiteRefusal(request: AppRequest): string {
+  const { host, path, exchange } = request;
+  if (!isFormPost(request)) return "To allow an origin, add it to corsOrigins in the app's entry in the policy.";
+  // Another site chooses these values, and an administrator may paste the command.
+  const orElse = (text: string, placeholder: string): string =>
+    /^[\w:/.-]+$/.test(text) && text !== 'null' ? text : placeholder;
+  const flags = `--form-post-origin ${orElse(exchange.headers.origin ?? '', 'https://PROVIDER')} --form-post-path ${orElse(path.replace(/\?.*/, ''), 'PATH')}`;
+  return `If this is the app's own login, an administrator can allow it: xylem apps set ${host} ${flags}`;
+}
+
+/** Returns the value of the session cookie, or an empty string. */
+export function readAppCookie(request: Request): string {
+  const { headers } = request.exchange;
+  return splitCookies(headers).own || (isAllowedFormPost(request) ? (COPY.exec(headers.cookie ?? '')?.[1] ?? '') : '');
+}
+
+/** Returns the header that gives an admitted browser the copy, unless it has a current one. */
+export function offerFormPostCookie({ app, exchange: { headers } }: Request): HeaderList {
+  const own = app.options?.formPostOrigins === undefined ? '' : splitCookies(headers).own;
+  if (own === '' || own === COPY.exec(headers.cookie ?? '')?.[1]) return [];
+  return [['Set-Cookie', `${FORM_POST_COOKIE}=${own}; Path=/; HttpOnly; SameSite=None; Secure`]];
+}
