@@ -70,6 +70,7 @@ const loadSignInWindow = async () => (await import('./lazy-screens.ts')).SignInW
 const loadGroups = async () => (await import('./lazy-screens.ts')).GroupsScreen;
 const loadOverview = async () => (await import('./lazy-screens.ts')).OverviewScreen;
 const loadPublished = async () => (await import('./lazy-screens.ts')).PublishedScreen;
+const loadApps = async () => (await import('./lazy-screens.ts')).AppsScreen;
 const loadUser = async () => (await import('./lazy-screens.ts')).UserScreen;
 const loadMesh = async () => (await import('./lazy-screens.ts')).MeshScreen;
 const loadAudit = async () => (await import('./lazy-screens.ts')).AuditScreen;
@@ -92,6 +93,8 @@ function RestrictedScreen() {
 function CurrentScreen() {
   if (RESTRICTED.has(screen.value) && !mayAudit()) return <RestrictedScreen />;
   switch (screen.value) {
+    case 'apps':
+      return <LazyScreen load={loadApps} />;
     case 'groups':
       return <LazyScreen load={loadGroups} />;
     case 'overview':

@@ -24,3 +24,4 @@ export { OverviewScreen } from './overview/screen.tsx';
 export { PublishedScreen } from './published/screen.tsx';
 export { UserScreen } from './people/user-page.tsx';
 export { showUnconfirmedChange } from './ui/unconfirmed.tsx';
+export { AppsScreen } from './apps/screen.tsx';

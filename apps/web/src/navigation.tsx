@@ -51,6 +51,7 @@ export function Navigation({ session }: { readonly session: WebSession }) {
       </button>
       {mayAudit() && <Entry to="overview" icon="overview" name="Overview" />}
       <Entry to="" icon="sites" name="Sites" badge={<OfflineBadge />} />
+      <Entry to="apps" icon="apps" name="Apps" />
       <Entry
         to="terminals"
         icon="terminal"

@@ -62,13 +62,16 @@ export function PublicationTable({ publications, onChange }: TableProps) {
   const rows = publications.flatMap((each) => [undefined, ...each.keys].map((key) => ({ ...each, key })));
   return (
     <PagedTable label="Published ports" headings={headings} items={rows}>
-      {({ at, to, user: owner, requiresKey, keys, key }) => (
-        <tr key={`${at} ${key?.name}`}>
+      {({ at, to, user: owner, requiresKey, keys, key, passthrough }) => (
+        <tr key={`${at} ${owner} ${key?.name}`}>
           <th scope="row" class="wrap">
             {key === undefined ? (
               <>
                 {/^\d+(?:\/udp)?$/.test(at) ? `${location.hostname}:${at}` : at}
-                <small>to {to}</small>
+                <small>
+                  to {to}
+                  {passthrough && ', with TLS passthrough'}
+                </small>
               </>
             ) : (
               <span class="unseen">{at}</span>
@@ -76,6 +79,7 @@ export function PublicationTable({ publications, onChange }: TableProps) {
           </th>
           <td class="wrap">
             {key === undefined ? describeClients(requiresKey, keys.length) : `Key ${key.name}`}
+            {key?.pathPrefix && ` for ${key.pathPrefix}`}
             {key && (
               <p class="dim">
                 {Date.parse(key.expiresAt) > Date.now() ? 'until' : 'expired'}{' '}

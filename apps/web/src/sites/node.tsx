@@ -96,7 +96,7 @@ function appsAt(node: string): readonly string[] {
 }
 
 /** Returns an app's URL. Apps use the same scheme and port as the web UI. */
-function addressOf(host: string): string {
+export function addressOf(host: string): string {
   return `${location.protocol}//${host}${location.port === '' ? '' : `:${location.port}`}`;
 }
 

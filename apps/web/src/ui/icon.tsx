@@ -1,6 +1,7 @@
 /** Icon paths on a 16 by 16 grid, stroked in the text colour. */
 const PATHS = {
   sites: 'M2.5 3.5h11v3.5h-11zM2.5 9h11v3.5h-11zM5 5.25h.01M5 10.75h.01',
+  apps: 'M2.5 3.5h11v9h-11zM2.5 6.5h11M4.5 5h.01',
   mesh: 'M3 3h4v4H3zM9 3h4v4H9zM3 9h4v4H3zM9 9h4v4H9z',
   terminal: 'M3 4.5l3.5 3.5L3 11.5M8 12h5',
   connections: 'M2.5 5.5h10M10 3l2.5 2.5L10 8M13.5 10.5h-10M6 8l-2.5 2.5L6 13',
