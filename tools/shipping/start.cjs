@@ -23,7 +23,9 @@ const compileWithUserCache = isSea() && !('main.js.compiled' in index) ? openUse
  * frequent command then keeps its own in the user's cache directory. Root does not, because sudo may keep the user's HOME.
  */
 function openUserCache() {
-  const command = process.argv.slice(2).find((word, at, words) => !word.startsWith('-') && !/^--[^=]*$/.test(words[at - 1] ?? '')) ?? '';
+  const command =
+    process.argv.slice(2).find((word, at, words) => !word.startsWith('-') && !/^--[^=]*$/.test(words[at - 1] ?? '')) ??
+    '';
   const isFrequent = /^(?:ssh|scp|ssh-prepare|connect|ls|kubernetes-credential)$/.test(command);
   const base = process.env[process.platform === 'win32' ? 'LOCALAPPDATA' : 'HOME'];
   if (!isFrequent || !base || process.getuid?.() === 0) return undefined;
@@ -35,7 +37,8 @@ function openUserCache() {
   let entries = new Map();
   try {
     const descriptor = openSync(path, 'r');
-    if (fstatSync(descriptor).uid === (process.getuid?.() ?? 0)) entries = new Map(deserialize(readFileSync(descriptor)));
+    if (fstatSync(descriptor).uid === (process.getuid?.() ?? 0))
+      entries = new Map(/** @type {typeof entries} */ (deserialize(readFileSync(descriptor))));
     closeSync(descriptor);
   } catch {
     // A missing or damaged cache is written again.
@@ -98,7 +101,9 @@ function load(name) {
   const filename = name.slice('./'.length);
   const text = read(filename);
   const cachedData = read(`${filename}.compiled`);
-  const script = compileWithUserCache?.(filename, text) ?? new Script(text.toString('latin1'), cachedData.length > 0 ? { filename, cachedData } : { filename });
+  const script =
+    compileWithUserCache?.(filename, text) ??
+    new Script(text.toString('latin1'), cachedData.length > 0 ? { filename, cachedData } : { filename });
   // Free both buffers immediately instead of waiting for garbage collection.
   for (const { buffer } of [text, cachedData]) buffer.transfer(0);
   /** @type {(...args: readonly unknown[]) => void} */ (script.runInThisContext())(load, part, __dirname);

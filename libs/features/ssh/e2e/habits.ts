@@ -62,7 +62,8 @@ export const HABITS: readonly Habit[] = [
   ['20 MB in both directions', 'head -c 20M /dev/urandom >large; $SSH $HOST cat <large | cmp - large; echo $?', /^0$/],
   [
     '-f outlives its caller and the hangup',
-    '$SSH -f $HOST "$HOLD" & finish $!; kill -HUP -$! 2>/dev/null; release',
+    // ssh's child leaves the process group only after its parent has exited.
+    '$SSH -f $HOST "$HOLD" & finish $!; sleep 1; kill -HUP -$! 2>/dev/null; release',
     /^status 0\nfinished$/,
   ],
   [

@@ -9,7 +9,7 @@ import type { carry } from '@xylem/wire';
 import { withProgress } from '../terminal/progress.ts';
 
 /** Time allowed beyond the dial timeout for the round trip to the root proxy. */
-export const OUTCOME_MARGIN_MS = 5_000;
+const OUTCOME_MARGIN_MS = 5_000;
 /** Timeout for one attempt to resume a connection. */
 export const RESUME_MS = 3_000;
 
