@@ -13,6 +13,7 @@ const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
   'libs/core/connection/src/http-pool.ts': 'pools connections within the deployment',
   'libs/core/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
   'apps/cli/src/admin/json-api.ts': 'uses an open connection within the deployment',
+  'apps/cli/src/commands/connect/app-checks.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
   'libs/features/service-discovery/src/agent/api-client.ts':
     "trusts only the cluster's CA, and keeps undici out of an agent's memory",

@@ -49,7 +49,7 @@ import { openRegistryStore } from './store/registry-store.ts';
 import { CallerChecker } from './users/callers.ts';
 import type { PasswordCost } from './users/passwords.ts';
 import { encodePublications } from './publish/wire.ts';
-import { AppService } from './publish/apps.ts';
+import { AppService } from './apps/app-service.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -270,6 +270,8 @@ function startAcme(
         .map(({ at }) => at)
         .toReversed(),
     ],
+    excludedNames: () =>
+      [...access.activePolicy.rules.published.values()].flatMap(({ at, passthrough }) => (passthrough ? at : [])),
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,
     onHintProblem: (detail) => log.warn(EVENT.pageCertificateHintFailed, { detail }),

@@ -50,7 +50,7 @@ export class Tally {
   format(): string {
     const outcomes = ['allowed', 'refused', 'open', 'closed'];
     const row = (name: string, cells: readonly (string | number)[]): string =>
-      name.padEnd(18) + cells.map((cell) => String(cell).padStart(9)).join('');
+      name.padEnd(22) + cells.map((cell) => String(cell).padStart(9)).join('');
     const rows = keysOf(PATHS).map((path) =>
       row(
         path,

@@ -55,7 +55,8 @@ after(async () => {
 
 test('an app is listed, leaves the rest of the policy alone, and explains what is wrong', LIMIT, async () => {
   const { xylem } = site;
-  assert.match(await xylem('ls'), /^https:\/\/photos\.localhost:\d+ +app\.berlin:80$/m);
+  assert.deepEqual(JSON.parse(await xylem('ls --json')).apps, [{ url: url(''), address: 'app.berlin:80' }]);
+  assert.doesNotMatch(await xylem('ls'), /https:/);
   assert.match(await xylem(`apps add ${HOST} app.berlin:81`, 1), /already an app; .*xylem apps set/);
   assert.match(await xylem('apps add down.localhost app.berlin:81 --allow group:family'), /warn +upstream: .*refused/);
   assert.match(await xylem('policy get'), /group:family/);
@@ -72,10 +73,26 @@ test('A257: a key stays within its path, yields no identity, and ends with its u
   );
   const requests = seen.length;
   for (const path of ['/', '/hooksx', '/HOOKS', '/?/hooks']) assert.match(await curl(key, url(path)), / 403$/);
-  for (const rest of ['../a', '%2e%2e/a', '..;/a', 'a%2F..', 'a%5c', '%252e', '..\\a', '/a', './a'])
+  for (const rest of [
+    '../a',
+    '%2e%2e/a',
+    '..;/a',
+    'a%2F..',
+    'a%5c',
+    '%252e',
+    '%2%65%2%65/a',
+    '%u002e',
+    '..\\a',
+    '/a',
+    './a',
+  ])
     assert.match(await curl(key, url(`/hooks/${rest}`)), / 400$/, rest);
   assert.match(await curl(key, '-HX-Original-URL: /admin', url('/hooks')), / 400$/);
   assert.match(await curl(url('/hooks')), / 401$/);
+  const jar = join(site.deployment.directory, 'cookies');
+  await curl(key, '-XPOST', `-c${jar}`, url('/.xylem/key'));
+  assert.match(await curl(`-b${jar}`, url()), / 403$/);
+  assert.match(await curl(`-b${jar}`, '-HSec-Fetch-Mode: navigate', '-HAccept: text/html', url()), / 302$/);
   assert.equal(seen.length, requests);
   assert.match(await site.xylem('access report'), /key hook .* photos\.localhost\/hooks/);
   assert.match(await site.xylem(`apps set ${HOST} app.berlin:81`), /revoked its keys: hook/);
@@ -101,7 +118,8 @@ test('A258: only a named origin can post a form, and only in a browser that is a
   }
   assert.equal(await post(await browser.newPage({ ignoreHTTPSErrors: true }), 'idp'), false);
   assert.match(await curl('-HSec-Fetch-Dest: manifest', url('/manifest.json')), / 401$/);
-  await site.xylem(`apps set ${HOST} --form-post-path /acs`);
+  assert.match(await site.xylem(`apps set ${HOST} --form-post-origin hidden`, 2), /name the login's path/);
+  await site.xylem(`apps set ${HOST} --form-post-origin hidden --form-post-path /acs`);
   const [page] = pages;
   assert.deepEqual(
     [await post(page, 'idp', '/acs', 'no-referrer'), await post(page, 'idp', '/delete', 'no-referrer')],

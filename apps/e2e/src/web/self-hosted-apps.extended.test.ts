@@ -111,16 +111,17 @@ test("an app receives Keycloak's form POST once the provider is named", LIMIT, a
   const person = { username: 'ada', email: 'ada@example.com', firstName: 'A', lastName: 'B', enabled: true };
   const keycloak = await startKeycloak({
     realm: 'home',
+    browserSecurityHeaders: { referrerPolicy: 'strict-origin' },
     enabled: true,
     clients: [{ clientId: 'app', publicClient: true, redirectUris: [`${origin}/callback`] }],
     users: [{ ...person, credentials: [{ type: 'password', value: 'secret' }] }],
   });
   t.after(keycloak.stop);
   const query = `client_id=app&scope=openid&response_type=code&response_mode=form_post&redirect_uri=${origin}/callback`;
-  const app = createServer(async (request, response) => {
+  const app = createServer((request, response) => {
     if (request.url === '/login')
       response.writeHead(302, { location: `${keycloak.issuer}/protocol/openid-connect/auth?${query}` });
-    response.end(new URLSearchParams(await text(request)).has('code') ? 'got the code' : 'welcome');
+    void text(request).then((body) => response.end(new URLSearchParams(body).has('code') ? 'got the code' : 'welcome'));
   });
   await once(app.listen(ports[2], '127.0.0.1'), 'listening');
   t.after(() => app.close());
@@ -135,8 +136,8 @@ test("an app receives Keycloak's form POST once the provider is named", LIMIT, a
   };
   await site.xylem('apps add sso.localhost app.berlin:82');
   const [, remedy] = /xylem (apps set .*)/.exec(await logIn('sign-in'));
-  t.diagnostic(remedy);
-  await site.xylem(remedy.replace('https://PROVIDER', new URL(keycloak.issuer).origin));
+  assert.ok(remedy.includes(new URL(keycloak.issuer).origin), remedy);
+  await site.xylem(remedy);
   for (const by of WAYS) assert.equal(await logIn(by), 'got the code');
 });
 

@@ -29,7 +29,7 @@ import type { CallerChecker } from '../users/callers.ts';
 import type { ChangeConfirmations } from '../membership/confirmations.ts';
 import type { RollbackDetector } from '../membership/rollback-detector.ts';
 import type { PublicAddresses } from '../membership/public-addresses.ts';
-import type { AppService } from '../publish/apps.ts';
+import type { AppService } from '../apps/app-service.ts';
 
 /** Everything that the handler of an operation may use. `open-services.ts` creates it. */
 export interface RegistryServices {

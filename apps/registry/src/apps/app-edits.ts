@@ -29,8 +29,11 @@ export function putApp(policy: YamlText, { host, upstream, options, allow, disal
   );
   const { data: app, error } = appSchema.safeParse(wanted);
   if (app === undefined)
-    throw new RegistryRequestError('invalid', error.issues.map(({ message }) => message).join('; '));
-  const value = Object.keys(wanted).length === 1 ? wanted['upstream'] : wanted;
+    throw new RegistryRequestError(
+      'invalid',
+      error.issues.map(({ path: [option = 'app'], message }) => `${String(option)}: ${message}`).join('; '),
+    );
+  const value = typeof before === 'string' && Object.keys(wanted).length === 1 ? wanted['upstream'] : wanted;
   let edited =
     Object.keys(policy.get(['apps']) ?? {}).length === 0
       ? policy.set(['apps'], { [key]: value })
@@ -47,20 +50,32 @@ export function putApp(policy: YamlText, { host, upstream, options, allow, disal
     );
   const subjects = [...new Set([...earlier, ...allow])].filter((subject) => !disallow.some((each) => each === subject));
   if (subjects.length === 0) return removeRule(edited, host);
-  const rule = { name: nameRule(host), allow: subjects, sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
-  return index === -1 ? edited.append(['rules'], rule) : edited.merge(['rules', index], rule);
+  const target = { sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
+  if (index === -1) return edited.append(['rules'], { name: nameRule(host), allow: subjects, ...target });
+  return setList(
+    upstream === '' ? edited : edited.merge(['rules', index], target),
+    ['rules', index, 'allow'],
+    subjects,
+  );
+}
+
+/** Edits a list item by item, which keeps the comments of the others. */
+function setList(policy: YamlText, path: readonly (string | number)[], items: readonly unknown[]): YamlText {
+  const earlier = policy.get(path);
+  if (!Array.isArray(earlier)) return policy.set(path, items);
+  let edited = policy;
+  for (const item of items) if (!earlier.includes(item)) edited = edited.append(path, item);
+  for (let at = earlier.length - 1; at >= 0; at -= 1)
+    if (!items.includes(earlier[at])) edited = edited.remove(path, at);
+  return edited;
 }
 
 export function removeApp(policy: YamlText, host: string): YamlText {
-  const isLast = Object.keys(policy.get(['apps']) ?? {}).length === 1;
-  const hasOtherKeys = Object.keys(policy.get([]) ?? {}).length > 1;
-  const edited =
-    isLast && hasOtherKeys ? policy.delete('apps') : policy.delete(findAppKey(policy, host) ?? host, ['apps']);
-  return removeRule(edited, host);
+  return removeRule(policy.delete(findAppKey(policy, host) ?? host, ['apps']), host);
 }
 
 /** The hash keeps the name apart from those of other apps' rules, and of rules that people have named. */
-export function nameRule(host: string): string {
+function nameRule(host: string): string {
   return `app-${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
 }
 

@@ -8,6 +8,7 @@ import { YamlText } from '@xylem/service/yaml-text';
 import type { access } from '@xylem/wire/access';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
+import type { RegistryRunner } from '@xylem/discovery';
 import type { AccessServices } from '../access/open-access.ts';
 import type { AcmeManager } from '../ca/acme/renewal.ts';
 import { ORDER_FAILURE_NAME } from '../ca/acme/schedule.ts';
@@ -17,12 +18,13 @@ import { describeKnownAgent } from '../membership/inventory.ts';
 import { getResourceId } from '../resources/resource.ts';
 import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { findAppKey, nameRule, putApp, removeApp } from './app-edits.ts';
+import { findAppKey, putApp, removeApp } from './app-edits.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
   readonly settings: RegistrySettings;
   readonly access: AccessServices;
+  readonly replica: RegistryRunner;
   readonly acme: AcmeManager | undefined;
 }
 
@@ -85,6 +87,11 @@ export class AppService {
     const host = readHost(text);
     return this.#edit(host, actor, (policy) => {
       if (findAppKey(policy, host) === undefined) throw missingAppError(host);
+      if (this.#deps.access.activePolicy.rules.published.has(host))
+        throw new RegistryRequestError(
+          'exists',
+          `the app hides a publication at ${host}, which would be served again; first run: xylem publish rm ${host}`,
+        );
       return removeApp(policy, host);
     });
   }
@@ -131,8 +138,7 @@ export class AppService {
     await activePolicy.until((rules) => rules.version >= outcome.version);
     await publications.removeObsoleteAppKeys();
     await activePolicy.catchUp();
-    const warnings = outcome.warnings.filter((warning) => warning.includes(host) || warning.includes(nameRule(host)));
-    return { ...unchanged, revokedKeys: listKeys().length === 0 ? keys : [], warnings };
+    return { ...unchanged, revokedKeys: listKeys().length === 0 ? keys : [], warnings: [...outcome.warnings] };
   }
 
   #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
@@ -141,7 +147,8 @@ export class AppService {
       .under(`${IDENTITIES_PREFIX}leaf/`)
       .flatMap((text) => decodeIdentity(text) ?? [])
       .filter(({ identity, revoked }) => revoked === undefined && sites.includes(identity.split('/')[1] ?? ''))
-      .map((identity) => describeKnownAgent(mirror, identity));
+      .map((identity) => describeKnownAgent(mirror, identity))
+      .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
   }
 
   #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[]): admin.App {
@@ -151,10 +158,6 @@ export class AppService {
       access: { publications },
     } = this.#deps;
     const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
-    const { certificate, failures = [] } = acme?.status() ?? {};
-    const failure = failures.find(({ name }) => name === host || name === ORDER_FAILURE_NAME);
-    const isIssued = certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now();
-    const unissued = acme === undefined ? 'off' : failure === undefined ? 'pending' : 'failed';
     return {
       host,
       url: `https://${host}${port === 443 ? '' : `:${port}`}`,
@@ -167,13 +170,27 @@ export class AppService {
         }),
       ),
       upstreamProblem: findUpstreamProblem(app, agents),
-      certificateState: isIssued ? 'issued' : unissued,
-      certificateProblem:
-        isIssued || failure === undefined
-          ? ''
-          : `${failure.detail}; ${acme?.remedyFor(failure)}; next attempt at ${formatExpiry(failure.retryAtMs)}`,
+      ...describeCertificate(host, acme),
     };
   }
+}
+
+function describeCertificate(
+  host: string,
+  acme: AcmeManager | undefined,
+): Pick<admin.App, 'certificateState' | 'certificateProblem'> {
+  if (acme === undefined) return { certificateState: 'off', certificateProblem: '' };
+  const { certificate, failures } = acme.status();
+  if (certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now())
+    return { certificateState: 'issued', certificateProblem: '' };
+  const wanted = acme.wantedNames();
+  const failure = failures.find(({ name }) => name === host || name === ORDER_FAILURE_NAME);
+  if (failure === undefined && wanted.includes(host)) return { certificateState: 'pending', certificateProblem: '' };
+  const certificateProblem =
+    failure === undefined
+      ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate`
+      : `${failure.detail}; ${acme.remedyFor(failure)}; next attempt at ${formatExpiry(failure.retryAtMs)}`;
+  return { certificateState: 'failed', certificateProblem };
 }
 
 function readHost(text: string): string {
@@ -213,6 +230,8 @@ function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly acce
     return `its owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`;
   if (offer?.restriction !== undefined)
     return `its owner has closed ${node}.${leaf}; on its machine, run: xylem site open`;
+  // A root proxy reports the nodes of a new agent only after some seconds.
+  if (online.some(({ lastProxy }) => lastProxy === '')) return '';
   // An address or DNS name in a network is not in any node list.
   if (offer !== undefined || isNetworkHost(node)) return '';
   return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port}`;

@@ -5,6 +5,7 @@ import { parseBody } from '@xylem/operations/request-body';
 import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
 import type { user } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Operation } from '../api/services.ts';
 
 /** An edit parses the policy several times, which blocks the event loop. */
@@ -32,11 +33,13 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, passthrough }, { access, callerName, issuedAtMs }) => {
+    handle: async ({ at, to, passthroughTo }, { access, callerName, issuedAtMs }) => {
+      if (to !== '' && passthroughTo !== undefined)
+        throw new RegistryRequestError('invalid', 'set only one of to and passthroughTo');
       const answer = await access.publications.answer(
         callerName,
         issuedAtMs,
-        parseBody(publishRequestSchema, { at, to, passthrough }),
+        parseBody(publishRequestSchema, { at, to: passthroughTo ?? to, passthrough: passthroughTo !== undefined }),
       );
       return { publication: findPublished(answer, callerName), root: answer.root };
     },
@@ -57,8 +60,14 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, name, ttlSeconds, pathPrefix }, { access, callerName, issuedAtMs }) => {
-      const request = parseBody(publishRequestSchema, { at, to, key: { name, ttlSeconds, pathPrefix } });
+    handle: async ({ at, to, name, ttlSeconds, pathPrefix, limitedTo }, { access, callerName, issuedAtMs }) => {
+      if (pathPrefix === undefined ? limitedTo !== undefined : to !== '')
+        throw new RegistryRequestError('invalid', 'set either to, or pathPrefix with limitedTo');
+      const request = parseBody(publishRequestSchema, {
+        at,
+        to: limitedTo ?? to,
+        key: { name, ttlSeconds, pathPrefix },
+      });
       const answer = await access.publications.answer(callerName, issuedAtMs, request);
       return { publication: findPublished(answer, callerName), secret: answer.secret ?? '' };
     },

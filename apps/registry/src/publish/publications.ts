@@ -173,24 +173,22 @@ export class PublicationService {
   async #remove(user: string, place: string, keyName: string | undefined): Promise<void> {
     const at = canonicalPlace(place);
     const { activePolicy } = this.#deps;
-    const shared = this.listAppKeys(at).filter(
-      ({ keys = [] }) => keyName === undefined || keys.some(({ name }) => name === keyName),
-    );
+    const shared = this.listAppKeys(at).filter(({ keys = [] }) => keys.some(({ name }) => name === keyName));
     for (const each of shared) await this.#remove(user, each.at, keyName);
     if (shared.length > 0) return;
-    if (
-      keyName !== undefined &&
-      activePolicy.rules.policy.apps?.has(at) === true &&
-      !activePolicy.rules.published.has(at)
-    )
-      throw notFoundError('invalid', `${at} has no key of that name; see: xylem apps show ${at}`);
+    if (activePolicy.rules.policy.apps?.has(at) === true && !activePolicy.rules.published.has(at)) {
+      const cause = keyName === undefined ? 'is an app, not a publication' : 'has no key of that name';
+      throw notFoundError('invalid', `${at} ${cause}; see: xylem apps show ${at}`);
+    }
     const publication = activePolicy.rules.published.get(at);
     if (publication === undefined || (publication.user !== user && !activePolicy.isAdmin(user)))
       throw notFoundError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
     if (keyName !== undefined && publication.keys?.some(({ name }) => name === keyName) !== true)
       throw notFoundError('invalid', `${at} has no key of that name; see: xylem publish ls`);
     const reduce = (one: PublicationRecord): PublicationRecord[] =>
-      keyName === undefined ? [] : [{ ...one, keys: one.keys?.filter(({ name }) => name !== keyName) }];
+      keyName === undefined || (findSharedAppHost(at) !== undefined && one.keys?.length === 1)
+        ? []
+        : [{ ...one, keys: one.keys?.filter(({ name }) => name !== keyName) }];
     await this.#change(publication.user, `user/${user}`, at, (own) =>
       own.flatMap((each) => (each.at === at ? reduce(each) : each)),
     );

@@ -124,6 +124,8 @@ class Planner {
       resource.kind === 'Publication'
         ? this.#keepExistingKeys(keepPassthrough(resource, before), before)
         : this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
+    // Files cannot create keys, and an app's publication exists only to hold them.
+    if (kind === 'Publication' && before === undefined && findSharedAppHost(name) !== undefined) return;
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };
     this.outcome.set(id, after);

@@ -12,14 +12,13 @@ import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { VisibleNodes } from './visible-nodes.ts';
 import { operation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
-import type { WebAppProxy } from '../http/apps/apps.ts';
 
 /** The number of audit lines to look for when a request names none. */
 const DEFAULT_AUDIT_LINES = 100;
 
 export interface StatusServices {
   readonly authorizer: DialAuthorizer;
-  readonly apps: WebAppProxy;
+  readonly apps: { of(user: string): readonly Record<'host' | 'address', string>[] };
   readonly dials: DialRouter;
   readonly overview: DeploymentOverview;
   readonly machines: MachineDirectory;

@@ -62,7 +62,7 @@ export function PublicationTable({ publications, onChange }: TableProps) {
   const rows = publications.flatMap((each) => [undefined, ...each.keys].map((key) => ({ ...each, key })));
   return (
     <PagedTable label="Published ports" headings={headings} items={rows}>
-      {({ at, to, user: owner, requiresKey, keys, key, passthrough }) => (
+      {({ at, to, user: owner, requiresKey, keys, key, passthrough, isApp }) => (
         <tr key={`${at} ${owner} ${key?.name}`}>
           <th scope="row" class="wrap">
             {key === undefined ? (
@@ -89,7 +89,7 @@ export function PublicationTable({ publications, onChange }: TableProps) {
           </td>
           <td class="extra">{key === undefined && <UserLink name={owner} />}</td>
           <td class="row-actions">
-            {(session.value?.isAdmin || session.value?.user === owner) && (
+            {(session.value?.isAdmin || session.value?.user === owner) && (key || !isApp) && (
               <CommandButton
                 label={key ? 'Revoke' : 'Stop'}
                 name={key?.name ?? at}

@@ -108,7 +108,10 @@ async function checkUpstream(
       'response',
     )) as [IncomingMessage];
     if (response.headers['xylem-outcome'] === undefined)
-      return { state: 'ok', text: `${upstream} answers with status ${response.statusCode}` };
+      return {
+        state: (response.statusCode ?? 0) < 500 ? 'ok' : 'warn',
+        text: `${upstream} answers with status ${response.statusCode}`,
+      };
     const body = await readBody(response, MAX_ERROR_BYTES, () => new Error('the response is too long'));
     return warn(upstreamProblem || String(body).trim().replaceAll('\n', ' '));
   } finally {

@@ -35,13 +35,10 @@ const MAX_NAMED_USERS = 10;
 /** The flags for the keys of an app's entry in the policy. */
 const APP_OPTIONS = {
   formPostOrigins: [
-    '--form-post-origin <origin>',
+    '--form-post-origin <origin|hidden>',
     "identity provider that may post the app's own login form (repeatable)",
   ],
-  formPostPaths: [
-    '--form-post-path <path>',
-    'accept that form only here, also if the provider hides its origin (repeatable)',
-  ],
+  formPostPaths: ['--form-post-path <path>', 'accept that form only at this path (repeatable)'],
   corsOrigins: ['--cors-origin <origin>', 'origin whose pages may call the app as the user (repeatable)'],
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],

@@ -67,7 +67,8 @@ async function listNodes(
     const tables = [
       nodes.length === 0 ? '' : `${listText(response, nodes)}${formatApprovedRequests(response)}`,
       networks,
-      apps.length === 0
+      // Scripts read the first column as node names.
+      apps.length === 0 || terminal.rows === undefined
         ? ''
         : `${formatColumns([['APP', 'UPSTREAM'], ...apps.map(({ url, address }) => [url, address])]).join('\n')}\n`,
       formatRequestableTable(response, selection.selector, MAX_REQUESTABLE_ROWS),

@@ -117,7 +117,7 @@ async function requestPublication(config: ClientConfig, publication: PublishRequ
     if (isUnknownToRelease05(publication, error))
       throw new CommandError(
         STATUS.protocol,
-        'the registry is too old for keys of apps, --path and --passthrough; upgrade it',
+        'the registry is too old for app keys, --path and --passthrough; upgrade it',
       );
     if ('key' in publication && publication.key !== undefined && isKeyFieldUnknown(error))
       throw new CommandError(STATUS.protocol, 'the registry is too old for keys; upgrade it');

@@ -19,7 +19,7 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
       '--acme <email>',
       "get a TLS certificate from Let's Encrypt and accept its terms of service; requires --port 443, and a public name or IP address",
     )
-    .option('--acme-directory <url>', "directory URL of another ACME CA than Let's Encrypt")
+    .option('--acme-directory <url>', "directory URL of an ACME CA other than Let's Encrypt")
     .option('--acme-profile <name>', "certificate profile (default: the CA's own, or shortlived for an IP address)")
     .option(
       '--http-listen <host:port>',

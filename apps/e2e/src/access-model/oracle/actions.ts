@@ -376,6 +376,7 @@ const LOGIN_EFFECTS = {
       const earlier = published.get(place);
       if (key === undefined || earlier?.keys === undefined) published.delete(place);
       else published.set(place, { ...earlier, keys: earlier.keys.filter((each) => each !== key) });
+      if (place === 'published-app' && published.get(place)?.keys?.length === 0) published.delete(place);
     },
   }),
 } satisfies Partial<Effects>;

@@ -41,6 +41,8 @@ export interface AcmeManagerOptions {
   readonly challenge?: AcmeSettings['challenge'];
   readonly profile?: AcmeSettings['profile'];
   readonly externalAccount?: AcmeSettings['externalAccount'];
+  /** Names whose TLS ends at a node. */
+  readonly excludedNames?: () => readonly string[];
   /** Host names of the web UI, starting with its main name. */
   readonly names: readonly string[];
   /** Returns the host names of the policy's apps, followed by published host names, oldest first. */
@@ -129,7 +131,7 @@ export class AcmeManager {
     if (
       this.#timer === undefined ||
       this.#checkedNames === undefined ||
-      this.#checkedNames === this.#wantedNames().join()
+      this.#checkedNames === this.wantedNames().join()
     )
       return;
     this.#checkedNames = undefined;
@@ -147,7 +149,7 @@ export class AcmeManager {
 
   /** Returns the TLS context for a pending challenge with this server name, if any. Rejects with a StoreDownError. */
   async challengeFor(serverName: string): Promise<SecureContext | undefined> {
-    const name = this.#wantedNames().find((each) => toChallengeServerName(each) === serverName.replace(/\.$/, ''));
+    const name = this.wantedNames().find((each) => toChallengeServerName(each) === serverName.replace(/\.$/, ''));
     if (name === undefined) return undefined;
     const { record } = await this.#options.store.read(ACME_KEYS.challenge(name), decodeAcmeChallenge);
     return record && createSecureContext(record);
@@ -158,7 +160,7 @@ export class AcmeManager {
     const { mirror } = this.#options.store;
     const certificate = readAcmeCertificate(mirror);
     const failures = decodeAcmeFailures(mirror.get(ACME_KEYS.backoff) ?? '') ?? [];
-    const state = { wanted: this.#wantedNames(), certificate, failures };
+    const state = { wanted: this.wantedNames(), certificate, failures };
     return { certificate, failures: activeAcmeFailures(state, Date.now()) };
   }
 
@@ -178,7 +180,7 @@ export class AcmeManager {
       if (record === owner) await store.commit({ compares: [{ key, modRevision }], steps: [{ type: 'delete', key }] });
     } catch (error) {
       if (this.#closing.signal.aborted) return;
-      const [names, detail] = [this.#wantedNames().join(' '), errorMessage(error)];
+      const [names, detail] = [this.wantedNames().join(' '), errorMessage(error)];
       onEvent({ kind: 'failed', names, detail, remedy: 'check the store', retryAtMs: Date.now() + POLL_INTERVAL_MS });
     }
   }
@@ -199,7 +201,7 @@ export class AcmeManager {
       this.#timer = undefined;
       this.#checkedNames = undefined;
       if (!this.#options.hasRootProxy()) return this.start();
-      this.#checkedNames = this.#wantedNames().join();
+      this.#checkedNames = this.wantedNames().join();
       this.#running = this.reconcile().then(() => {
         this.#schedule(POLL_INTERVAL_MS);
         this.checkNames();
@@ -207,17 +209,17 @@ export class AcmeManager {
     }, delayMs);
   }
 
-  #wantedNames(): readonly string[] {
+  wantedNames(): readonly string[] {
     const { names, apps, profile = toIdentifier(names[0] ?? '').type === 'ip' ? 'shortlived' : '' } = this.#options;
     const limit = ['shortlived', 'tlsserver'].includes(profile) ? MAX_PROFILE_NAMES : MAX_NAMES;
     return [...new Set([...names, ...apps()])].slice(0, limit);
   }
 
-  async #readState(wanted = this.#wantedNames()): Promise<AcmeState> {
+  async #readState(wanted = this.wantedNames()): Promise<AcmeState> {
     const { store } = this.#options;
     const { record: certificate } = await store.read(ACME_KEYS.certificate, decodeAcmeCertificate);
     const { record: failures = [] } = await store.read(ACME_KEYS.backoff, decodeAcmeFailures);
-    return { wanted, certificate, failures };
+    return { wanted, certificate, failures, excluded: this.#options.excludedNames?.() ?? [] };
   }
 
   /**
@@ -226,7 +228,7 @@ export class AcmeManager {
    */
   async #placeOrders(): Promise<void> {
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ORDER_TIMEOUT_MS)]);
-    const wanted = this.#wantedNames();
+    const wanted = this.wantedNames();
     let issuer: AcmeIssuer | undefined;
     for (;;) {
       const state = await this.#readState(wanted);

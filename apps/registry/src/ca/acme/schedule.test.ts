@@ -41,3 +41,8 @@ test('a removed name is no longer reported, but keeps its delay', () => {
   assert.deepEqual(pruneAcmeFailures(state, 0), state.failures);
   assert.deepEqual(pruneAcmeFailures(state, HOUR_MS), []);
 });
+
+test('a name that gets passthrough leaves the certificate at once', () => {
+  const state = { wanted: ['a'], certificate: { names: ['a', 'b'], notBeforeMs: 0, notAfterMs: 100 }, failures: [] };
+  assert.deepEqual([planAcmeOrder(state, 1), planAcmeOrder({ ...state, excluded: ['b'] }, 1)], [[], ['a']]);
+});

@@ -5,6 +5,8 @@ import type { AcmeCertificate, AcmeFailure } from './records.ts';
 export interface AcmeState {
   /** The names that the certificate should cover. The first is the web UI's main name. */
   readonly wanted: readonly string[];
+  /** Names that it must not cover, because browsers would send their requests over another name's connection. */
+  readonly excluded?: readonly string[];
   readonly certificate: AcmeCertificate | undefined;
   readonly failures: readonly AcmeFailure[];
 }
@@ -33,14 +35,18 @@ const MAX_FAILURES = 300;
 const MAX_DETAIL_LENGTH = 400;
 
 /** Returns the names to order now, or an empty list if no order is needed or allowed. */
-export function planAcmeOrder({ wanted, certificate, failures }: AcmeState, now: number): readonly string[] {
+export function planAcmeOrder(
+  { wanted, excluded = [], certificate, failures }: AcmeState,
+  now: number,
+): readonly string[] {
   const failureFor = (name: string): AcmeFailure | undefined => failures.find((failure) => failure.name === name);
   const isWaiting = (name: string): boolean => (failureFor(name)?.retryAtMs ?? 0) > now;
   const isCovered = (name: string): boolean => certificate?.names.includes(name) === true;
   if (isWaiting(ORDER_FAILURE_NAME)) return [];
   const ready = wanted.filter((name) => !isWaiting(name));
-  // Obsolete names are dropped only at the next renewal, because CAs rate-limit issuance.
-  if (ready.length === 0 || (!isRenewalDue(certificate, now) && ready.every(isCovered))) return [];
+  const isCurrent = ready.every(isCovered) && !excluded.some((name) => isCovered(name) && !wanted.includes(name));
+  // Other obsolete names are dropped only at the next renewal, because CAs rate-limit issuance.
+  if (ready.length === 0 || (!isRenewalDue(certificate, now) && isCurrent)) return [];
   // A new certificate replaces the current one. A failing name that the current certificate covers is therefore retried
   // before it is omitted from the new certificate.
   const deservesRetry = (name: string): boolean =>

@@ -195,7 +195,8 @@ export class WebAppProxy {
     const rest = exchange.target.replace(ABSOLUTE_FORM, '');
     const path = rest.startsWith('/') || exchange.target === '*' ? rest : `/${rest}`;
     const publications = this.#deps.authorizer.publicationsAt(host);
-    const usesKey = published === undefined ? presentsKey({ app, exchange, path }) : published.keys !== undefined;
+    const usesKey =
+      published === undefined ? presentsKey({ app, exchange, path, publications }) : published.keys !== undefined;
     const admission = usesKey ? 'key' : published === undefined ? 'sign-in' : 'public';
     return { exchange, path, app, admission, publications, host, authority, scheme, source, clientAddress };
   }

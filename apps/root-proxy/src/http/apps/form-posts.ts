@@ -19,9 +19,12 @@ export function isAllowedFormPost(request: Request): boolean {
   const { formPostOrigins: origins, formPostPaths: paths } = request.app.options ?? {};
   if (origins === undefined || !isFormPost(request)) return false;
   const { origin = '' } = request.exchange.headers;
-  if (paths === undefined) return origins.includes(origin);
-  // A page with `Referrer-Policy: no-referrer` hides its origin. Any site can do that, so it counts only at these paths.
-  return [...origins, 'null'].includes(origin) && paths.includes(request.path.replace(/\?.*/, ''));
+  return origins.includes(nameOrigin(origin)) && (paths?.includes(request.path.replace(/\?.*/, '')) ?? true);
+}
+
+/** A page with `Referrer-Policy: no-referrer` hides its origin, as any site can. */
+function nameOrigin(origin: string): string {
+  return origin === 'null' ? 'hidden' : origin;
 }
 
 /** Returns the remedy for a cross-site request that was refused. */
@@ -29,10 +32,13 @@ export function explainCrossSiteRefusal(request: AppRequest): string {
   const { host, path, exchange } = request;
   if (!isFormPost(request)) return "To allow an origin, add it to corsOrigins in the app's entry in the policy.";
   // Another site chooses these values, and an administrator may paste the command.
-  const orElse = (text: string, placeholder: string): string =>
-    /^[\w:/.-]+$/.test(text) && text !== 'null' ? text : placeholder;
-  const flags = `--form-post-origin ${orElse(exchange.headers.origin ?? '', 'https://PROVIDER')} --form-post-path ${orElse(path.replace(/\?.*/, ''), 'PATH')}`;
-  return `If this is the app's own login, an administrator can allow it: xylem apps set ${host} ${flags}`;
+  const orElse = (text: string, placeholder: string): string => (/^[\w:/.-]+$/.test(text) ? text : placeholder);
+  const flags = `--form-post-origin ${orElse(nameOrigin(exchange.headers.origin ?? ''), 'https://PROVIDER')} --form-post-path ${orElse(path.replace(/\?.*/, ''), 'PATH')}`;
+  const caveat =
+    exchange.headers.origin === 'null'
+      ? 'The sender hides its origin, so allowing it lets every site post to this path. '
+      : '';
+  return `${caveat}If this is the app's own login, an administrator can allow it: xylem apps set ${host} ${flags}`;
 }
 
 /** Returns the value of the session cookie, or an empty string. */

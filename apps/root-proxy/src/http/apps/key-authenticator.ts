@@ -51,10 +51,19 @@ export function isShareLink({ path }: AppRequest): boolean {
 }
 
 /** Reports whether a request for an app must be admitted by a key. An access token takes precedence. */
-export function presentsKey(request: Pick<AppRequest, 'app' | 'exchange' | 'path'>): boolean {
+export function presentsKey(request: Pick<AppRequest, 'app' | 'exchange' | 'path' | 'publications'>): boolean {
   const { headers } = request.exchange;
   if (headers['xylem-authorization'] !== undefined) return false;
-  return hasKeyHeader(headers) || readAppCookie(request).startsWith(PUBLICATION_KEY_PREFIX);
+  if (hasKeyHeader(headers)) return true;
+  const cookie = readAppCookie(request);
+  if (!cookie.startsWith(PUBLICATION_KEY_PREFIX)) return false;
+  // A share link replaces the sign-in cookie, so a page outside its path must lead back to the sign-in.
+  const [prefix = '/'] = request.publications.flatMap((published) => findKey(published, cookie)?.pathPrefix ?? []);
+  return !isNavigation(request.exchange) || isWithinPrefix(request.path.replace(/\?.*/, ''), prefix);
+}
+
+function isWithinPrefix(path: string, prefix: string): boolean {
+  return path === prefix || path.startsWith(prefix.endsWith('/') ? prefix : `${prefix}/`);
 }
 
 interface PresentedKey {
@@ -72,7 +81,7 @@ function assertWithinPrefix({ path: target, exchange }: AppRequest, prefix: stri
       400,
       'This key is limited to a path, so the request must have no dot segments, encoded separators or headers that replace the path.',
     );
-  if (path !== prefix && !path.startsWith(prefix.endsWith('/') ? prefix : `${prefix}/`))
+  if (!isWithinPrefix(path, prefix))
     throw new HttpStatusError(403, `This key opens only ${prefix} and the paths below it.`);
 }
 

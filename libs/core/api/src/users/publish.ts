@@ -24,7 +24,9 @@ export function hashPublicationKey(secret: string): string {
 
 /** Reports whether every server reads a path as it is written. Some resolve dot segments, or decode separators twice. */
 export function isUnambiguousPath(path: string): boolean {
-  return /^\/[!-~]*$/.test(path) && !/[\\;#?]|\/\/|\/\.(?:\.|\/|$)|%(?:[01].|2[5ef]|3b|5c|c[01]|u)/i.test(path);
+  return (
+    /^\/[!-~]*$/.test(path) && !/[\\;#?]|\/\/|\/\.(?:\.|\/|$)|%(?:[01].|2[5ef]|3b|5c|c[01]|(?![\da-f]{2}))/i.test(path)
+  );
 }
 
 const newKey = z.strictObject({

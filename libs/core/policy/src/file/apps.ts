@@ -59,8 +59,9 @@ const ca = z.string().refine((text) => text === 'system' || isCertificateBundle(
   error: 'invalid ca; write system, or the CA certificates as PEM (after "ca: |") without a private key',
 });
 
-const origin = (what: string): z.ZodType<string, string> =>
+const origin = (what: string, keyword?: string): z.ZodType<string, string> =>
   checked(what, 'write a scheme and host without a path, such as https://ui.apps.example', (text) => {
+    if (text === keyword) return text;
     const url = URL.parse(text);
     const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
     return isOrigin && !text.includes('*') ? url.origin : undefined;
@@ -86,7 +87,7 @@ const appShape = {
   requestHeaders: headers.optional(),
   responseHeaders: headers.optional(),
   corsOrigins: listOf(origin('CORS origin')).optional(),
-  formPostOrigins: listOf(origin('entry in formPostOrigins')).optional(),
+  formPostOrigins: listOf(origin('entry in formPostOrigins', 'hidden')).optional(),
   formPostPaths: listOf(
     checked('entry in formPostPaths', 'write a path without a query, such as /saml/acs', (text) =>
       /^\/[^\s?#]*$/.test(text) ? text : undefined,
@@ -113,6 +114,11 @@ export const appSchema = z
       context.addIssue({
         code: 'custom',
         message: `${name} has formPostPaths; also name the provider in formPostOrigins`,
+      });
+    if (rest.formPostPaths === undefined && rest.formPostOrigins?.includes('hidden') === true)
+      context.addIssue({
+        code: 'custom',
+        message: `${name} accepts hidden origins, which any site can have; name the login's path in formPostPaths (--form-post-path)`,
       });
     const options: AppOptions = isHttps ? { ...rest, trust: toTrust(caText, pins) } : rest;
     return Object.keys(options).length === 0 ? target : { ...target, options };

@@ -342,8 +342,8 @@ export interface PublishRequest {
   /** As in Publication. Empty selects a free port. */
   at: string;
   to: string;
-  /** Routes a host name's TLS connections to the node without decrypting them. Release 0.5 ignores this, so check the response. */
-  passthrough?: boolean | undefined;
+  /** Instead of `to`: the target that gets a host name's TLS connections undecrypted. Release 0.5 refuses such a request. */
+  passthroughTo?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -377,8 +377,12 @@ export interface CreatePublicationKeyRequest {
   name: string;
   /** The lifetime, at most 366 days. 0 selects 90 days. */
   ttlSeconds: number;
-  /** Limits the key to this path and those below it. Release 0.5 ignores this, so check the response. */
-  pathPrefix?: string | undefined;
+  /** Limits the key to this path and those below it. `to` must be empty, so that release 0.5 refuses the request. */
+  pathPrefix?:
+    | string
+    | undefined;
+  /** Replaces `to` if `path_prefix` is set. */
+  limitedTo?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3858,7 +3862,7 @@ export const ListPublicationsResponse: MessageFns<ListPublicationsResponse> = {
 };
 
 function createBasePublishRequest(): PublishRequest {
-  return { at: "", to: "", passthrough: undefined, _unknownFields: {} };
+  return { at: "", to: "", passthroughTo: undefined, _unknownFields: {} };
 }
 
 export const PublishRequest: MessageFns<PublishRequest> = {
@@ -3869,8 +3873,8 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     if (message.to !== "") {
       writer.uint32(18).string(message.to);
     }
-    if (message.passthrough !== undefined) {
-      writer.uint32(24).bool(message.passthrough);
+    if (message.passthroughTo !== undefined) {
+      writer.uint32(26).string(message.passthroughTo);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3913,11 +3917,11 @@ export const PublishRequest: MessageFns<PublishRequest> = {
             continue;
           }
           case 3: {
-            if (tag !== 24) {
+            if (tag !== 26) {
               break;
             }
 
-            message.passthrough = reader.bool();
+            message.passthroughTo = reader.string();
             continue;
           }
         }
@@ -3947,7 +3951,7 @@ export const PublishRequest: MessageFns<PublishRequest> = {
     const message = createBasePublishRequest();
     message.at = object.at ?? "";
     message.to = object.to ?? "";
-    message.passthrough = object.passthrough ?? undefined;
+    message.passthroughTo = object.passthroughTo ?? undefined;
     return message;
   },
 };
@@ -4196,7 +4200,7 @@ export const UnpublishResponse: MessageFns<UnpublishResponse> = {
 };
 
 function createBaseCreatePublicationKeyRequest(): CreatePublicationKeyRequest {
-  return { at: "", to: "", name: "", ttlSeconds: 0, pathPrefix: undefined, _unknownFields: {} };
+  return { at: "", to: "", name: "", ttlSeconds: 0, pathPrefix: undefined, limitedTo: undefined, _unknownFields: {} };
 }
 
 export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest> = {
@@ -4215,6 +4219,9 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
     }
     if (message.pathPrefix !== undefined) {
       writer.uint32(42).string(message.pathPrefix);
+    }
+    if (message.limitedTo !== undefined) {
+      writer.uint32(50).string(message.limitedTo);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4280,6 +4287,14 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
             message.pathPrefix = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.limitedTo = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4310,6 +4325,7 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
     message.name = object.name ?? "";
     message.ttlSeconds = object.ttlSeconds ?? 0;
     message.pathPrefix = object.pathPrefix ?? undefined;
+    message.limitedTo = object.limitedTo ?? undefined;
     return message;
   },
 };

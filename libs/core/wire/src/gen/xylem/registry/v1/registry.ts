@@ -352,7 +352,7 @@ export interface Security {
   published: Published[];
   /** The host names that need a key. `published` leaves them out, because older root proxies would serve them to anyone. */
   keyedHosts: KeyedHost[];
-  /** The keys of apps. `at` is the app's host name, a slash, and a tag for the user who created the keys. */
+  /** The app keys. `at` is the app's host name, a slash, and a tag for the user who created the keys. */
   appKeys: KeyedHost[];
   /** The host names whose TLS ends at the node. `published` leaves them out, because older root proxies would end it. */
   passthroughHosts: Published[];
