@@ -65,8 +65,12 @@ export class Device extends Computer {
 
   cloneTo(clone: Device): Promise<void> {
     this.#copyDisk(clone.dir);
-    writeFileSync(clone.#config, readFileSync(this.#config, 'utf8').replaceAll(this.dir, clone.dir));
+    this.copySetupTo(clone);
     return clone.commission(this.configuredHost, this.savedHost);
+  }
+
+  copySetupTo(target: Device, edit = (text: string): string => text): void {
+    writeFileSync(target.#config, edit(readFileSync(this.#config, 'utf8').replaceAll(this.dir, target.dir)));
   }
 
   fillDisk(): void {

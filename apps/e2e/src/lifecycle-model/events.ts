@@ -28,8 +28,9 @@ const LONG_ABSENCE_HOURS = 40 * 24;
 /** libfaketime and the services each read the clock once a second. */
 const CLOCK_NOTICED_MS = 3_000;
 
+const countMembers = ({ machines }: World): number => machines.filter(({ isRemoved }) => !isRemoved).length;
 const isCurrent = (world: World): boolean => !world.isDowngraded(world.server);
-const hasRoom = (world: World): boolean => isCurrent(world) && world.machines.length < MAX_MACHINES;
+const hasRoom = (world: World): boolean => isCurrent(world) && countMembers(world) < MAX_MACHINES;
 const backupFile = (world: World): string => join(world.options.directory, 'backup');
 const isCommand = true;
 
@@ -67,6 +68,8 @@ export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
 };
 
 const isWritable = ({ device }: Machine): boolean => device.disk === 'writable';
+const canJoin = (machine: Machine): boolean => isWritable(machine) && machine.device.clockErrorHours === 0;
+const isManaged = ({ isRemoved }: Machine, world: World): boolean => !isRemoved && isCurrent(world);
 const hasClone = ({ clone }: Machine): boolean => clone !== undefined;
 const runsTested = ({ device }: Machine, world: World): boolean => !world.isDowngraded(device);
 
@@ -97,14 +100,21 @@ export const MACHINE_EVENTS: Readonly<Record<string, LifeEvent<Machine>>> = {
   'allow-unattended': {
     weight: 1,
     isCommand,
-    when: ({ isRemoved }, world) => !isRemoved && isCurrent(world),
-    run: ({ name }, world) => world.admin(['machines', 'set', `${name}/${name}`, '--unattended-return']),
+    when: isManaged,
+    run: ({ site }, world) => world.admin(['machines', 'set', `${site}/${site}`, '--unattended-return']),
   },
   remove: {
     weight: 1,
     isCommand,
-    when: ({ isRemoved }, { machines }) => !isRemoved && machines.filter((each) => !each.isRemoved).length > 2,
+    when: ({ isRemoved }, world) => !isRemoved && countMembers(world) > 2,
     run: removeMachine,
+  },
+  replace: { weight: 2, isCommand, when: isManaged, run: replaceHardware },
+  rename: {
+    weight: 2,
+    isCommand,
+    when: (machine, world) => isManaged(machine, world) && runsTested(machine, world) && canJoin(machine),
+    run: renameMachine,
   },
 };
 
@@ -228,6 +238,25 @@ function installRelease(machine: Machine, { options }: World, release: 'tested' 
 }
 
 async function removeMachine(machine: Machine, world: World): Promise<void> {
-  await world.admin(['machines', 'rm', `${machine.name}/${machine.name}`, '--yes', '--force']);
+  await world.admin(['machines', 'rm', `${machine.site}/${machine.site}`, '--yes', '--force']);
   machine.isRemoved = true;
+}
+
+/** Follows docs/operate/replace.md. The old hardware keeps running, and later steps may start it with any earlier key. */
+async function replaceHardware(old: Machine, world: World): Promise<void> {
+  const machine = { ...world.createMachine(), site: old.site };
+  old.device.copySetupTo(machine.device, (text) => text.replace(old.nodeHost, machine.nodeHost));
+  await world.joinKeepingSetup(machine, ['machines', 'replace', `${old.site}/${old.site}`]);
+  old.isRemoved = true;
+}
+
+/** Follows docs/operate/replace.md on the same hardware. A copy of the disk keeps the old name, and is off at first. */
+async function renameMachine(old: Machine, world: World): Promise<void> {
+  const { name, site, device: copy } = world.createMachine();
+  const machine = { name, site, nodeHost: old.nodeHost, device: old.device };
+  await old.device.cloneTo(copy);
+  await copy.stop();
+  old.device = copy;
+  await world.joinKeepingSetup(machine, ['machines', 'rename', `${old.site}/${old.site}`, `${site}/${site}`]);
+  await removeMachine(old, world);
 }

@@ -9,7 +9,7 @@ import type { Machine, World } from './world.ts';
 const UNAIDED_MS = 8_000;
 const POLL_MS = 2_000;
 
-/** Rejects unless every machine becomes reachable, and no removed one does. */
+/** Rejects unless every machine becomes reachable, and no removed or replaced one does. */
 export async function checkProperty(world: World, mayHelp = true): Promise<void> {
   await world.logIn();
   const waiting = new Map(world.machines.filter((each) => mustReturn(world, each)).map((each) => [each, '']));
@@ -31,9 +31,20 @@ export async function checkProperty(world: World, mayHelp = true): Promise<void>
     if (mayHelp && waitedMs > UNAIDED_MS && (await followDoctor(world, [...waiting.keys()], used)))
       since = performance.now();
   }
+  await checkRemoved(world);
+}
+
+async function checkRemoved(world: World): Promise<void> {
+  let report: string | undefined;
   for (const machine of world.machines.filter(({ isRemoved }) => isRemoved)) {
-    assert.ok(await world.dial(machine), `${machine.name} was removed, but is reachable`);
-    assert.deepEqual(findRemedies(await runDoctor(world), machine), [], `doctor offers to bring ${machine.name} back`);
+    const { name, site, device } = machine;
+    assert.ok(await world.dial(machine), `${name} was removed or replaced, but is reachable`);
+    report ??= await runDoctor(world);
+    // Where new hardware has the name, only a request that the old hardware has logged is the old hardware's.
+    const hasSuccessor = world.machines.some((each) => each.site === site && !each.isRemoved);
+    const isOwn = (args: readonly string[]): boolean => device.service?.output.includes(args.join(' ')) === true;
+    const offered = findRemedies(report, machine).filter((args) => !hasSuccessor || isOwn(args));
+    assert.deepEqual(offered, [], `doctor offers to bring ${name} back`);
   }
 }
 
@@ -41,9 +52,9 @@ export async function checkProperty(world: World, mayHelp = true): Promise<void>
 export async function awaitFollowers(world: World, host: string): Promise<void> {
   await checkProperty(world);
   for (const machine of world.machines) {
-    const { name, device, clone } = machine;
+    const { site, device, clone } = machine;
     if (!mustReturn(world, machine) || world.isDowngraded(device) || device.disk !== 'writable' || clone) continue;
-    const hasFollowed = (text: string): boolean => !text.includes(`${name}/${name}:`);
+    const hasFollowed = (text: string): boolean => !text.includes(`${site}/${site}:`);
     const wait = { timeoutMs: world.options.patienceMs, intervalMs: POLL_MS };
     await eventually(() => world.admin(['addresses', 'ls']), hasFollowed, wait);
     device.savedHost = host;
@@ -60,8 +71,8 @@ function runDoctor(world: World): Promise<string> {
 }
 
 /** Returns the arguments of the commands that `doctor` prints to bring a machine back. */
-function findRemedies(report: string, { name }: Machine): string[][] {
-  const pattern = new RegExp(`\\b${name}\\b.*run: xylem ((?:server|machines approve) [^;\\n]*)`, 'g');
+function findRemedies(report: string, { site }: Machine): string[][] {
+  const pattern = new RegExp(`\\b${site}\\b.*run: xylem ((?:server|machines approve) [^;\\n]*)`, 'g');
   return [...report.matchAll(pattern)].map(([, command = '']) => command.split(' '));
 }
 

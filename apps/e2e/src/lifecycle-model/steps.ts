@@ -20,6 +20,11 @@ export const OPENINGS: Readonly<Record<string, string>> = {
   clones:
     'join, join, clone m1, clone m2, wait, rotate-ca, roll-back-ca, check, discard-original m1, discard-clone m2, ' +
     'check-lastingly',
+  'replaced-hardware':
+    'join-unattended, check, backup, wait, replace m1 2, check-unaided, off m2, roll-back-disk m1, wait, check, ' +
+    'restore, roll-back-disk m1, wait, check, roll-back-disk m2, on m2, check-lastingly',
+  'renamed-machine':
+    'join, check, backup, new-port, rename m1 5, on m1, check-unaided, restore, roll-back-disk m1, check-lastingly',
   short:
     'join, join, join, check, off m2, new-port 2, fill-disk m2, on m2, rotate-ca, backup, remove m3, restore, ' +
     'wait, roll-back-disk m1, roll-back-disk m3, check',

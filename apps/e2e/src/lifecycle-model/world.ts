@@ -14,8 +14,12 @@ export const CERTIFICATE_TTL_MS = 10_000;
 const NODE_PORT = 8_000;
 
 export interface Machine {
-  /** The name of both its site and its agent. */
+  /** What steps call it. A replacement or a rename removes one machine and adds the next. */
   readonly name: string;
+  /** The name of both its site and its agent. */
+  readonly site: string;
+  /** The address of its node. The node answers with it, which tells new hardware from the hardware that it replaced. */
+  readonly nodeHost: string;
   device: Device;
   clone?: Device | undefined;
   isRemoved?: boolean;
@@ -60,7 +64,10 @@ export class World {
   }
 
   async install(): Promise<void> {
-    createServer((socket) => socket.on('error', () => undefined).end('hello')).listen(NODE_PORT, '127.0.0.1');
+    const node = createServer((socket) =>
+      socket.on('error', () => undefined).end(`hello from ${socket.localAddress}\n`),
+    );
+    node.listen(NODE_PORT, '0.0.0.0');
     writeFileSync(this.#passwordFile, 'a long enough password', { mode: 0o600 });
     await this.restartServer('--address', this.host, '--user', 'alice', '--password-file', this.#passwordFile);
     setConfigKeys(join(this.server.dir, 'registry.yaml'), { authority: { certificateTtlMs: CERTIFICATE_TTL_MS } });
@@ -129,16 +136,37 @@ export class World {
     for (const host of [this.host, ...known]) if (!this.#answering.has(host)) this.#route('add', host);
   }
 
+  /** Returns the next machine, which has an empty disk and has not joined. */
+  createMachine(): Machine {
+    const number = this.machines.length + 1;
+    const name = `m${number}`;
+    return { name, site: name, nodeHost: `127.0.1.${number}`, device: this.create(Device, name) };
+  }
+
   async join(...tokenFlags: readonly string[]): Promise<void> {
-    const name = `m${this.machines.length + 1}`;
-    const device = this.create(Device, name);
+    const machine = this.createMachine();
+    const { name, nodeHost, device } = machine;
     const addToken = async (): Promise<string | undefined> =>
       /xylem-join\S+/.exec(await this.admin(['tokens', 'add', '--site', name, '--name', name, ...tokenFlags]))?.[0];
-    const args = ['join', '--name', name, '--node', `node=127.0.0.1:${NODE_PORT}`, '--dir', device.dir, '--no-start'];
+    const args = ['join', '--name', name, '--node', `node=${nodeHost}:${NODE_PORT}`, '--dir', device.dir, '--no-start'];
     if (this.killAtChange !== undefined) await device.interrupt(args, this.killAtChange, await addToken());
     await eventually(async () => device.run(args, await addToken()), /^0 /);
     await device.commission(this.host);
-    this.machines.push({ name, device });
+    this.machines.push(machine);
+  }
+
+  /** Joins with the token that a command prints. A join that was killed is repeated with the same token. */
+  async joinKeepingSetup(machine: Machine, tokenCommand: readonly string[]): Promise<void> {
+    const { site, device } = machine;
+    const token = /xylem-join\S+/.exec(await this.admin(tokenCommand))?.[0];
+    const args = ['join', '--name', site, '--keep-setup', '--dir', device.dir, '--no-start'];
+    if (this.killAtChange !== undefined) await device.interrupt(args, this.killAtChange, token);
+    // The kill may have come after the join had finished.
+    const expected = this.killAtChange === undefined ? /^0 / : /^0 |unknown, used or expired/;
+    await eventually(() => device.run(args, token), expected, LONG_WAIT);
+    await device.stop('SIGTERM');
+    await device.commission(this.host);
+    this.machines.push(machine);
   }
 
   async logIn(): Promise<void> {
@@ -148,9 +176,9 @@ export class World {
   }
 
   /** Returns why the user cannot reach the machine's node, or undefined if they can. */
-  async dial({ name }: Machine): Promise<string | undefined> {
-    const result = await this.laptop.run(['connect', `node.${name}:${NODE_PORT}`]);
-    return result.includes('hello') ? undefined : result;
+  async dial({ site, nodeHost }: Machine): Promise<string | undefined> {
+    const result = await this.laptop.run(['connect', `node.${site}:${NODE_PORT}`]);
+    return result.includes(`hello from ${nodeHost}\n`) ? undefined : result;
   }
 
   #route(verb: 'add' | 'del', host: string): void {
