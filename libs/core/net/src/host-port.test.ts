@@ -33,6 +33,7 @@ test('invalid addresses are rejected, and credentials are redacted when quoting 
     'u@a',
     '0x7f.1',
     '::1:80',
+    `[::1%${'a'.repeat(250)}]:80`,
   ])
     assert.equal(parseAddress(text, 7_200), undefined, text);
   assert.equal(parseAddress('root.example'), undefined);

@@ -15,7 +15,8 @@ export interface HostPort {
 
 /** Parses `host:port` or `[v6]:port`, returning undefined for anything else. Port 0 (any free port) is allowed. */
 export function parseHostPort(text: string): HostPort | undefined {
-  const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
+  // isIPv6 accepts a zone of any length.
+  const match = /^(?:\[([^\]]{1,253})\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
   if (match === null) return undefined;
   const [, v6, hostName, digits] = match;
   const port = Number(digits);
