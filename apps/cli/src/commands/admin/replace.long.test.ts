@@ -46,6 +46,19 @@ test('a rename copies labels, lists references, and can be repeated until the la
   assert.match((await xylem('machines rename first new-1')).err, /site new-1 exists with other labels/);
 });
 
+test('a rename to the same name, or with a refused lifetime, changes nothing', async () => {
+  assert.match((await xylem('machines rename first First')).err, /first\/a1 already has this name/);
+  assert.equal((await xylem('machines rename first new-2 --ttl 2d')).status, 2);
+  assert.doesNotMatch((await xylem('labels ls')).out, /new-2/);
+});
+
+test('a machine that returns unattended also does so under its new name', async () => {
+  assert.doesNotMatch((await xylem('tokens ls')).out, /unattended/);
+  await xylem('machines set first --unattended-return');
+  await xylem('machines rename first new-3');
+  assert.match((await xylem('tokens ls')).out, /new-3 .*unattended return/);
+});
+
 test('a replacement gets a token for the name of an existing machine', async () => {
   assert.equal((await xylem('machines replace first/a2')).status, 68);
   assert.match((await xylem('machines replace first')).out, /^xylem-join\.\S+\n$/);

@@ -13,9 +13,10 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { fetchAgents } from '../../admin/admin-lists.ts';
+import { fetchAgents, fetchIdentities } from '../../admin/admin-lists.ts';
 import { formatAgentName } from './agents.ts';
-import { findMachine, parseMachineName, unknownMachineError } from './machines/names.ts';
+import { findMachine, identityOf, parseMachineName, unknownMachineError } from './machines/names.ts';
+import type { MachineName } from './machines/names.ts';
 import { fetchAccessState } from './preview.ts';
 import { formatReferences } from './sites.ts';
 import { addToken, tokenRequest } from './tokens.ts';
@@ -41,12 +42,12 @@ function compareLabels(
   return { updates, conflicts };
 }
 
-/** Copies a site's labels. Rejects beforehand if other rules would apply, which can lift a deny rule or lock users out. */
-async function prepareSite(
+/** Returns the labels to copy. Rejects if other rules would apply, which can lift a deny rule or lock users out. */
+async function checkNewSite(
   registry: Registry,
   { from, to, isInUse, force }: { from: string; to: string; isInUse: boolean; force: boolean },
   terminal: Terminal,
-): Promise<void> {
+): Promise<readonly admin.UpdateLabelsRequest[]> {
   const { policy, isUnreadable } = await fetchAccessState(registry);
   const labelsOf = (leaf: string): SiteLabels => policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
   const { updates, conflicts } = compareLabels(labelsOf(from), labelsOf(to));
@@ -66,25 +67,34 @@ async function prepareSite(
     throw new CommandError(STATUS.failed, `${summary}nothing was changed; if that is intended, add --force`);
   if (list !== '') terminal.note(`warning: ${summary}`);
   // New labels would change the access to the site's other machines.
-  if (isInUse || updates.length === 0) return;
-  for (const update of updates) await registry.channel.unary(AdminService.updateLabels, update, registry.deadlineMs);
-  terminal.note(`copied the labels of ${from} to ${to}\n`);
+  return isInUse ? [] : updates;
+}
+
+async function returnsUnattended(registry: Registry, machine: MachineName): Promise<boolean> {
+  const identities = await fetchIdentities(registry);
+  return identities.find(({ identity }) => identity === identityOf(machine))?.unattendedReturn === true;
 }
 
 async function prepareJoin(
   registry: Registry,
-  [given = '', wanted = given]: readonly string[],
+  [given = '', wanted]: readonly string[],
   { ttl, force = false, json }: ReplaceFlags,
   terminal: Terminal,
 ): Promise<void> {
   const agents = await fetchAgents(registry);
   const old = findMachine(agents, parseMachineName(given));
   if (old === undefined) throw unknownMachineError(agents, parseMachineName(given));
-  const { leaf, agent = old.agent } = parseMachineName(wanted);
-  const request = tokenRequest({ role: 'agent', leaf, name: agent, ttl });
+  const { leaf, agent = old.agent } = parseMachineName(wanted ?? given);
   const [from, to] = [formatAgentName(old), formatAgentName({ leaf, agent })];
+  if (from === to && wanted !== undefined) {
+    const remedy = `choose another, or for new hardware run: xylem machines replace ${from}`;
+    throw new CommandError(STATUS.usage, `${from} already has this name; ${remedy}`);
+  }
   if (from !== to && findMachine(agents, { leaf, agent }) !== undefined)
     throw new CommandError(STATUS.usage, `machine ${to} exists; choose another name, or run: xylem machines rm ${to}`);
+  // Under the same name, the registry keeps the setting that the machine has at the time of the join.
+  const unattendedReturn = from !== to && (await returnsUnattended(registry, old));
+  const request = tokenRequest({ role: 'agent', leaf, name: agent, ttl, unattendedReturn });
   const preview = { leaf: old.leaf, agent: '', checkOnly: true };
   const { rules, apps, published } = await registry.channel.unary(
     AdminService.removeSite,
@@ -94,12 +104,14 @@ async function prepareJoin(
   const references = formatReferences({ rules, apps, published });
   const effect = leaf === old.leaf ? 'need no change' : `do not follow the machine to ${leaf}`;
   if (references !== '') terminal.note(`these name site ${old.leaf}, and ${effect}:\n${references}`);
-  if (leaf !== old.leaf) {
-    const isInUse = agents.some((each) => each.leaf === leaf);
-    await prepareSite(registry, { from: old.leaf, to: leaf, isInUse, force }, terminal);
-    terminal.note(`first give each SSH server that was set up by hand its new key: xylem ssh-authority NODE.${leaf}\n`);
-  }
+  const change = { from: old.leaf, to: leaf, isInUse: agents.some((each) => each.leaf === leaf), force };
+  const updates = leaf === old.leaf ? [] : await checkNewSite(registry, change, terminal);
+  // The token comes first, so that a refused lifetime changes nothing.
   const { token, fingerprint, expiresAtMs } = await addToken(registry, request);
+  for (const update of updates) await registry.channel.unary(AdminService.updateLabels, update, registry.deadlineMs);
+  if (updates.length > 0) terminal.note(`copied the labels of ${old.leaf} to ${leaf}\n`);
+  if (leaf !== old.leaf)
+    terminal.note(`first give each SSH server that was set up by hand its new key: xylem ssh-authority NODE.${leaf}\n`);
   const expiresAt = new Date(expiresAtMs).toISOString();
   const result = { from, to, token, fingerprint, expiresAt, rules, apps, published };
   terminal.out(json === true ? formatJsonOutput(result) : `${token}\n`);
@@ -107,7 +119,7 @@ async function prepareJoin(
   terminal.note(
     from === to
       ? `copy the agent's setup to the new machine (see docs/operate/replace.md), and before ${expiresAt} pipe the token there to: ${join}\nadd --ssh to set up its SSH server; that join disconnects the old machine\n`
-      : `before ${expiresAt}, pipe the token on the machine to: ${join}\nwhen ${to} works, run: xylem machines rm ${from}\n`,
+      : `before ${expiresAt}, pipe the token on the machine to: ${join}\nif --keep-setup is unknown there, install this release first; a join by 0.5 or earlier can break SSH\nwhen ${to} works, run: xylem machines rm ${from}\n`,
   );
 }
 

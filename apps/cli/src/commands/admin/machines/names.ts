@@ -21,6 +21,10 @@ export function parseMachineName(text: string): MachineName {
   throw new CommandError(STATUS.usage, `invalid machine ${JSON.stringify(text)}; ${remedy}`);
 }
 
+export function identityOf({ leaf, agent }: MachineName): string {
+  return `leaf/${leaf}/agent/${agent ?? ''}`;
+}
+
 /** Returns the machine with this name, if there is one. Throws a CommandError for a site that has several. */
 export function findMachine(
   agents: readonly access.KnownAgent[],

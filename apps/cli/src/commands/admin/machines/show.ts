@@ -19,7 +19,7 @@ import { createRolloutClient, describeUpgrades, formatAgentName, formatTable, su
 import { deviceJson, expandDeviceIdPrefix, formatDeviceTable } from '../devices.ts';
 import { askRootProxy, describeMachineState, machineJson } from './list.ts';
 import type { Machine } from './list.ts';
-import { findMachine, parseMachineName, unknownMachineError } from './names.ts';
+import { findMachine, identityOf, parseMachineName, unknownMachineError } from './names.ts';
 import type { MachineName } from './names.ts';
 
 interface MachineDetails extends Machine {
@@ -31,10 +31,6 @@ interface MachineDetails extends Machine {
 }
 
 const MIN_ID_PREFIX = 4;
-
-function identityOf({ leaf, agent }: MachineName): string {
-  return `leaf/${leaf}/agent/${agent ?? ''}`;
-}
 
 function latestReport({ live }: MachineDetails): access.MachineReport | undefined {
   return live?.reports.filter(({ seenAtMs }) => seenAtMs > 0n).toSorted((a, b) => Number(b.seenAtMs - a.seenAtMs))[0];
