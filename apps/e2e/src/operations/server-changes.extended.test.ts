@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
+import { installSystemd257, runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 
 const PRELUDE = `
 dir=/var/lib/xylem/server
@@ -62,6 +62,22 @@ if grep NET_BIND /etc/systemd/system/xylem-server.service; then exit 1; fi
 run users ls
 `;
 
+/** Unlike systemd 252, release 257 keeps its count of starts through a reload. */
+const START_LIMIT = `
+mkdir /etc/systemd/system/xylem-server.service.d
+cat > /etc/systemd/system/xylem-server.service.d/fault.conf <<END
+[Unit]
+StartLimitIntervalSec=1h
+StartLimitBurst=1
+[Service]
+ExecStartPre=sh -c '! grep -q :8443 registry.yaml'
+END
+run server --user root --address 127.0.0.1 --yes
+fails server --port 8443
+said 'the previous configuration is running again'
+run server --port 8444
+`;
+
 const DESTRUCTION = `
 echo 'a long password' > /run/password
 run server --user sam --address 127.0.0.1 --password-file /run/password --yes
@@ -85,6 +101,8 @@ for command in 'users reset-mfa sam' 'identities revoke user/sam' 'users disable
   said "$lost"
 done
 
+setpriv --reuid=nobody env HOME=/nonexistent xylem uninstall --purge --yes 2>&1 | tee /run/said
+said 'requires root'
 fails uninstall
 said 'the logins and settings in .*/.config/xylem.*xylem logout'
 fails uninstall --purge
@@ -98,14 +116,15 @@ test -z "$(find /var/lib/xylem /var/lib/private/xylem -mindepth 1)"
 test ! -e ~/.config/xylem
 `;
 
-for (const [name, script] of [
+for (const [name, script, installTree] of [
   ['a server refuses files and ports that it cannot use, and returns from a failed restart', MISTAKES],
+  ["systemd's start limit prevents neither a rollback nor the next change", START_LIMIT, installSystemd257],
   ['resets name or keep publications, and uninstall --purge deletes the data and logins', DESTRUCTION],
 ] as const) {
   test(name, { skip: systemdSkipReason(), timeout: 600_000 }, async (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'xylem-server-changes-'));
     t.after(() => rmSync(directory, { recursive: true, force: true }));
-    const log = await runUnderSystemd(directory, `${PRELUDE}${script}echo finished`);
+    const log = await runUnderSystemd(directory, `${PRELUDE}${script}echo finished`, await installTree?.());
     assert.ok(log.endsWith('\nfinished\n'), log.slice(-4_000));
   });
 }

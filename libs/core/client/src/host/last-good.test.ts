@@ -11,7 +11,7 @@ test('a rollback keeps the edit beside the file, and does not bring a removed no
   const [directory, file] = [join(parent, 'agent'), join(parent, 'agent', 'leaf-agent.yaml')];
   mkdirSync(directory);
   writeFileSync(file, 'root: good # note\nnodes:\n- name: web\n- name: db\n');
-  saveLastGood(directory, [file], 'unit', '');
+  saveLastGood(directory, [file], 'unit');
   const edited = 'root: typo\nnodes:\n- name: web\n';
   writeFileSync(file, edited);
   const [rejected] = restoreFiles(readLastGood(directory), ['nodes', 'databases']);

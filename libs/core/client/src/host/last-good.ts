@@ -11,7 +11,6 @@ const lastGoodSchema = z.object({
   /** Distinguishes the directory from a later one of the same name. */
   createdAtMs: z.number(),
   unit: z.string(),
-  socketDropIn: z.string(),
   files: z.record(z.string(), z.string()),
 });
 type LastGood = z.output<typeof lastGoodSchema>;
@@ -20,15 +19,11 @@ export function lastGoodPath(directory: string): string {
   return join(dirname(directory), `.${basename(directory)}.last-good`);
 }
 
-export function saveLastGood(directory: string, paths: readonly string[], unit: string, socketDropIn: string): void {
+export function saveLastGood(directory: string, paths: readonly string[], unit: string): void {
   const { uid, birthtimeMs } = statSync(directory);
   const files = Object.fromEntries(paths.map((path) => [path, readServiceFile(path, uid)]));
   if (Object.values(files).includes(undefined)) return rmSync(lastGoodPath(directory), { force: true });
-  writeFileDurably(
-    lastGoodPath(directory),
-    JSON.stringify({ createdAtMs: birthtimeMs, unit, socketDropIn, files }),
-    0o600,
-  );
+  writeFileDurably(lastGoodPath(directory), JSON.stringify({ createdAtMs: birthtimeMs, unit, files }), 0o600);
 }
 
 /** Returns undefined for another account's file, which a service could otherwise obtain by linking to it. */

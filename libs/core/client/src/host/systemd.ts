@@ -43,8 +43,8 @@ export interface Rollback {
   readonly files: readonly string[];
   /** Probes the service once, at the address that the files have now. Resolves with why it does not work, if so. */
   readonly probe: () => Promise<string | undefined>;
-  /** Returns the top-level keys that must not go back, such as an agent's `nodes`, which change without a restart. */
-  readonly listKeptKeys?: () => readonly string[];
+  /** Returns the top-level keys that must not go back, such as `store` after the data has moved. */
+  readonly listKeptKeys: () => readonly string[];
 }
 
 export const UNITS = '/etc/systemd/system';
@@ -114,7 +114,7 @@ export async function startUnit(unit: Unit): Promise<void> {
     await applyUnit(unit);
     await awaitWorking(directory, rollback);
   } catch (cause) {
-    const outcome = await rollBack(unit, rollback).catch((error: unknown) => [
+    const outcome = await rollBack(directory, rollback).catch((error: unknown) => [
       `the previous configuration cannot be restored: ${errorMessage(error)}`,
     ]);
     const status = cause instanceof CommandError ? cause.status : STATUS.failed;
@@ -135,7 +135,7 @@ export async function rememberRunningConfiguration(directory: string, rollback: 
 }
 
 function remember(directory: string, { files }: Rollback): void {
-  saveLastGood(directory, files, readFileSync(unitPath(directory), 'utf8'), readSocketDropIn(directory));
+  saveLastGood(directory, files, readFileSync(unitPath(directory), 'utf8'));
 }
 
 async function awaitWorking(directory: string, { probe }: Rollback): Promise<void> {
@@ -150,20 +150,17 @@ async function awaitWorking(directory: string, { probe }: Rollback): Promise<voi
 }
 
 /** Starts the last configuration that worked, if there is another, and returns lines for the operator. */
-async function rollBack({ directory, isAgent }: Unit, rollback: Rollback): Promise<readonly string[]> {
+async function rollBack(directory: string, rollback: Rollback): Promise<readonly string[]> {
   const [name, saved] = [unitName(directory), readLastGood(directory)];
   if (saved === undefined) return [];
-  const texts = {
-    ...saved.files,
-    [unitPath(directory)]: saved.unit,
-    [socketDropInPath(directory)]: saved.socketDropIn,
-  };
+  const texts = { ...saved.files, [unitPath(directory)]: saved.unit };
   if (Object.entries(texts).every(([path, text]) => (readForeignFile(path) ?? '') === text)) return [];
-  // A running server could still move its store. Stopping an agent would close the connections that wait for it.
-  if (isAgent !== true) await systemctl('stop', name);
-  const rejected = restoreFiles(saved, rollback.listKeptKeys?.() ?? []);
-  writeFileDurably(unitPath(directory), saved.unit, 0o644);
-  await replaceSocketDropIn(directory, saved.socketDropIn);
+  // A running server could still move its store.
+  await systemctl('stop', name);
+  const rejected = restoreFiles(saved, rollback.listKeptKeys());
+  writeUnitFile(unitPath(directory), saved.unit);
+  await systemctl('daemon-reload');
+  await resetStartLimit(directory);
   const outcome = await systemctl('restart', name)
     .then(() => awaitWorking(directory, rollback))
     .then(
@@ -171,6 +168,12 @@ async function rollBack({ directory, isAgent }: Unit, rollback: Rollback): Promi
       (error: unknown) => `was restored, but also fails: ${errorMessage(error)}`,
     );
   return [`the previous configuration ${outcome}`, ...rejected.map((file) => `your changes are kept in ${file}`)];
+}
+
+/** Failed starts count towards systemd's start limit, which also refuses a manual start. */
+async function resetStartLimit(directory: string): Promise<void> {
+  // This fails for a unit that systemd has unloaded, which has lost its count too.
+  await systemctl('reset-failed', unitName(directory)).catch(() => undefined);
 }
 
 export async function readUnitProperty(directory: string, property: string): Promise<string> {
@@ -185,6 +188,7 @@ async function applyUnit(unit: Unit): Promise<void> {
     await systemctl('enable', '--quiet', name);
     const mayBeCurrent = !isChanged && configFiles !== undefined;
     const isCurrent = mayBeCurrent && (await startedAfter(name, [unitPath(directory), ...selfCommand()]));
+    await resetStartLimit(directory);
     await systemctl(isCurrent ? 'start' : 'restart', name);
   } catch (error) {
     throw unitError(directory, 'started', error);
@@ -203,8 +207,8 @@ export async function installUnit(unit: Unit): Promise<boolean> {
     const versions = configFiles ? `\n# Configuration files: ${configFiles.map(fileVersion).join(' ')}\n` : '';
     const text = `${renderUnitFile(unit, selfCommand())}${versions}`;
     const isChanged = !existsSync(path) || readFileSync(path, 'utf8') !== text;
-    if (isChanged) writeFileDurably(path, text, 0o644);
-    if (unit.isAgent === true) writeFileDurably(handoverSocketPath(directory), renderHandoverSocket(directory), 0o644);
+    if (isChanged) writeUnitFile(path, text);
+    if (unit.isAgent === true) writeUnitFile(handoverSocketPath(directory), renderHandoverSocket(directory));
     if (socketDropIn !== undefined) writeDropIn(socketDropInPath(directory), socketDropIn);
     if (unit.hasTwoAccounts === true) endIdMapping(directory);
     await systemctl('daemon-reload');
@@ -292,10 +296,16 @@ function fileVersion(file: string): string {
   return `${ino}-${size}-${mtimeMs}`;
 }
 
+/** Commands of other users read the units too, whatever root's umask is. */
+function writeUnitFile(path: string, text: string): void {
+  writeFileDurably(path, text, 0o644);
+  chmodSync(path, 0o644);
+}
+
 function writeDropIn(path: string, text: string): void {
   if (text === '') return rmSync(path, { force: true });
   makeDirectory(dirname(path));
-  writeFileDurably(path, text, 0o644);
+  writeUnitFile(path, text);
 }
 
 export function isLowPort(port: number): boolean {
