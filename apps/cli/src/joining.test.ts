@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -135,10 +135,25 @@ describe('tokens, joining and identities', LIMIT, () => {
     const into = ['join', '--root', enrol, '--name', 'a8', '--no-start', '--ssh', '--dir'];
     assert.match((await xylem([...into, join(folder, 'empty'), '--keep-setup'], line)).err, /--keep-setup found no /);
     const refused = await xylem([...into, join(folder, 'a8'), '--keep-setup'], line);
-    assert.match(refused.err, /^xylem: --ssh cannot take effect: no node points .* the token is unused/);
+    assert.match(refused.err, /^xylem: --ssh cannot take effect: no node points .* the token is unused/m);
     const joined = await xylem([...into, join(folder, 'a8')], line);
     assert.equal(joined.status, 0, joined.err);
     assert.match(joined.err, /^warning: --ssh cannot take effect.*\njoined /);
+  });
+
+  it('takes only the setup from a directory that has no identity of this deployment', async (t) => {
+    const isLinux = process.platform === 'linux';
+    const directory = mkdtempSync(join(isLinux ? '/dev/shm' : folder, 'xylem-copied-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    copyFileSync(join(folder, 'a8', 'leaf-agent.yaml'), join(directory, 'leaf-agent.yaml'));
+    writeFileSync(join(directory, 'addresses.json'), '{}');
+    const line = await token('--leaf', 'berlin', '--name', 'a7');
+    const into = ['join', '--root', enrol, '--no-start', '--keep-setup', '--dir', directory, '--name'];
+    assert.match((await xylem([...into, 'typo'], line)).err, /shows what it is for\n$/);
+    const joined = await xylem([...into, 'a7'], line);
+    assert.equal(joined.status, 0, joined.err);
+    assert.equal(joined.err.includes('a reboot undoes this join'), isLinux);
+    assert.ok(!existsSync(join(directory, 'addresses.json')));
   });
 
   it('exposes no ports of an agent that has only a database', async () => {

@@ -3,6 +3,7 @@ import { hash, randomUUID } from 'node:crypto';
 import { existsSync, lstatSync, readlinkSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { joinByToken } from '@xylem/api';
+import { ROOT_ADDRESSES_FILE } from '@xylem/net';
 import {
   KeyFileError,
   UNFINISHED_JOIN_FILE,
@@ -69,7 +70,10 @@ export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): 
       throw error;
     });
   }
-  return { ...joined, formerLeaf: leaf !== leafOf(joined) && sharesRoot(roots, joined) ? leaf : undefined };
+  const isSameDeployment = sharesRoot(roots, joined);
+  // The agent would otherwise dial another deployment's addresses, and report them to this one.
+  if (!isSameDeployment) rmSync(join(directory, ROOT_ADDRESSES_FILE), { force: true });
+  return { ...joined, formerLeaf: leaf !== leafOf(joined) && isSameDeployment ? leaf : undefined };
 }
 
 export function finishJoin(directory: string): void {

@@ -5,7 +5,7 @@ import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { errorMessage, isName, isProxyName } from '@xylem/base';
 import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
-import { deriveHostLabel, listListeningPorts } from '@xylem/platform';
+import { deriveHostLabel, isVolatile, listListeningPorts } from '@xylem/platform';
 import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { EnrolmentError, isFleetSecret, joinByToken } from '@xylem/api';
 import { KeyFileError, parseFullJoinToken, readIdentityMetadata, writeKeyFile } from '@xylem/pki';
@@ -27,7 +27,7 @@ import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts
 import type { NodeEntry } from '@xylem/client/host/nodes';
 import { assertNotDatabases, readDatabaseNodes } from '@xylem/client/host/node-list-file';
 import { reviseSocketAccess } from '@xylem/client/host/socket-access';
-import { readSocketDropIn, systemctl, unitName } from '@xylem/client/host/systemd';
+import { readSocketDropIn } from '@xylem/client/host/systemd';
 import type { Unit } from '@xylem/client/host/systemd';
 import { BOOT_SERVICES, SYSTEMD_SERVICES } from '@xylem/client/host/boot-services';
 import { append } from '@xylem/client/options/common';
@@ -128,6 +128,10 @@ async function checkAgentPlan(
   hooks: readonly JoinHooks[],
   note: Note,
 ): Promise<void> {
+  if (flags.keepSetup === true && isVolatile(plan.directory)) {
+    const effect = 'a reboot undoes this join, and a machine cannot return under a name that was removed';
+    note(`warning: ${plan.directory} is kept in memory, so ${effect}; turn off the overlay, and join again\n`);
+  }
   const found = await Promise.all(hooks.map(({ findProblem }) => findProblem(plan.nodes, flags)));
   const problems = found.filter((problem) => problem !== undefined).join('; ');
   if (problems === '') return;
@@ -164,9 +168,6 @@ async function applyPlan(plan: JoinPlan, flags: JoinFlags, hooks: readonly JoinH
   } catch (cause) {
     const restoredLeaf = joined && (await restore?.());
     if (restoredLeaf === undefined || earlierUnit === undefined) throw cause;
-    // The failed starts count towards systemd's limit, which would refuse this one.
-    if (BOOT_SERVICES === SYSTEMD_SERVICES)
-      await repeatAfterHangup(() => systemctl('reset-failed', unitName(directory)));
     await repeatAfterHangup(() => BOOT_SERVICES.start(earlierUnit));
     await finish(joined?.formerLeaf && joined.facts.identity.split('/')[1]);
     const effect = `the agent was restarted with its previous configuration, in site ${restoredLeaf}`;
@@ -527,8 +528,10 @@ function toJoinError(error: unknown, before: string): unknown {
   if (error instanceof IdTokenError)
     return new CommandError(error.isTemporary ? STATUS.temporary : STATUS.usage, error.message, { cause: error });
   if (!(error instanceof EnrolmentError)) return error;
+  // New hardware has a copy of the configuration, but no identity.
+  const hasJoined = existsSync(before) && existsSync(join(dirname(before), 'cert.pem'));
   const again =
-    error.final && existsSync(before) && !BOOT_SERVICES.has(dirname(before))
+    error.final && hasJoined && !BOOT_SERVICES.has(dirname(before))
       ? `; or start the agent that already joined: xylem leaf-agent --config ${shellCommand([before])}`
       : '';
   const text = `${error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`}${again}`;

@@ -64,7 +64,7 @@ export function decideRenewal(
     return rejectEnrolment(
       'replaced',
       'another machine has joined under this name, and has a newer certificate',
-      rejoin,
+      `if this machine was replaced, run xylem uninstall on it; to disconnect the other one instead, ${rejoin}`,
     );
   if (record?.key.startsWith(WORKLOAD_KEY_PREFIX) === true) {
     const detail = 'this agent joined with an ID token, so its certificate cannot be renewed';
