@@ -15,6 +15,12 @@ test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
     assert.equal(await run('(flock 200; xylem ssh web.berlin true) 200>lock; flock -n lock echo free'), 'free');
   });
 
+  await suite.test("the resident process does not inherit its first caller's limits", LIMIT, async () => {
+    const script = `xylem down >/dev/null; (ulimit -t 100; ssh web.berlin echo limited); ssh web.berlin true
+      grep 'cpu time' /proc/$(residentPid)/limits`;
+    assert.match(await run(script), /^limited\nMax cpu time +unlimited/);
+  });
+
   await suite.test('another configuration directory does not get the login', LIMIT, async () => {
     assert.match(
       await run('XDG_CONFIG_HOME=$PWD/bot ssh web.berlin.xylem.internal true; echo $?'),

@@ -39,6 +39,8 @@ is_running() {
   read -r _pid _file _pipe <"$_directory/${RESIDENT_FILE}" && [ "/proc/$_pid/fd/$_file" -ef "$_directory/${RESIDENT_FILE}" ]
 }
 start() (
+  # The sessions of all later callers would share this caller's limits, and end together when one is reached.
+  for _limit in -t -f -d -v; do [ "$(ulimit $_limit)" = unlimited ] || exit; done
   exec </dev/null >/dev/null 9>"$_directory/ssh.lock"
   timeout -s KILL ${START_SECONDS} flock 9 && ! is_running && cd / || exit
   { setsid ${shellCommand(['env', `XDG_CONFIG_HOME=${dirname(standardDirectory())}`, ...selfCommand()])} up --on-demand 9>&- & } | timeout -s KILL ${START_SECONDS} cat
