@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { parseHostPort } from '@xylem/net';
+import { isPrivateAddress, parseHostPort } from '@xylem/net';
 import {
   address,
   commonKeys,
@@ -223,7 +223,10 @@ const keys = z.strictObject({
 });
 
 const schema = keys.refine(
-  ({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(parseHost(root)) || isIP(parseHost(root)) !== 0,
+  ({ acme: wanted, root }) =>
+    wanted === undefined ||
+    HOST_NAME.test(parseHost(root)) ||
+    (isIP(parseHost(root)) !== 0 && (wanted.directory !== LETS_ENCRYPT || !isPrivateAddress(root ?? ''))),
   {
     path: ['acme'],
     error: 'requires a public host name or IP address: set root, for example root.example.com:443',

@@ -80,3 +80,8 @@ export function formatHostPort({ host, port }: HostPort): string {
 export function quoteAddress(text: string): string {
   return JSON.stringify(text.replace(/(?<=\/\/).*@/s, '...@'));
 }
+
+/** Reports whether the host of a `host:port` is a private (RFC 1918, RFC 4193) or loopback IP address. */
+export function isPrivateAddress(address: string): boolean {
+  return /^(?:(?:127|10|192\.168|172\.(?:1[6-9]|2\d|3[01]))\.[\d.]+:|\[(?:::1\]|f[cd][\da-f]{2}:))/i.test(address);
+}

@@ -23,6 +23,7 @@ export { raceConnections } from './race-connections.ts';
 export { SilentEndpoints } from './silent-endpoints.ts';
 export { readBody } from './read-body.ts';
 export {
+  isPrivateAddress,
   describeAddressPath,
   formatHostPort,
   parseAddress,

@@ -2,7 +2,7 @@ import { chownSync, existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
 import { isName } from '@xylem/base';
-import { parseHostPort } from '@xylem/net';
+import { isPrivateAddress, parseHostPort } from '@xylem/net';
 import { runService } from '@xylem/service';
 import { isCredentialProblem, formatCaPin } from '@xylem/api';
 import { withRegistry } from '@xylem/client/admin/admin-client';
@@ -239,7 +239,7 @@ async function setupInstructions(
     const isFirst = login !== undefined;
     const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
     const lines = [
-      `the server is reachable at ${root}${isLocal(root) ? ', from this network only; set a public address with --address NAME' : ''}`,
+      `the server is reachable at ${root}${isPrivateAddress(root) ? ', from this network only; set a public address with --address NAME' : ''}`,
       ...(await finishMove(registry, move, settings, files.directory)),
       ...joins,
       '',
@@ -279,9 +279,4 @@ function loginInstructions(root: string, { admin }: ServerFiles, adminFlag: stri
 
 function ownFile(): string {
   return isSea() ? process.execPath : 'dist/xylem-linux-*, built by npm run package in a checkout';
-}
-
-/** Reports whether an address is private (RFC 1918) or loopback. */
-function isLocal(root: string): boolean {
-  return /^(?:127\.|10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.)/.test(root);
 }
