@@ -59,10 +59,9 @@ export async function startBackground([program = '', ...args]: readonly string[]
   throw new CommandError(STATUS.unavailable, `cannot start the background client: ${cause}`);
 }
 
-/** Stops both kinds of background client, which let SSH sessions finish. Resolves with whether `xylem up` was running. */
-export async function stopBackground(): Promise<boolean> {
-  const [wasRunning] = await Promise.all([stop('up'), stop('on-demand')]);
-  return wasRunning;
+/** Stops both kinds of background client, which let SSH sessions finish. Resolves with whether each was running. */
+export function stopBackground(): Promise<readonly [up: boolean, onDemand: boolean]> {
+  return Promise.all([stop('up'), stop('on-demand')]);
 }
 
 async function stop(mode: BackgroundMode): Promise<boolean> {

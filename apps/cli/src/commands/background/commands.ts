@@ -156,9 +156,11 @@ function readOrigin(text: string): string {
 async function down({ autostart: keepsAutostart, json }: UpFlags, terminal: Terminal): Promise<void> {
   const autostart = new Autostart();
   if (keepsAutostart === false) autostart.disable();
-  const [wasRunning, isEnabled] = [await stopBackground(), autostart.isEnabled()];
+  const [[wasRunning, ranOnDemand], isEnabled] = [await stopBackground(), autostart.isEnabled()];
   if (json === true) return terminal.out(formatJsonOutput({ wasRunning, autostart: isEnabled }));
-  terminal.out(wasRunning ? 'stopped the background client\n' : 'the background client was not running\n');
+  terminal.out(
+    wasRunning || ranOnDemand ? 'stopped the background client\n' : 'the background client was not running\n',
+  );
   if (isEnabled)
     terminal.out('it starts with the next desktop session; to prevent that, run: xylem down --no-autostart\n');
 }
