@@ -178,6 +178,20 @@ test(
   },
 );
 
+test("a user's list omits the public hosts of nodes that the policy denies them", LIMIT, async () => {
+  const file = join(site.deployment.directory, 'password');
+  writeFileSync(file, 'a long password', { mode: 0o600 });
+  await site.xylem(`users add carol --password-file ${file}`);
+  await site.xylem(`apps set ${HOST} --allow carol`);
+  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  await page.goto(url('/apps', '127.0.0.1'));
+  await page.locator('[autocomplete^=username]').fill('carol');
+  await page.locator('[type=password]').fill('a long password');
+  await page.keyboard.press('Enter');
+  await page.getByRole('link', { name: `Open ${HOST}` }).waitFor();
+  assert.deepEqual(await page.getByRole('rowheader').allInnerTexts(), [HOST, 'wiki.localhost']);
+});
+
 test('exported files apply unchanged, and then get the lines of a new app', LIMIT, async () => {
   const key = await share('--name kept');
   const file = join(site.deployment.directory, 'export.yaml');

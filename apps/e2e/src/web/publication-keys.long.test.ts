@@ -82,7 +82,7 @@ test('curl and git present a key in each form, and nginx serves nothing of it to
   for (const at of [port, nginx.port]) {
     for (const form of [`-HXylem-Key: ${hook}`, `-HAuthorization: Bearer ${hook}`, `-uany:${hook}`, `-u${hook}:`]) {
       assert.equal(await curl(form, '-d', ' push', url(at)), 'private push 200');
-      assert.match(await curl(form, '-i', url(at)), /^Cache-Control: private, max-age=600\r$/m);
+      assert.match(await curl(form, '-i', url(at)), /^Cache-Control: private, max-age=600\r$/im);
       assert.equal(seen.at(-1).authorization, undefined);
       assert.match(await curl(url(at)), /needs a key.* 401$/s);
     }

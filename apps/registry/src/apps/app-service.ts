@@ -103,7 +103,10 @@ export class AppService {
     } = this.#deps;
     const publisher = activePolicy.rules.published.get(host)?.user;
     if (isApp)
-      throw new RegistryRequestError('exists', `${host} is already an app; to change it, run: xylem apps set ${host}`);
+      throw new RegistryRequestError(
+        'exists',
+        `${host} is already an app; to change it, run: xylem apps set ${host} NODE.SITE:PORT`,
+      );
     if (publisher !== undefined)
       throw new RegistryRequestError(
         'exists',
@@ -130,6 +133,8 @@ export class AppService {
     const listKeys = (): string[] =>
       publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
     const keys = listKeys();
+    const earlier = await policies.set(yaml, version, actor, true);
+    const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);
     const outcome = await policies.set(text, version, actor, owner !== undefined);
     if (outcome.kind === 'invalid')
       throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
@@ -138,7 +143,11 @@ export class AppService {
     await activePolicy.until((rules) => rules.version >= outcome.version);
     await publications.removeObsoleteAppKeys();
     await activePolicy.catchUp();
-    return { ...unchanged, revokedKeys: listKeys().length === 0 ? keys : [], warnings: [...outcome.warnings] };
+    return {
+      ...unchanged,
+      revokedKeys: listKeys().length === 0 ? keys : [],
+      warnings: outcome.warnings.filter((each) => !known.has(each)),
+    };
   }
 
   #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
@@ -189,7 +198,7 @@ function describeCertificate(
   const certificateProblem =
     failure === undefined
       ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate`
-      : `${failure.detail}; ${acme.remedyFor(failure)}; next attempt at ${formatExpiry(failure.retryAtMs)}`;
+      : `the last attempt failed: ${failure.detail}; ${acme.remedyFor(failure)}; next attempt in ${Math.max(1, Math.ceil((failure.retryAtMs - Date.now()) / 60_000))} min`;
   return { certificateState: 'failed', certificateProblem };
 }
 
@@ -234,5 +243,5 @@ function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly acce
   if (online.some(({ lastProxy }) => lastProxy === '')) return '';
   // An address or DNS name in a network is not in any node list.
   if (offer !== undefined || isNetworkHost(node)) return '';
-  return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port}`;
+  return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port}`;
 }

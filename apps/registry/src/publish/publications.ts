@@ -120,7 +120,8 @@ export class PublicationService {
   ): Promise<string> {
     const { activePolicy } = this.#deps;
     const { policy } = activePolicy.rules;
-    if (!activePolicy.isAdmin(user)) throw new RegistryRequestError('denied', 'only an administrator can share an app');
+    if (!activePolicy.isAdmin(user))
+      throw new RegistryRequestError('denied', 'only an administrator can share an app; ask one for a link');
     const app = policy.apps?.get(host);
     if (app === undefined)
       throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}; see: xylem apps ls`);
@@ -271,7 +272,7 @@ export class PublicationService {
     if (!places.some((place) => matchesPublishLocation(place, parsePort(at) ?? at)))
       throw new RegistryRequestError(
         'denied',
-        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists those`,
+        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists those, with: xylem policy edit`,
       );
     if (policy.apps?.has(at) === true)
       throw new RegistryRequestError(

@@ -129,7 +129,11 @@ function NextSteps({ invitation: { user, root, domain, pin }, proxy, downloads }
         <a href="/" target="_self">
           Sign in to the web UI
         </a>{' '}
-        as <b>{user}</b> to open a terminal in the browser, or use the client on your own machine.
+        as <b>{user}</b> to open{' '}
+        <a href="/apps" target="_self">
+          your apps
+        </a>{' '}
+        or a terminal. For that you need nothing else. You can also use the client on your own machine.
       </p>
       <h2>1. Install the client</h2>
       <InstallInstructions downloads={downloads} proxy={proxy} />

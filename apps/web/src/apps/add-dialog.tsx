@@ -28,7 +28,7 @@ export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
       <AccountForm verb="Add" onSubmit={submit}>
         <p class="dim">
           First point the host name to {location.hostname} in DNS. Everyone whom the policy allows on the node and port
-          can then open the app.
+          can then open the app. To test its name and upstream, run <code>xylem apps show</code>.
         </p>
         <label>
           Host name

@@ -106,13 +106,8 @@ function Row({
   return (
     <tr>
       <th scope="row" class="wrap">
-        {mayOpen ? (
-          <a href={addressOf(host)} target="_blank" rel="noreferrer">
-            {host}
-          </a>
-        ) : (
-          host
-        )}
+        {host}
+        {details === undefined && mayAudit() && <small>Public; see Published ports</small>}
         {!mayOpen && <small>The policy does not let you open it</small>}
         {keys && <small>Shared with keys: {keys}</small>}
         {problems.map((problem) => (
@@ -132,6 +127,11 @@ function Row({
               act={() => query.change(() => call(AdminService.removeApp, { host }).then(assertStored))}
             />
           </>
+        )}
+        {mayOpen && (
+          <a class="button" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
+            Open
+          </a>
         )}
       </td>
     </tr>

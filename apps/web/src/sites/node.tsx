@@ -63,9 +63,9 @@ export function NodeActions({ site, node }: NodeProps) {
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
       {notice}
-      {(restriction ? [] : appsAt(host)).map((app) => (
+      {(restriction ? [] : appsAt(host)).map((app, _, all) => (
         <a key={app} class="button" href={addressOf(app)} target="_blank" rel="noreferrer" aria-label={`Open ${app}`}>
-          Open
+          {all.length === 1 ? 'Open' : `Open ${app.replace(/\..*/, '')}`}
         </a>
       ))}
       {shell !== undefined && (

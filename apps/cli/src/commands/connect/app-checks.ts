@@ -58,10 +58,10 @@ async function checkDns(host: string, root: string): Promise<Result> {
   };
   const [actual, wanted] = await Promise.all([resolve(host), resolve(server)]);
   const others = actual.filter((address) => !wanted.includes(address));
-  const remedy = `at your DNS provider, point it to ${wanted.join(' and ') || server}`;
+  const remedy = `point its DNS record to ${wanted.join(' and ') || server}`;
   if (actual.length === 0) return warn(`${host} does not resolve here; ${remedy}`);
   if (others.length === 0) return { state: 'ok', text: `${host} points to the server` };
-  return warn(`${host} points to ${others.join(' and ')}, but ${server} does not; unless that is your CDN, ${remedy}`);
+  return warn(`${host} points to ${others.join(' and ')}, not to the server; ${remedy}, unless you use a CDN`);
 }
 
 function connectToRoot(address: string, options: ConnectionOptions): Promise<TLSSocket> {

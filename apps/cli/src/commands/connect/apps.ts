@@ -24,6 +24,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { withProgress } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { checkApp } from './app-checks.ts';
 import { publish, unpublish } from './publish.ts';
 import type { PublishFlags } from './publish.ts';
@@ -66,7 +67,9 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     const command = withAdminOptions(group.command(usage))
       .description(description)
       .option(...JSON_OPTION);
-    return command.action(() => printFromRegistry(terminal, command, (registry) => run(registry, command)));
+    return command.action(() =>
+      printFromRegistry(terminal, command, (registry) => run(registry, command).catch(explainOldRegistry)),
+    );
   };
   const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
   withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
@@ -92,12 +95,20 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .action(async (_: string, flags: PublishFlags & { readonly name?: string }, self: Command) => {
       const [at, key] = [readHost(self), flags.name ?? `link-${randomBytes(3).toString('hex')}`];
-      terminal.out(await publish(loadClientConfig(connectionFlags(self)), { at, to: '' }, { ...flags, key }));
+      await publish(loadClientConfig(connectionFlags(self)), { at, to: '' }, { ...flags, key }, terminal);
       if (flags.json !== true) terminal.out(`To revoke it: xylem apps unshare ${at} ${key}\n`);
     });
   addClientCommand(group, 'unshare <host> <key>', 'revoke a key by its name, and close its connections').action(
     async (_: string, key: string, _flags: unknown, self: Command) =>
       terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), readHost(self), key)),
+  );
+}
+
+function explainOldRegistry(error: unknown): never {
+  if (!isUnimplemented(error)) throw error;
+  throw new CommandError(
+    STATUS.protocol,
+    'the registry is too old for xylem apps; upgrade it, or run: xylem policy edit',
   );
 }
 

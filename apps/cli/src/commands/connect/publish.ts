@@ -15,6 +15,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 import { isKeyFieldUnknown, isUnknownToRelease05 } from '@xylem/client/compat/publish-request';
+import { fetchNodes } from '@xylem/client/cluster/requestable-nodes';
 import { readSeconds } from '../admin/workload-options.ts';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
@@ -34,23 +35,45 @@ export interface PublishFlags extends JsonFlag {
   readonly passthrough?: boolean;
 }
 
-/** Publishes a node's port, or without `to` gives an app a key. Returns a message with the address and any new key. */
+/** Publishes a node's port, or without `to` gives an app a key. Prints the address and any new key. */
 export async function publish(
   config: ClientConfig,
   place: { readonly at: string; readonly to: string },
   flags: PublishFlags,
-): Promise<string> {
+  terminal: Terminal,
+): Promise<void> {
   const wanted = { ...place, key: readKey(flags), passthrough: flags.passthrough };
-  const { at, root, secret, published } = await requestPublication(config, wanted);
+  const response = await requestPublication(config, wanted);
+  const to = place.to || (response.published.find(({ at }) => at === response.at)?.to ?? '');
+  terminal.out(describePublished(config, response, to, flags));
+  // The publication exists whether or not this lookup succeeds.
+  const restriction = await findRestriction(config, to).catch(() => undefined);
+  if (restriction !== undefined)
+    terminal.note(
+      `warning: ${escapeUnprintable(`${to} is ${restriction}`)} at its site, so it refuses visitors; ask its owner to ${restriction === 'locked' ? 'unlock' : 'open'} it\n`,
+    );
+}
+
+async function findRestriction(config: ClientConfig, to: string): Promise<string | undefined> {
+  const { leaf, node } = readTarget(to);
+  const { leaves } = await fetchNodes(config, leaf);
+  return leaves.flatMap(({ nodes }) => nodes).find(({ name }) => name === node)?.restriction;
+}
+
+function describePublished(
+  config: ClientConfig,
+  { at, root, secret, published }: PublishResponse,
+  to: string,
+  flags: PublishFlags,
+): string {
   const address = addressAt(config, root, at);
   const own = published.filter((each) => each.at === at);
   const listed = own
     .flatMap(({ keys = [] }) => keys)
     .find(({ name, expiresAt }) => name === flags.key && Date.parse(expiresAt) > Date.now());
-  const to = wanted.to || (own[0]?.to ?? '');
   const key = secret === undefined ? undefined : { ...listed, secret, link: `${address}${SHARE_LINK_PATH}#${secret}` };
   if (flags.json === true) return formatJsonOutput({ at: address, to, key, passthrough: flags.passthrough });
-  const done = `${escapeUnprintable(to)} is ${wanted.to === '' ? 'shared' : 'published'} at ${address}${flags.path ?? ''}`;
+  const done = `${escapeUnprintable(to)} is ${own[0]?.isApp === true ? 'shared' : 'published'} at ${address}${flags.path ?? ''}`;
   if (flags.passthrough === true) return `${done}; TLS ends at the node, which needs a certificate for that name\n`;
   if (key === undefined) return `${done}\n`;
   return `${done}, for clients with a key
@@ -162,7 +185,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
     )
     .option(...JSON_OPTION)
     .action(async (what: string, flags: PublishFlags, self: Command) => {
-      terminal.out(await publish(loadClientConfig(connectionFlags(self)), readPublication(what), flags));
+      await publish(loadClientConfig(connectionFlags(self)), readPublication(what), flags, terminal);
     });
   command('ls', 'list your published ports and hosts; administrators see those of all users')
     .option('--json', 'print as JSON')

@@ -125,7 +125,7 @@ export class WebAppProxy {
       ([at, { keys }]) => parsePort(at) === undefined && keys === undefined,
     );
     return [...authorizer.apps, ...published]
-      .filter(([, app]) => authorizer.mayDial({ user, ...app }))
+      .filter(([, app]) => authorizer.mayDial({ ...app, user }))
       .map(([host, app]) => ({ host, address: formatTarget(app) }));
   }
 

@@ -109,7 +109,9 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
     const isCrossSite = isForbiddenCrossOrigin(request) && path !== APP_SIGN_IN_PATH;
     // git sends a key only after a Basic challenge, at which a browser would prompt for a password.
     const mayHaveKey = publications.length > 0 && exchange.headers['sec-fetch-mode'] === undefined;
-    const text = isCrossSite ? describeCrossSite(request) : `Sign in at ${scheme}://${page}, or ${remedy}`;
+    const text = isCrossSite
+      ? describeCrossSite(request)
+      : `Sign in at ${scheme}://${page}, ${publications.length > 0 ? 'send a key in the Xylem-Key header, ' : ''}or ${remedy}`;
     return new HttpStatusError(401, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
   }
   return new HttpStatusError(302, 'Sign in first.', {
