@@ -12,17 +12,19 @@ export function principalOf({ user, login, only }: Pick<DialRequester, 'user' | 
 /**
  * Finds room for a new connection.
  *
- * @param overLimit Set if the tunnel has reached its configured limit, which has no reserve.
+ * @param overLimit Set if the tunnel to `proxy` has reached its configured limit, which has no reserve.
  */
 export function admitDial(
   shares: FairShares,
   principal: Principal,
+  proxy: string,
   overLimit: string | undefined,
 ): Share | NodeDialFailure {
   const shortage = checkDescriptorReserve('dial') ?? checkMemoryBudget() ?? overLimit;
-  if (shortage === undefined) return shares.take(principal);
+  if (shortage === undefined) return shares.take(principal, proxy);
   const hasReserve = overLimit === undefined && checkDescriptorReserve('reservedDial') === undefined;
   const reserved = hasReserve ? shares.takeFromReserve(principal) : undefined;
   if (reserved !== undefined) return reserved;
-  return shares.evictFor(principal) ? shares.take(principal) : nodeDialFailure('overloaded', `the agent ${shortage}`);
+  const hasRoom = shares.evictFor(principal, overLimit === undefined ? undefined : proxy);
+  return hasRoom ? shares.take(principal, proxy) : nodeDialFailure('overloaded', `the agent ${shortage}`);
 }

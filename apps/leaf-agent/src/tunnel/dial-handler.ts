@@ -331,7 +331,8 @@ export class TunnelDialHandler {
     if (purpose.kind === 'resume') return this.#resume(id, issued, purpose.attempt);
     const [{ shares }, principal] = [connections, principalOf(issued.requester)];
     // A connection that resumes has its socket and its memory already.
-    const share = resume === undefined ? admitDial(shares, principal, overLimit) : shares.take(principal);
+    const share =
+      resume === undefined ? admitDial(shares, principal, this.#proxy, overLimit) : shares.take(principal, this.#proxy);
     if ('kind' in share) return share;
     const withoutNode = { kind: 'connected', endsInAgent: false, issued, protocol, share } as const;
     switch (purpose.kind) {

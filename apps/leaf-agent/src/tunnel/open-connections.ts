@@ -57,7 +57,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
     const { id, user, node, observer } = parts;
     if (node instanceof NodeEndpoint) node.onSsh = () => this.#grants.foundSshServer(id);
     const carried = new Connection(user, node);
-    carried.assignTo(principal);
+    carried.assignTo(principal, share);
     share.allowEviction((detail) => carried.abort('overloaded', detail));
     observer.opened(carried);
     let interruption: { readonly detail: string; readonly timer: NodeJS.Timeout } | undefined;

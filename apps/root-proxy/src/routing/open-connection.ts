@@ -18,6 +18,7 @@ import type {
   ResumeRequest,
   ResumeResult,
   ResumeScheduler,
+  Share,
 } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -49,6 +50,7 @@ interface ConnectedDial {
   /** The agent's decision. Undefined if the agent or a peer on the route is older. */
   readonly grant: carry.Grant | undefined;
   readonly releaseQuota: () => void;
+  readonly share: Share;
   /** Set if the agent granted a sealed lane and has not dialled the node yet. */
   readonly sealed: Pick<GrantedSealedDial, 'span' | 'startedAt' | 'via' | 'ticket'> | undefined;
 }
@@ -126,7 +128,7 @@ export class OpenConnection {
   carry(user: Endpoint, node: Endpoint = this.usersEnd()): Connection {
     const { request } = this.dial;
     const carried = new Connection(user, node, this.#router.createReadThrottle(request));
-    carried.assignTo(principalOf(request));
+    carried.assignTo(principalOf(request), this.dial.share);
     this.#carried = carried;
     const early = this.#cut ?? this.#router.aborted;
     if (early !== undefined) carried.abort(early.reason, early.detail);

@@ -40,26 +40,26 @@ const MAX_WAIT_MS = 2_000;
  */
 export class DialQuotas {
   readonly bytes: ByteRates;
-  readonly #users: Share;
-  readonly #leaves: Share;
+  readonly #users: KeyedQuota;
+  readonly #leaves: KeyedQuota;
 
   constructor(limits: { readonly perUser: DialLimits; readonly perLeaf: DialLimits }) {
     this.bytes = new ByteRates(limits);
-    this.#users = new Share(limits.perUser);
-    this.#leaves = new Share(limits.perLeaf);
+    this.#users = new KeyedQuota(limits.perUser);
+    this.#leaves = new KeyedQuota(limits.perLeaf);
   }
 
   /** @param hasHeadroom Lets the dial exceed the connection limit of its site, as a resume may. */
   enter(order: RouterDialRequest, now: number, hasHeadroom = false): QuotaAdmission {
     const { leaf } = order;
-    const places: Place[] = [{ share: this.#leaves, key: `site ${leaf}` }];
+    const places: Place[] = [{ quota: this.#leaves, key: `site ${leaf}` }];
     const user = userQuotaKey(order);
-    if (user !== undefined) places.unshift({ share: this.#users, key: user });
+    if (user !== undefined) places.unshift({ quota: this.#users, key: user });
     const entered: Place[] = [];
     let waitMs = 0;
     for (const place of places) {
-      const isSite = place.share === this.#leaves;
-      const answer = place.share.enter(place.key, now, order.resume !== undefined || (isSite && hasHeadroom));
+      const isSite = place.quota === this.#leaves;
+      const answer = place.quota.enter(place.key, now, order.resume !== undefined || (isSite && hasHeadroom));
       if (typeof answer !== 'number') {
         leaveAll(entered);
         const sharesLimit = (other: RouterDialRequest): boolean =>
@@ -96,15 +96,15 @@ export function turnKey(request: RouterDialRequest): string {
 }
 
 interface Place {
-  readonly share: Share;
+  readonly quota: KeyedQuota;
   readonly key: string;
 }
 
 function leaveAll(places: readonly Place[]): void {
-  for (const { share, key } of places) share.leave(key);
+  for (const { quota, key } of places) quota.leave(key);
 }
 
-class Share {
+class KeyedQuota {
   readonly #limits: DialLimits;
   readonly #rate: RateQuota;
   readonly #count: CountQuota;

@@ -464,7 +464,7 @@ export class DialRouter implements ConnectionOwner {
       const agent = via.at(-1) ?? '';
       const connection = new OpenConnection(
         this,
-        { id, request, port, agent, receivedBytes, grant, releaseQuota: leave, sealed },
+        { id, request, port, agent, receivedBytes, grant, releaseQuota: leave, share: pending.share, sealed },
         route,
         lane,
       );

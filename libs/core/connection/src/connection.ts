@@ -2,13 +2,13 @@ import { TLS_RECORD_BYTES } from '@xylem/net';
 import { MAX_POOLED_BYTES, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
-import { MEMORY_COST, MemoryCharge, QUIET_VISITOR_BYTES, isMemoryLow } from './memory-budget.ts';
+import { MEMORY_COST, MemoryCharge, QUIET_VISITOR_BYTES, isMemoryExhausted, isMemoryLow } from './memory-budget.ts';
 import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { stalledConnections } from './stalled.ts';
 import { isFullRead } from './stream-reader.ts';
-import type { Principal } from './fair-shares.ts';
+import type { Principal, Share } from './fair-shares.ts';
 
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
@@ -44,6 +44,7 @@ export class Connection {
   readonly #node: Direction;
   readonly #close: (end: ConnectionResult) => void;
   readonly #memory = new MemoryCharge();
+  #visitor: Share | undefined;
   #flushing: NodeJS.Timeout | undefined;
   #finished = false;
 
@@ -72,14 +73,19 @@ export class Connection {
   }
 
   /** Sets the owner, and charges less for an anonymous visitor until it transfers. */
-  assignTo({ name, isAnonymous }: Principal): void {
+  assignTo({ name, isAnonymous }: Principal, share: Share): void {
     this.owner = name;
-    if (isAnonymous && !this.#finished) this.#memory.set(QUIET_VISITOR_BYTES);
+    if (!isAnonymous || this.#finished) return;
+    this.#visitor = share;
+    this.#memory.set(QUIET_VISITOR_BYTES);
   }
 
   /** Called for a write that is large enough to make TLS buffers grow. */
   transferred(): void {
-    if (!this.#finished) this.#memory.set(MEMORY_COST.connection);
+    if (this.#finished) return;
+    this.#memory.set(MEMORY_COST.connection);
+    // More quiet visitors are admitted than can transfer at once.
+    if (isMemoryExhausted()) this.#visitor?.shedLoad();
   }
 
   /** Forwards what has been read in this tick now, so that the connection itself holds no data. */
@@ -223,12 +229,12 @@ class Direction {
     const bytes = batch.length;
     this.#lastBatchBytes = Math.min(bytes, MAX_POOLED_BYTES);
     this.bytes += bytes;
-    if (bytes > QUIET_WRITE_BYTES) this.#connection.transferred();
     // Buffer limits count payload bytes, so a few bytes must not occupy a large buffer.
     batch.shrink();
     if (!this.opposite.write([batch.contents()], bytes, batch)) this.#stall();
     if (this.#throttle?.passed(bytes) === false) this.#throttled = true;
     if ((this.#full || this.#throttled) && !this.ended) this.endpoint.pause();
+    if (bytes > QUIET_WRITE_BYTES) this.#connection.transferred();
   }
 
   /** Resumes reading once the opposite endpoint accepts writes again. */

@@ -35,3 +35,12 @@ test('a signed-in user is never evicted', () => {
   for (let count = 0; count < 10; count += 1) shares.take(user('alice')).allowEviction(() => assert.fail('evicted'));
   assert.equal(shares.evictFor(user('bob')), false);
 });
+
+test('the limit of one group evicts only visitors in that group', () => {
+  const shares = new FairShares();
+  const closed: string[] = [];
+  for (const group of ['p1', 'p1', 'p1', 'p1', 'p2', 'p2', 'p2'])
+    shares.take(publication('crowd'), group).allowEviction(() => closed.push(group));
+  shares.evictFor(user('alice'), 'p2');
+  assert.deepEqual(closed, ['p2', 'p2']);
+});

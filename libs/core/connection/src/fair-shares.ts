@@ -8,15 +8,19 @@ export interface Principal {
 export interface Share {
   /** Lets another principal take the place of an anonymous visitor. `close` receives the reason. */
   allowEviction(close: (detail: string) => void): void;
+  /** Closes the oldest visitor of the publication that has the most, which may be the holder of this place. */
+  shedLoad(): void;
   /** Idempotent. */
   release(): void;
 }
 
+/** The function that closes each visitor, oldest first. */
+type Visitors = Map<Share, (detail: string) => void>;
+
 interface Holder {
   count: number;
-  readonly group: string;
-  /** Oldest first. */
-  readonly evictable: Map<Share, (detail: string) => void>;
+  /** By group. The key `undefined` has the visitors of all groups. */
+  readonly evictable: Map<string | undefined, Visitors>;
 }
 
 /** Connections beyond the memory budget. The first user gets half of them, the next half of the rest, and so on. */
@@ -33,18 +37,23 @@ export class FairShares {
   readonly #holders = new Map<string, Holder>();
   #reserved = 0;
 
-  /** @param group Names a part of the resource that has a limit of its own, such as a site. */
+  /** @param group Names a part of the resource that has a limit of its own, such as a site. Empty if unknown. */
   take({ name, isAnonymous }: Principal, group = '', onRelease?: () => void): Share {
-    const holder = this.#holders.get(name) ?? { count: 0, group, evictable: new Map() };
+    const holder: Holder = this.#holders.get(name) ?? { count: 0, evictable: new Map() };
     this.#holders.set(name, holder);
     holder.count += 1;
     let isHeld = true;
     const share: Share = {
-      allowEviction: (close) => void (isAnonymous && isHeld && holder.evictable.set(share, close)),
+      allowEviction: (close) => {
+        if (!isAnonymous || !isHeld) return;
+        for (const key of [undefined, group])
+          holder.evictable.set(key, (holder.evictable.get(key) ?? new Map()).set(share, close));
+      },
+      shedLoad: () => evictOldest(this.#findLargestCrowd(undefined), 1),
       release: () => {
         if (!isHeld) return;
         isHeld = false;
-        holder.evictable.delete(share);
+        for (const visitors of holder.evictable.values()) visitors.delete(share);
         holder.count -= 1;
         if (holder.count === 0) this.#holders.delete(name);
         onRelease?.();
@@ -70,19 +79,26 @@ export class FairShares {
   /** Like `evictFor`, but returns a function that closes the visitors, or undefined if none would be closed. */
   planEviction(principal: Principal, group?: string): (() => void) | undefined {
     const needed = principal.isAnonymous ? 1 : VISITORS_PER_USER;
-    let largest: Holder['evictable'] = new Map();
-    for (const holder of this.#holders.values())
-      if (holder.evictable.size > largest.size && holder.group === (group ?? holder.group)) largest = holder.evictable;
-    if (largest.size - needed <= this.#count(principal)) return undefined;
-    return () => {
-      for (const [share, close] of [...largest].slice(0, needed)) {
-        share.release();
-        close(EVICTED);
-      }
-    };
+    const largest = this.#findLargestCrowd(group);
+    return largest.size - needed > this.#count(principal) ? () => evictOldest(largest, needed) : undefined;
+  }
+
+  #findLargestCrowd(group: string | undefined): Visitors {
+    let largest: Visitors = new Map();
+    for (const { evictable } of this.#holders.values())
+      for (const visitors of [evictable.get(group), evictable.get('')])
+        if (visitors !== undefined && visitors.size > largest.size) largest = visitors;
+    return largest;
   }
 
   #count({ name }: Principal): number {
     return this.#holders.get(name)?.count ?? 0;
+  }
+}
+
+function evictOldest(visitors: Visitors, count: number): void {
+  for (const [share, close] of [...visitors].slice(0, count)) {
+    share.release();
+    close(EVICTED);
   }
 }

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection } from './connection.ts';
+import { FairShares } from './fair-shares.ts';
 import { Lane } from './lane.ts';
 import { memoryBudgetBytes, MEMORY_COST, MemoryCharge, checkMemoryBudget, memoryBudgetUsed } from './memory-budget.ts';
 import { ReplayBuffer } from './resumable/replay-buffer.ts';
@@ -52,4 +53,19 @@ test('a connection counts its queues, keeps the memory that it needs to resume, 
   assert.equal(usedBytes(), MEMORY_COST.connection + 2 * MEMORY_COST.lane + PAYLOAD.length);
   await Promise.all([connection.closed, once(socket.destroy(), 'close')]);
   assert.equal(usedBytes(), 0);
+});
+
+test('a visitor that transfers beyond all memory closes one of the largest crowd', async () => {
+  const [shares, others, closed] = [new FairShares(), new MemoryCharge(), [] as number[]];
+  for (const index of [0, 1]) shares.take({ name: 'crowd', isAnonymous: true }).allowEviction(() => closed.push(index));
+  const [[user, visitor], [node, server]] = [duplexPair(), duplexPair()];
+  const principal = { name: 'shop', isAnonymous: true };
+  new Connection(new SocketEndpoint(user), new SocketEndpoint(node)).assignTo(principal, shares.take(principal));
+  for (const used of [1.2, 2]) {
+    others.set(used * memoryBudgetBytes());
+    visitor.write(PAYLOAD.subarray(0, 8_192));
+    await once(server, 'data');
+  }
+  assert.deepEqual(closed, [0]);
+  others.set(0);
 });

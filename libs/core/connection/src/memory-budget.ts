@@ -65,6 +65,11 @@ export function isMemoryLow(): boolean {
   return memoryBudgetUsed() >= 0.75;
 }
 
+/** Reports whether open connections have also used up the memory that lies outside the budget. */
+export function isMemoryExhausted(): boolean {
+  return usedBytes > Math.max(1.25 * memoryBudgetBytes(), availableMemoryBytes() - IDLE_PROCESS_BYTES);
+}
+
 /** Returns why a new dial must be refused, if it must. The text follows the name of the process. */
 export function checkMemoryBudget(): string | undefined {
   if (memoryBudgetUsed() < 1) return undefined;
