@@ -12,7 +12,7 @@ import { MAX_IDLE_MS } from '@xylem/discovery';
 import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import { memoryBudgetBytes, MEMORY_COST, chargeMemory } from '@xylem/connection';
+import { MemoryCharge, hasMemoryForTunnel, tunnelChargeBytes } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { DISTRUSTED_CODE } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
@@ -89,6 +89,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   readonly #runner: ProxyRunner;
   readonly #tunnels = new Map<string, Tunnel>();
   readonly #leaves: Map<string, Set<Tunnel>>;
+  readonly #memory = new MemoryCharge();
   readonly #quotas = new AttachQuotas();
   readonly #idleProbes = new IdleProbes(MAX_IDLE_PROBES);
   /** Connections of agents that have not attached yet. */
@@ -264,8 +265,8 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         `root proxy ${proxy} has reached its limit of ${maxTunnels} tunnels`,
         RETRY_AFTER_MS.overloaded,
       ];
-    // Connections never keep a tunnel out, because they may need it to resume. Tunnels leave them a tenth of the budget.
-    if (this.#tunnels.size * MEMORY_COST.tunnel >= 0.9 * memoryBudgetBytes())
+    // Connections never keep a tunnel out, because they may need it to resume.
+    if (!hasMemoryForTunnel(this.#tunnels.size))
       return [
         Reason.REASON_OVERLOADED,
         `root proxy ${proxy} has no memory for more than ${this.#tunnels.size} tunnels; give it more memory and restart it`,
@@ -295,7 +296,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     const { proxy, software, liveness } = this.#options;
     const tunnel = new Tunnel({ stream, hello, connection, liveness, observer: this });
     this.#tunnels.set(hello.tunnel, tunnel);
-    chargeMemory(MEMORY_COST.tunnel);
+    this.#memory.set(tunnelChargeBytes(this.#tunnels.size));
     tuneHeapForFleet(this.#tunnels.size);
     const { incarnation } = this.#runner.claims.status();
     const { intervalMs: pingIntervalMs, deadAfterMs } = liveness;
@@ -384,7 +385,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   ended(tunnel: Tunnel, end: TunnelEnd): void {
-    if (this.#tunnels.delete(tunnel.id)) chargeMemory(-MEMORY_COST.tunnel);
+    if (this.#tunnels.delete(tunnel.id)) this.#memory.set(tunnelChargeBytes(this.#tunnels.size));
     this.#removeFromLeaf(tunnel);
     this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
     this.#deps.lanePool.tunnelClosed(tunnel);

@@ -1,7 +1,7 @@
 // @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
-import { MAX_POOLED_BYTES, PooledBuffer, bufferPoolStats } from './buffer-pool.ts';
+import { maxPooledBytes, PooledBuffer, bufferPoolStats } from './buffer-pool.ts';
 
 // The pool's trim timer outlives a single test.
 mock.timers.enable({ apis: ['setTimeout'] });
@@ -33,20 +33,20 @@ test('growing and shrinking keep the contents, and waste at most half of a buffe
   const growing = filled('a');
   growing.append(Buffer.alloc(70_000, 'b'));
   assert.equal(growing.withHeader(0x41_42_43_44).toString(), `ABCDa${'b'.repeat(70_000)}`);
-  const shrinking = filled('c'.repeat(1_000), MAX_POOLED_BYTES);
+  const shrinking = filled('c'.repeat(1_000), maxPooledBytes());
   shrinking.shrink();
   assert.equal(shrinking.contents().toString(), 'c'.repeat(1_000));
   assert.equal(shrinking.contents().buffer.byteLength, 1_024);
 });
 
 test('the pool keeps at most 16 MiB after a burst, and frees all buffers that stay unused', () => {
-  const burst = Array.from({ length: 100 }, () => filled('burst', MAX_POOLED_BYTES));
+  const burst = Array.from({ length: 100 }, () => filled('burst', maxPooledBytes()));
   const memory = burst.map((buffer) => buffer.contents().buffer);
-  const held = filled('held', MAX_POOLED_BYTES);
+  const held = filled('held', maxPooledBytes());
   for (const buffer of burst) buffer.release();
   assert.ok(bufferPoolStats.freeBytes > 15 * 1_048_576 && bufferPoolStats.freeBytes <= 16 * 1_048_576);
   for (let round = 0; round < 3; round += 1) {
-    new PooledBuffer(MAX_POOLED_BYTES).release();
+    new PooledBuffer(maxPooledBytes()).release();
     mock.timers.tick(5_000);
   }
   assert.equal(bufferPoolStats.freeBytes, 524_288);

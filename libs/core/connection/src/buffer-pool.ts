@@ -8,10 +8,9 @@ import { availableMemoryBytes } from './memory-budget.ts';
 export const HEADROOM_BYTES = 4;
 /** Buffer sizes are powers of two between these exponents, including the headroom. */
 const MIN_SIZE_CLASS = 8;
+const MAX_SIZE_CLASS = 19;
 /** Every busy connection holds a few of the largest buffers, so a small machine uses smaller ones. */
-const MAX_SIZE_CLASS = availableMemoryBytes() > 512 * 1_048_576 ? 19 : 17;
-/** Capacity of the largest pooled buffer. Together with a frame header, it fills a whole number of TLS records. */
-export const MAX_POOLED_BYTES = 2 ** MAX_SIZE_CLASS - HEADROOM_BYTES;
+const SMALL_MACHINE = { memoryBytes: 512 * 1_048_576, maxSizeClass: 17 } as const;
 /** Buffers of at least this size are mapped from the operating system. */
 const MIN_MAPPED_BYTES = 65_536;
 /** Maximum total size of the free buffers. Further buffers are freed when they are released. */
@@ -34,6 +33,12 @@ let trimTimer: NodeJS.Timeout | undefined;
 
 /** The number of buffers that the pool has allocated so far, and the total size of its free buffers. */
 export const bufferPoolStats: Readonly<typeof stats> = stats;
+
+/** Returns the capacity of the largest buffer to use. With a frame header, it fills a whole number of TLS records. */
+export function maxPooledBytes(): number {
+  const isSmall = availableMemoryBytes() <= SMALL_MACHINE.memoryBytes;
+  return (1 << (isSmall ? SMALL_MACHINE.maxSizeClass : MAX_SIZE_CLASS)) - HEADROOM_BYTES;
+}
 
 /**
  * A reference-counted buffer from the pool. It starts with one reference, and its memory is reused after the last

@@ -1,5 +1,5 @@
 import { TLS_RECORD_BYTES } from '@xylem/net';
-import { MAX_POOLED_BYTES, PooledBuffer } from './buffer-pool.ts';
+import { maxPooledBytes, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
 import { MEMORY_COST, MemoryCharge, QUIET_VISITOR_BYTES, isMemoryExhausted, isMemoryLow } from './memory-budget.ts';
@@ -195,13 +195,13 @@ class Direction {
   read(piece: Buffer): void {
     if (this.#closed || piece.length === 0) return;
     const open = this.#batch;
-    const fits = open !== undefined && open.length + piece.length <= MAX_POOLED_BYTES;
+    const fits = open !== undefined && open.length + piece.length <= maxPooledBytes();
     const batch = fits ? open : new PooledBuffer(this.#expectedBytes(piece));
     // The piece is borrowed, so it is copied before anything is written.
     batch.append(piece);
     this.#batch = batch;
     if (!fits && open !== undefined) this.#write(open);
-    const limit = isMemoryLow() ? LOW_MEMORY_BATCH_BYTES : MAX_POOLED_BYTES;
+    const limit = isMemoryLow() ? LOW_MEMORY_BATCH_BYTES : maxPooledBytes();
     if (batch.length >= Math.min(limit, this.#throttle?.batchBytes ?? limit)) return this.forward();
     if (this.#scheduled) return;
     this.#scheduled = true;
@@ -227,7 +227,7 @@ class Direction {
 
   #write(batch: PooledBuffer): void {
     const bytes = batch.length;
-    this.#lastBatchBytes = Math.min(bytes, MAX_POOLED_BYTES);
+    this.#lastBatchBytes = Math.min(bytes, maxPooledBytes());
     this.bytes += bytes;
     // Buffer limits count payload bytes, so a few bytes must not occupy a large buffer.
     batch.shrink();

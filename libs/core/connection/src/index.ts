@@ -64,12 +64,16 @@ export {
   availableMemoryBytes,
   memoryBudgetBytes,
   MEMORY_COST,
+  MemoryCharge,
   chargeMemory,
   chargeMemoryDuring,
   checkMemoryBudget,
+  hasMemoryForTunnel,
   isMemoryLow,
   memoryBudgetUsed,
+  setMemoryAside,
   setMemoryLimit,
+  tunnelChargeBytes,
 } from './memory-budget.ts';
 export { FairShares } from './fair-shares.ts';
 export type { Principal, Share } from './fair-shares.ts';

@@ -3,10 +3,21 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
+import { maxPooledBytes } from './buffer-pool.ts';
 import { Connection } from './connection.ts';
 import { FairShares } from './fair-shares.ts';
 import { Lane } from './lane.ts';
-import { memoryBudgetBytes, MEMORY_COST, MemoryCharge, checkMemoryBudget, memoryBudgetUsed } from './memory-budget.ts';
+import {
+  memoryBudgetBytes,
+  MEMORY_COST,
+  MemoryCharge,
+  checkMemoryBudget,
+  hasMemoryForTunnel,
+  memoryBudgetUsed,
+  setMemoryAside,
+  setMemoryLimit,
+  tunnelChargeBytes,
+} from './memory-budget.ts';
 import { ReplayBuffer } from './resumable/replay-buffer.ts';
 import { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 import { SocketEndpoint } from './socket-endpoint.ts';
@@ -68,4 +79,13 @@ test('a visitor that transfers beyond all memory closes one of the largest crowd
   }
   assert.deepEqual(closed, [0]);
   others.set(0);
+});
+
+test('a configured limit selects small buffers, and memory that is set aside costs connections but no tunnels', () => {
+  setMemoryLimit(256);
+  setMemoryAside(128);
+  assert.equal(maxPooledBytes(), 131_068);
+  assert.equal(memoryBudgetBytes(), 64 * 2 ** 20);
+  assert.deepEqual([806, 807].map(hasMemoryForTunnel), [true, false]);
+  assert.ok(tunnelChargeBytes(807) < memoryBudgetBytes());
 });

@@ -8,10 +8,11 @@ const MIB = 1_048_576;
 const IDLE_PROCESS_BYTES = 80 * MIB;
 
 let limitBytes = detectMemoryLimit();
+let setAsideBytes = 0;
 
 /** Returns the memory available to this process. */
 export function availableMemoryBytes(): number {
-  return limitBytes;
+  return limitBytes - setAsideBytes;
 }
 
 /** Replaces the detected limit, if one is configured. Call it before the first connection. */
@@ -19,9 +20,14 @@ export function setMemoryLimit(mebibytes: number | undefined): void {
   if (mebibytes !== undefined) limitBytes = mebibytes * MIB;
 }
 
+/** Leaves memory to another process under the same limit, but at most a quarter. */
+export function setMemoryAside(mebibytes: number): void {
+  setAsideBytes = Math.min(mebibytes * MIB, limitBytes / 4);
+}
+
 /** A quarter of the memory is left for garbage, the kernel's sockets, the growth of open connections and the reserve. */
-export function memoryBudgetBytes(): number {
-  return Math.max(16 * MIB, 0.75 * limitBytes - IDLE_PROCESS_BYTES);
+export function memoryBudgetBytes(memoryBytes = availableMemoryBytes()): number {
+  return Math.max(16 * MIB, 0.75 * memoryBytes - IDLE_PROCESS_BYTES);
 }
 
 /**
@@ -31,6 +37,18 @@ export function memoryBudgetBytes(): number {
 export const MEMORY_COST = { connection: 163_840, lane: 98_304, tunnel: 131_072, dial: 360_448 } as const;
 /** Replaces the cost of a connection while an anonymous visitor has transferred little, as most never do. */
 export const QUIET_VISITOR_BYTES = 98_304;
+
+/** Tunnels leave the rest of the budget to connections. */
+const TUNNEL_SHARE = 0.9;
+
+/** Tunnels do not grow as connections do, so they need no headroom, and memory that is set aside does not reduce them. */
+export function hasMemoryForTunnel(openTunnels: number): boolean {
+  return openTunnels * MEMORY_COST.tunnel < TUNNEL_SHARE * memoryBudgetBytes(limitBytes);
+}
+
+export function tunnelChargeBytes(tunnels: number): number {
+  return Math.min(tunnels * MEMORY_COST.tunnel, Math.floor(TUNNEL_SHARE * memoryBudgetBytes()));
+}
 
 let usedBytes = 0;
 
@@ -73,5 +91,5 @@ export function isMemoryExhausted(): boolean {
 /** Returns why a new dial must be refused, if it must. The text follows the name of the process. */
 export function checkMemoryBudget(): string | undefined {
   if (memoryBudgetUsed() < 1) return undefined;
-  return `has no memory for more connections (limit ${Math.round(availableMemoryBytes() / MIB)} MiB); close some, or give it more memory and restart it`;
+  return `has no memory for more connections (limit ${Math.round(limitBytes / MIB)} MiB); close some, or give it more memory and restart it`;
 }

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
-import { MAX_POOLED_BYTES } from './buffer-pool.ts';
+import { maxPooledBytes } from './buffer-pool.ts';
 import { memoryBudgetBytes, chargeMemory } from './memory-budget.ts';
 import { readStream } from './stream-reader.ts';
 import { createTcpPair, createTlsPair } from './testing/socket-pairs.ts';
@@ -86,7 +86,7 @@ for (const [name, createPair] of Object.entries({ TCP: createTcpPair, TLS: creat
       await nextTick();
       chunks.push((socket.read(1) as Buffer | null) ?? Buffer.alloc(0));
     }
-    assert.ok(socket.readableLength < 2 * MAX_POOLED_BYTES, `${socket.readableLength} bytes are buffered`);
+    assert.ok(socket.readableLength < 2 * maxPooledBytes(), `${socket.readableLength} bytes are buffered`);
     await once(socket.on('data', (chunk: Buffer) => chunks.push(chunk)).resume(), 'end');
     assert.ok(Buffer.concat(chunks).equals(DATA));
   });

@@ -2,11 +2,11 @@ import type { Duplex } from 'node:stream';
 import { WebSocketStream } from '@xylem/net';
 import { readIntoSharedBuffer } from '@xylem/net/node-internals';
 import type { StreamReader } from '@xylem/net/node-internals';
-import { HEADROOM_BYTES, MAX_POOLED_BYTES } from './buffer-pool.ts';
+import { HEADROOM_BYTES, maxPooledBytes } from './buffer-pool.ts';
 import { memoryBudgetUsed } from './memory-budget.ts';
 
 /** Size of the shared buffer. Two reads fill the largest pooled buffer, and one fits into the next smaller. */
-const MAX_READ_BYTES = (MAX_POOLED_BYTES - HEADROOM_BYTES) / 2;
+const maxReadBytes = (): number => (maxPooledBytes() - HEADROOM_BYTES) / 2;
 /**
  * Backpressure acts only after a read, so one read of every socket must fit in memory. Sockets that open beyond this
  * share of the memory budget therefore read less at a time.
@@ -16,7 +16,7 @@ const SMALL_READ_BYTES = 32_768 - HEADROOM_BYTES;
 
 /** Reports whether a read of this size filled its buffer, so that more data is probably waiting. */
 export function isFullRead(bytes: number): boolean {
-  return bytes >= MAX_READ_BYTES || bytes === SMALL_READ_BYTES;
+  return bytes >= maxReadBytes() || bytes === SMALL_READ_BYTES;
 }
 
 /**
@@ -31,7 +31,7 @@ export function readStream(stream: Duplex, onData: (bytes: Buffer) => void): Str
   stream.on('data', onData);
   WebSocketStream.beneath(stream)?.readWith(readStream);
   if (stream instanceof WebSocketStream) return borrowFromWebSocket(stream, onData);
-  const size = memoryBudgetUsed() < LARGE_READS_SHARE ? MAX_READ_BYTES : SMALL_READ_BYTES;
+  const size = memoryBudgetUsed() < LARGE_READS_SHARE ? maxReadBytes() : SMALL_READ_BYTES;
   const shared = readIntoSharedBuffer(stream, onData, size);
   return shared ?? { pause: () => void stream.pause(), detach: () => void stream.off('data', onData) };
 }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { joinByToken } from '@xylem/api';
 import type { AuditDirectoryOwner } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
-import { availableMemoryBytes } from '@xylem/connection';
+import { setMemoryAside } from '@xylem/connection';
 import { parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
 import type { IdentityMetadata } from '@xylem/pki';
 import { start as startProxy } from '@xylem/root-proxy';
@@ -31,7 +31,7 @@ const OUTCOMES: Readonly<Record<Exclude<JoinCause, 'new'>, string>> = {
   stranded: 'had a certificate from a distrusted root, and has joined again with a new key',
 };
 
-/** The registry shares the machine or container with the root proxy, which keeps at least three quarters. */
+/** The registry shares the machine or container with the root proxy. */
 const REGISTRY_MIB = 128;
 const POLL_MS = 1_000;
 /** Delay before the next attempt if the registry or the root proxy has not recovered. */
@@ -40,10 +40,8 @@ const RETRY_MS = 5_000;
 /** Runs the root proxy, and enrols it again whenever it cannot renew. The old key stays invalid. */
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const { config, registry, note } = deps;
-  const totalMib = availableMemoryBytes() / 2 ** 20;
-  const memoryLimitMb = config.memoryLimitMb ?? totalMib - Math.min(REGISTRY_MIB, totalMib / 4);
-  const start = (): Promise<RunningProxy> =>
-    startProxy({ ...config, memoryLimitMb }, { auditOwner: delegateAuditFiles(deps) });
+  if (config.memoryLimitMb === undefined) setMemoryAside(REGISTRY_MIB);
+  const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
   await registry.supervise(() => enrolIfNeeded(deps, false));
   let proxy: RunningProxy | undefined = await registry.supervise(start);
 
