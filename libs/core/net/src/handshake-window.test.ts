@@ -40,3 +40,15 @@ test('handshakes wait for a place, until one ends or all of them have stalled', 
   await Promise.all(runs);
   assert.ok(pacer.isIdle);
 });
+
+test('a frozen peer that fills the window does not delay another peer', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const pacer = new HandshakePacer();
+  const run = (peer: string, handshake: () => Promise<unknown>) => void pacer.run(handshake, () => false, peer);
+  let finished = 0;
+  for (let count = 0; count < 20; count += 1) run('frozen', () => new Promise(() => undefined));
+  for (let count = 0; count < 20; count += 1) run('healthy', async () => (finished += 1));
+  assert.equal(finished, 2);
+  await turn();
+  assert.equal(finished, 20);
+});

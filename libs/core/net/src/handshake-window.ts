@@ -30,16 +30,24 @@ export class HandshakeWindow {
 
 /** If no handshake finishes for this long, the link is not what they wait for. */
 const STALLED_MS = 8_000;
+/** Places beyond the window for peers that have none in it, so that a frozen peer does not delay the others. */
+const EXTRA_PLACES = 2;
+
+interface Handshake {
+  readonly peer: string;
+  readonly start: () => void;
+}
 
 /** Makes handshakes wait for a place in a window. The callers' memory budget bounds the queue. */
 export class HandshakePacer {
   #window = new HandshakeWindow();
-  readonly #waiting: (() => void)[] = [];
-  #running = 0;
+  readonly #waiting = new Set<Handshake>();
+  readonly #running = new Set<Handshake>();
+  readonly #extra = new Set<Handshake>();
   #stall: NodeJS.Timeout | undefined;
 
   get isIdle(): boolean {
-    return this.#running === 0;
+    return this.#running.size + this.#extra.size === 0;
   }
 
   get silentMs(): number {
@@ -47,12 +55,18 @@ export class HandshakePacer {
   }
 
   /** @param isSample Reports whether the result took a handshake, so that its duration says something about the link. */
-  async run<Result>(handshake: () => Promise<Result>, isSample: (result: Result) => boolean): Promise<Result> {
+  async run<Result>(
+    handshake: () => Promise<Result>,
+    isSample: (result: Result) => boolean,
+    peer = '',
+  ): Promise<Result> {
     if (this.isIdle) this.#window = new HandshakeWindow();
-    if (this.#running < this.#window.size) this.#running += 1;
-    else {
+    const turn = Promise.withResolvers<void>();
+    const own = { peer, start: turn.resolve };
+    if (!this.#takePlace(own, this.#window.size)) {
       this.#stall ??= setTimeout(() => this.#admit(Infinity), STALLED_MS);
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+      this.#waiting.add(own);
+      await turn.promise;
     }
     const startedAt = performance.now();
     try {
@@ -63,17 +77,27 @@ export class HandshakePacer {
       }
       return result;
     } finally {
-      this.#running -= 1;
+      this.#running.delete(own);
+      this.#extra.delete(own);
       this.#admit(this.#window.size);
     }
   }
 
+  #takePlace(handshake: Handshake, limit: number): boolean {
+    const hasPlace = (): boolean => [...this.#running].some(({ peer }) => peer === handshake.peer);
+    if (this.#running.size < limit) this.#running.add(handshake);
+    else if (this.#extra.size < EXTRA_PLACES && !hasPlace()) this.#extra.add(handshake);
+    else return false;
+    return true;
+  }
+
   #admit(limit: number): void {
-    for (const start of this.#waiting.splice(0, limit - this.#running)) {
-      this.#running += 1;
-      start();
+    for (const handshake of this.#waiting) {
+      if (!this.#takePlace(handshake, limit)) continue;
+      this.#waiting.delete(handshake);
+      handshake.start();
     }
-    if (this.#waiting.length > 0) return;
+    if (this.#waiting.size > 0) return;
     clearTimeout(this.#stall);
     this.#stall = undefined;
   }

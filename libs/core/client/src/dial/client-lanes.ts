@@ -1,4 +1,5 @@
 import { formatTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { IdleLanePool, TICKET_TTL_MS, outcomeFromWire, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { HandshakePacer, Preconnector, clientTransport } from '@xylem/net';
@@ -95,13 +96,13 @@ export class ClientLanes {
 
   /** Runs the set-up of a sealed lane when the links to its site have room for it. */
   async paceSealed<Result>(
-    leaf: string,
+    { leaf, node }: Target,
     setUp: () => Promise<Result>,
     isSample: (result: Result) => boolean,
   ): Promise<Result> {
     const pacer = this.#sealedPacers.get(leaf) ?? new HandshakePacer();
     this.#sealedPacers.set(leaf, pacer);
-    return pacer.run(setUp, isSample).finally(() => pacer.isIdle && this.#sealedPacers.delete(leaf));
+    return pacer.run(setUp, isSample, node).finally(() => pacer.isIdle && this.#sealedPacers.delete(leaf));
   }
 
   /** Returns an unsealed lane to its pool. */

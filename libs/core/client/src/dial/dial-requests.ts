@@ -80,7 +80,7 @@ export class DialRequests {
     const setUp = async (): Promise<Lane | Exchange> =>
       (warm = this.#lanes.sealed.take(dial.target)) ?? this.#openSealed(dial);
     const isNewLane = (result: Lane | Exchange): boolean => result instanceof Lane && result !== warm;
-    const opened = warm ?? (await this.#lanes.paceSealed(dial.target.leaf, setUp, isNewLane));
+    const opened = warm ?? (await this.#lanes.paceSealed(dial.target, setUp, isNewLane));
     const exchange = opened instanceof Lane ? await this.#sendSealed(opened, dial) : opened;
     if (exchange.sealedTo !== undefined || !isConnected(exchange)) return exchange;
     const grant = exchange.answer?.$case === 'outcome' ? exchange.answer.value.grant : undefined;
