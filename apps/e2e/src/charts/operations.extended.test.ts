@@ -61,6 +61,7 @@ async function install(cluster) {
 async function operate(cluster) {
   const [, close] = readBlocks('Run commands');
   assert.match(await cluster.run(close), /site berlin is closed/);
+  assert.doesNotMatch(await cluster.run(`${IN_AGENT} site close 2>&1`), /cannot write/);
   await assert.rejects(dial());
   assert.match(await cluster.run(close.replace('site close', 'site open')), /site berlin is open/);
   await eventually('the site is open again', dial, PATIENTLY);

@@ -45,3 +45,4 @@ export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
 export { observeWebCertificate } from './telemetry/web-certificate-metrics.ts';
 export { formatLogLine } from './telemetry/text-format.ts';
 export { descriptorProblems } from './telemetry/descriptors.ts';
+export { toEnvVariable, toFlagName } from './config/key.ts';

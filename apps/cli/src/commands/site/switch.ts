@@ -9,7 +9,8 @@ import { errorMessage, matchesNetworkPattern } from '@xylem/base';
 import { isMissingFile } from '@xylem/pki';
 import { syncDirectory } from '@xylem/platform';
 import { readServiceSetting } from '@xylem/client/admin/admin-route';
-import { agentConfigFile, findAgentDirectory } from '@xylem/client/host/installations';
+import { findServiceInput, readOverride } from '@xylem/client/host/container';
+import { agentConfigFile, findAgentDirectory, findContainerAgent } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { setAgentKey, writeSwitch } from '../../host/site-files.ts';
@@ -31,7 +32,9 @@ export async function closeSite(node: string | undefined, flags: SiteFlags, term
 /** A running agent ignores an invalid configuration and keeps serving, so the switch must work without a valid one. */
 async function closeDespite(cause: unknown, flags: SiteFlags, terminal: Terminal): Promise<never> {
   const directory = findAgentDirectory(flags.dir);
-  const read = (...path: string[]): string | undefined => readServiceSetting(agentConfigFile(directory), path);
+  const file = agentConfigFile(directory);
+  const read = (...path: string[]): string | undefined =>
+    readOverride(findServiceInput('leaf-agent', file), path) ?? readServiceSetting(file, path);
   const settings = { switchDir: read('switchDir'), identity: { dir: read('identity', 'dir') ?? directory } };
   const agent = { ops: { listen: read('ops', 'listen') ?? DEFAULT_AGENT_OPS }, tls: { key: read('tls', 'key') } };
   const outcome =
@@ -139,6 +142,8 @@ function markConfig(directory: string, switchDir: string | undefined, terminal: 
   try {
     setAgentKey(directory, 'switchDir', switchDir);
   } catch (error) {
+    // A container's configuration is normally read-only.
+    if (directory === findContainerAgent()) return;
     const effect = switchDir === undefined ? 'will not start while switchDir is set' : 'would ignore the switch';
     terminal.note(`xylem: ${errorMessage(error)}; an agent older than 0.5 ${effect}\n`);
   }

@@ -2,6 +2,7 @@
 import { readFileSync, readlinkSync } from 'node:fs';
 import { basename, isAbsolute, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { toEnvVariable, toFlagName } from '@xylem/service';
 import type { ConfigInput } from '@xylem/service';
 import { serviceEnvironment } from '../profiles/config.ts';
 
@@ -18,7 +19,11 @@ export function findContainerService(name: ServiceName, command = readMainComman
   const index = command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === name);
   if (index === -1) return undefined;
   const argv = command.slice(index + 2);
-  const { config } = parseArgs({ args: argv, options: { config: { type: 'string' } }, strict: false }).values;
+  const { config } = parseArgs({
+    args: argv,
+    options: { config: { type: 'string', short: 'c' } },
+    strict: false,
+  }).values;
   const file = String(config ?? (serviceEnvironment()['XYLEM_CONFIG'] || `/etc/xylem/${name}.yaml`));
   if (isAbsolute(file)) return { file: resolve(file), argv };
   const absolute = resolve(readlinkSync('/proc/1/cwd'), file);
@@ -39,6 +44,13 @@ export function findServiceInput(name: ServiceName, file: string): ConfigInput {
   return service?.file === file
     ? { argv: service.argv, env: serviceEnvironment() }
     : { argv: ['--config', file], env: {} };
+}
+
+/** Returns the value that a flag or a variable gives to a key, even if the rest of the configuration is invalid. */
+export function readOverride({ argv, env }: ConfigInput, path: readonly string[]): string | undefined {
+  const flag = toFlagName(path);
+  const value = parseArgs({ args: [...argv], options: { [flag]: { type: 'string' } }, strict: false }).values[flag];
+  return typeof value === 'string' ? value : env[toEnvVariable(path)] || undefined;
 }
 
 function readMainCommand(): readonly string[] {

@@ -50,8 +50,8 @@ export async function loadDraft(directory: string, text: string): Promise<AgentC
   const { loadAgentConfig } = await import('@xylem/agent/config');
   const draft = storeFile(directory, 'draft', 'yaml', text);
   try {
-    const { env } = findServiceInput('leaf-agent', agentConfigFile(directory));
-    const outcome = loadAgentConfig({ argv: ['--config', draft], env });
+    const { argv, env } = findServiceInput('leaf-agent', agentConfigFile(directory));
+    const outcome = loadAgentConfig({ argv: [...argv, '--config', draft], env });
     if (outcome.kind === 'loaded') return outcome.config;
     const problems = outcome.text.trimEnd().replaceAll(draft, agentConfigFile(directory));
     throw new CommandError(
