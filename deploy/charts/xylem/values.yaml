@@ -156,7 +156,7 @@ runtimeClassName: ''
 dnsPolicy: ''
 dnsConfig: {}
 hostAliases: []
-terminationGracePeriodSeconds: null # default: 45 or 40 + stopDelaySeconds for root proxies, 20 for registries
+terminationGracePeriodSeconds: null # default: 20 for registries, 40 to 45 for root proxies, which add stopDelaySeconds
 podLabels: {}
 podAnnotations: {}
 statefulSetAnnotations: {}

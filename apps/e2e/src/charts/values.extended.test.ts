@@ -158,3 +158,8 @@ test('an address needs a port, and the Ingress gets only its host name', () => {
   const objects = render('xylem', { address: 'https://root.example.:443', ingress: { enabled: true } });
   assert.equal(objects['Ingress/x'].spec.rules[0].host, 'root.example');
 });
+
+test('the delay before a root proxy stops does not shorten its grace period', () => {
+  const { spec } = render('xylem', { terminationGracePeriodSeconds: 3 })['StatefulSet/x-root'].spec.template;
+  assert.deepEqual([spec.containers[0].lifecycle.preStop.sleep.seconds, spec.terminationGracePeriodSeconds], [5, 8]);
+});

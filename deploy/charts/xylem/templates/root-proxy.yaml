@@ -33,7 +33,8 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: {{ $pod.terminationGracePeriodSeconds | default (max 45 (add 40 $delay)) | int }}
+      {{- /* Kubernetes counts the delay towards the grace period, which would shorten the drain. */}}
+      terminationGracePeriodSeconds: {{ $pod.terminationGracePeriodSeconds | default (max 40 (sub 45 $delay)) | add $delay }}
       {{- if not $pod.topologySpreadConstraints }}
       # Spreads the pods, so that a node failure affects only one root proxy.
       topologySpreadConstraints:
@@ -63,7 +64,7 @@ spec:
           {{- include "xylem.probes" $pod | nindent 10 }}
           {{- if $delay }}
           # Keeps the port open until the load balancer has stopped sending new connections.
-          lifecycle: { preStop: { sleep: { seconds: {{ min $delay ($pod.terminationGracePeriodSeconds | default $delay) }} } } }
+          lifecycle: { preStop: { sleep: { seconds: {{ $delay }} } } }
           {{- end }}
           resources: {{- toYaml .Values.rootProxy.resources | nindent 12 }}
           volumeMounts:
