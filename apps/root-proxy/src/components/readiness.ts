@@ -9,8 +9,8 @@ import type { TunnelCore } from './tunnel-core.ts';
 const ISOLATION = { intervalMs: 5_000, checks: 3, deadlineMs: 2_000 } as const;
 
 /**
- * Decides whether the load balancer should send users here. A root proxy stays ready while it can outlast an outage of
- * the registries, but not if another one still has a registry, because only that one can log users in.
+ * Decides whether the load balancer should send users here. A root proxy stays ready in an outage of the registries, but
+ * not if another one still has a registry, because only that one can log users in.
  */
 export class ProxyReadiness {
   readonly #context: BuildContext;
@@ -18,6 +18,8 @@ export class ProxyReadiness {
   readonly #timer = setInterval(() => void this.#checkIsolation(), ISOLATION.intervalMs).unref();
   /** The number of checks in a row in which only other root proxies had a registry. */
   #isolatedChecks = 0;
+  /** Whether a root proxy that may still have a registry did not answer the last check. */
+  #hasSilentPeer = false;
 
   constructor(context: BuildContext, core: TunnelCore) {
     this.#context = context;
@@ -36,7 +38,9 @@ export class ProxyReadiness {
     if (peers.names().length > 0 && Date.parse(new X509Certificate(tls.current().cert).validFrom) > Date.now())
       return ['its certificate is not valid yet; check its clock'];
     if (config.audit.required && !audit.healthy) return ['it cannot write its audit file, and audit.required is set'];
-    if (silentMs > MAX_POLICY_LIFETIME_MS) return ['it has had no registry for so long that agents refuse its dials'];
+    // If no root proxy can do better, users still need one to tell them what has failed.
+    if (silentMs > MAX_POLICY_LIFETIME_MS && this.#hasSilentPeer)
+      return ['it has had no registry for so long that agents refuse its dials'];
     const isIsolated = silentMs > 0 && this.#isolatedChecks >= ISOLATION.checks;
     return isIsolated ? ['it cannot reach a registry, although another root proxy can'] : [];
   }
@@ -52,6 +56,7 @@ export class ProxyReadiness {
       link.silence().silentMs === 0
         ? []
         : await callPeers(peers, PeerService.describe, { leaf: '-' }, ISOLATION.deadlineMs);
+    this.#hasSilentPeer = answers.length < peers.names().length;
     const isAlone = answers.some(
       ({ status }) =>
         status?.registryConnected === true &&
