@@ -29,7 +29,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
         { tier, diagnosis, ...pause(host) },
         { tier, diagnosis: etcd, name: `pause etcd on ${host.name}`, set: pauseEtcd },
         ...partitions(host, others(registries, host)).map((each) => ({ tier, diagnosis: etcd, ...each })),
-        ...CLOCK_ERRORS.slice(0, 2).map((minutes) => ({ tier, diagnosis: undefined, ...skew(host, minutes) })),
+        ...CLOCK_ERRORS.slice(0, 2).map((minutes) => ({ tier, diagnosis, ...skew(host, minutes) })),
       ];
     }),
     ...proxies.flatMap((host): Fault[] => {

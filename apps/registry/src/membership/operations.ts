@@ -32,11 +32,11 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.describe, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: (_request, { settings, store, inventory, webCertificate, ...services }) => ({
+    handle: ({ omitsAgents }, { settings, store, inventory, webCertificate, ...services }) => ({
       registry: settings.id,
       clockMs: BigInt(Date.now()),
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
-      agents: [...inventory.list()],
+      agents: omitsAgents === true ? [] : [...inventory.list()],
       problems: listProblems(services),
       warnings: { entries: listWarnings(services) },
       webCertificate: webCertificate(),

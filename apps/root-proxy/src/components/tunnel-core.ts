@@ -2,7 +2,6 @@ import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xy
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { METRIC } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
-import type { MemberMonitor } from '@xylem/net';
 import { SOFTWARE } from '../config.ts';
 import { DialRouter } from '../routing/router.ts';
 import type { DialRouterDeps } from '../routing/deps.ts';
@@ -15,7 +14,7 @@ import { TunnelServer } from '../tunnels/tunnel-server.ts';
 import { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { BuildContext } from './context.ts';
-import { monitorRegistries } from '../registry/monitor.ts';
+import { RegistryMonitor } from '../registry/monitor.ts';
 
 /** The components that accept tunnels and route connections through them. */
 export interface TunnelCore {
@@ -27,7 +26,7 @@ export interface TunnelCore {
   readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   readonly lanePool: AgentLanePool;
   readonly history: MachineHistory;
-  readonly registryMonitor: MemberMonitor;
+  readonly registryMonitor: RegistryMonitor;
   readonly dials: DialRouter;
   readonly tunnelServer: TunnelServer;
 }
@@ -61,7 +60,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
   telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
   runner.serve(tunnelServer);
-  const registryMonitor = monitorRegistries({ addresses: config.registries, domain, tls, link });
+  const registryMonitor = new RegistryMonitor({ addresses: config.registries, domain, tls, link });
   return { runner, link, registryMonitor, security, peers, leaves, lanePool, history, dials, tunnelServer };
 }
 

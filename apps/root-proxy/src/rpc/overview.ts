@@ -22,7 +22,7 @@ import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 import type { ProxyFeature } from '@xylem/proxy/feature';
 import { splitStatement } from '@xylem/discovery';
-import type { MemberMonitor } from '@xylem/net';
+import type { RegistryMonitor } from '../registry/monitor.ts';
 import type { RecentOverloads } from '../telemetry/overloads.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
@@ -39,7 +39,7 @@ export interface DeploymentOverviewDeps {
   readonly tunnelServer: TunnelServer;
   readonly dials: DialRouter;
   readonly recorder: { readonly overloads: RecentOverloads };
-  readonly registryMonitor: MemberMonitor;
+  readonly registryMonitor: RegistryMonitor;
   readonly link: RegistryChannel;
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
@@ -95,13 +95,7 @@ export class DeploymentOverview {
 
   #warnings(): access.Warnings | undefined {
     const { recorder, registryMonitor } = this.#deps;
-    const entries = [
-      ...recorder.overloads.describe(),
-      ...registryMonitor.listFailed().map((address) => ({
-        component: 'membership',
-        detail: `the registry at ${address} is unreachable or not ready; see its log, or remove it from registries`,
-      })),
-    ];
+    const entries = [...recorder.overloads.describe(), ...registryMonitor.listWarnings()];
     return entries.length === 0 ? undefined : { entries };
   }
 

@@ -14,7 +14,7 @@ export function findWriteFailures({ control, proxies }: access.GetStatusResponse
   const ofProxies = proxies.flatMap(({ proxy, problems, warnings }) =>
     [...problems, ...(warnings?.entries ?? [])].map(({ component, detail }): Finding => {
       return {
-        state: ['descriptors', 'capacity', 'membership'].includes(component) ? 'warn' : 'fail',
+        state: ['descriptors', 'capacity', 'clock', 'membership'].includes(component) ? 'warn' : 'fail',
         what: escapeUnprintable(component),
         text: escapeUnprintable(`root proxy ${proxy?.id}: ${detail}`),
       };

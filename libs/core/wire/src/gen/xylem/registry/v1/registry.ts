@@ -611,6 +611,8 @@ export interface ReportAgentsResponse {
 }
 
 export interface DescribeRequest {
+  /** Leaves `agents` empty. Registries up to 0.5 ignore it. */
+  omitsAgents?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5898,11 +5900,14 @@ export const ReportAgentsResponse: MessageFns<ReportAgentsResponse> = {
 };
 
 function createBaseDescribeRequest(): DescribeRequest {
-  return { _unknownFields: {} };
+  return { omitsAgents: undefined, _unknownFields: {} };
 }
 
 export const DescribeRequest: MessageFns<DescribeRequest> = {
   encode(message: DescribeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.omitsAgents !== undefined) {
+      writer.uint32(8).bool(message.omitsAgents);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5927,6 +5932,14 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.omitsAgents = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5950,8 +5963,9 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
   create<I extends Exact<DeepPartial<DescribeRequest>, I>>(base?: I): DescribeRequest {
     return DescribeRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<DescribeRequest>, I>>(_: I): DescribeRequest {
+  fromPartial<I extends Exact<DeepPartial<DescribeRequest>, I>>(object: I): DescribeRequest {
     const message = createBaseDescribeRequest();
+    message.omitsAgents = object.omitsAgents ?? undefined;
     return message;
   },
 };
