@@ -7,8 +7,10 @@ import type { Deployment, Host } from './deployment.ts';
 export interface Fault {
   readonly name: string;
   readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors';
-  /** What a warning or failure of `xylem doctor` must say. Undefined for the documented exceptions. */
-  readonly diagnosis: RegExp | undefined;
+  /** What a warning or failure of `xylem doctor` must say. */
+  readonly diagnosis: RegExp;
+  /** Set if only a connection through the load balancer can show this fault. */
+  readonly isInBalancer?: boolean;
   /** A root proxy that cannot answer `xylem doctor` during this fault. */
   readonly silences?: Host;
   set(isActive: boolean): void;
@@ -40,7 +42,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
         ...partitions(host, others(proxies, host))
           .slice(1)
           .map((each) => ({ tier, diagnosis: /root proxy p\d/, ...each })),
-        ...partitions(host, [balancer]).map((each) => ({ tier, diagnosis: undefined, ...each })),
+        ...partitions(host, [balancer]).map((each) => ({ tier, diagnosis, isInBalancer: true, ...each })),
         ...CLOCK_ERRORS.map((minutes) => ({
           tier,
           diagnosis,

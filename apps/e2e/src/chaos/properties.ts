@@ -91,12 +91,18 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
       // Without a registry, a root proxy can report only that.
       if (problems.includes(`no registry has responded to ${proxy.name}`)) return true;
       assert.match(report, /^ok +store/m, `${proxy.name} uses a registry without a store: ${report}`);
-      for (const { name, diagnosis } of faults)
-        assert.ok(diagnosis?.test(problems) ?? true, `${name} is missing in: ${report}`);
+      for (const { name, diagnosis } of faults.filter(({ isInBalancer }) => isInBalancer !== true))
+        assert.ok(diagnosis.test(problems), `${name} is missing in: ${report}`);
       return true;
     };
     await eventually(`doctor names every fault through ${proxy.name}`, diagnose, PATIENTLY);
   }
+  for (const { diagnosis } of faults.filter(({ isInBalancer }) => isInBalancer))
+    await eventually(
+      () => deployment.laptop.run(['doctor']),
+      new RegExp(`^warn .*${diagnosis.source}`, 'm'),
+      PATIENTLY,
+    );
 }
 
 /** Waits until both root proxies and both agents agree that each root proxy has exactly one claim. */

@@ -81,8 +81,8 @@ async function diagnose(config: ClientConfig, now: number, found: (finding: Find
     const answer = await checkRoot(config, address, tls, found);
     if (answer === undefined) continue;
     answers.push(answer);
-    const { length } = answer.status.proxies;
-    if (length > 1) await checkBalancer(config, address, tls, length, found);
+    const { proxies } = answer.status;
+    if (proxies.length > 1) await checkBalancer(config, address, tls, proxies, found);
   }
   const [answer] = answers;
   if (answer !== undefined) diagnoseMesh(answer.status, answer.aheadMs, found);
@@ -209,18 +209,19 @@ function tlsRemedy(error: ConnectError, { identityDir }: ClientConfig): string {
   return `; check that ${identityFiles(identityDir).ca} belongs to this root cluster and that the address is a root proxy's public port (listen, default 7200)`;
 }
 
-/** Opens several connections to detect a load balancer that still routes to a failed root proxy. */
+/** Opens several connections to detect a load balancer that still routes to a failed root proxy, or omits one. */
 async function checkBalancer(
-  { domain, timeoutMs }: ClientConfig,
+  { domain, timeoutMs, root }: ClientConfig,
   address: string,
   tls: FileTlsSource,
-  proxies: number,
+  proxies: readonly access.ProxyStatus[],
   found: (finding: Finding) => void,
 ): Promise<void> {
-  const attempts = Math.min(MAX_ATTEMPTS, 2 * proxies);
+  let attempts = 0;
   const reached = new Set<string>();
   const failures: string[] = [];
   const attempt = async (): Promise<void> => {
+    attempts += 1;
     const route = { address, proxy: proxyTo(address), transport: clientTransport() };
     const channel = new GrpcChannel({ ...route, tls, serverName: domain, timeoutMs });
     try {
@@ -234,9 +235,19 @@ async function checkBalancer(
       channel.close();
     }
   };
-  await Promise.all(Array.from({ length: attempts }, attempt));
+  // The address may belong to one root proxy, so another is missed only if no agent reaches it directly either.
+  const relayed = proxies.filter(
+    ({ tunnels }) => root.length === 1 && tunnels.length > 0 && tunnels.every(({ via }) => via !== ''),
+  );
+  const listMissed = (): string[] => relayed.flatMap(({ proxy }) => proxy?.id ?? []).filter((id) => !reached.has(id));
+  do await Promise.all(Array.from({ length: Math.min(MAX_ATTEMPTS, 2 * proxies.length) }, attempt));
+  while (failures.length === 0 && listMissed().length > 0 && attempts < MAX_ATTEMPTS * proxies.length);
   const what = `balancer ${address}`;
   const names = [...reached].toSorted().join(', ');
+  if (failures.length === 0 && listMissed().length > 0) {
+    const text = `none of ${attempts} connections reached ${listMissed().join(', ')}, which agents reach only through another root proxy; unless that is intended, check the load balancer's backends and health checks`;
+    return found({ state: 'warn', what, text: escapeUnprintable(text) });
+  }
   if (failures.length === 0) return found({ state: 'ok', what, text: `${attempts} connections reached ${names}` });
   const text = `${failures.length} of ${attempts} connections failed (${escapeUnprintable(failures[0] ?? '')}), the others reached ${names}; check the load balancer's health checks`;
   found({ state: 'warn', what, text });
