@@ -103,9 +103,10 @@ async function runBurst(
       }),
   );
   await Promise.all(
-    workers.map(async ({ endpoint, echoing }) => {
+    workers.map(async ({ echoing }) => {
       for (let count = 0; count < DIALS / WORKERS; count += 1) {
-        for (const connection of await dial(endpoint)) {
+        // Visitors would be evicted for the user if they had more connections.
+        for (const connection of await dial(endpoints[count % 3 === 2 ? 1 : 0])) {
           await assertIntact(connection);
           echoing.push(connection);
         }
