@@ -3,6 +3,7 @@ import { maxPooledBytes, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
 import { MEMORY_COST, MemoryCharge, QUIET_VISITOR_BYTES, isMemoryExhausted, isMemoryLow } from './memory-budget.ts';
+import { takeReadTurn } from './read-turns.ts';
 import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
@@ -70,6 +71,10 @@ export class Connection {
 
   get downBytes(): number {
     return this.#node.bytes;
+  }
+
+  get isVisitor(): boolean {
+    return this.#visitor !== undefined;
   }
 
   /** Sets the owner, and charges less for an anonymous visitor until it transfers. */
@@ -165,6 +170,7 @@ class Direction {
   #scheduled = false;
   #full = false;
   #throttled = false;
+  #awaitsTurn = false;
   #closed = false;
   #grace: NodeJS.Timeout | undefined;
   /** Releases this direction's slot in `stalledConnections`. */
@@ -200,6 +206,7 @@ class Direction {
     // The piece is borrowed, so it is copied before anything is written.
     batch.append(piece);
     this.#batch = batch;
+    if (piece.length > TLS_RECORD_BYTES && this.#connection.isVisitor) this.#takeTurn();
     if (!fits && open !== undefined) this.#write(open);
     const limit = isMemoryLow() ? LOW_MEMORY_BATCH_BYTES : maxPooledBytes();
     if (batch.length >= Math.min(limit, this.#throttle?.batchBytes ?? limit)) return this.forward();
@@ -207,6 +214,18 @@ class Direction {
     this.#scheduled = true;
     setImmediate(this.#onTickEnd);
   }
+
+  #takeTurn(): void {
+    // Pausing a lane would also hold back its acknowledgements.
+    if (this.endpoint.confirm !== undefined || takeReadTurn(this.#onTurn)) return;
+    this.#awaitsTurn = true;
+    this.endpoint.pause();
+  }
+
+  readonly #onTurn = (): void => {
+    this.#awaitsTurn = false;
+    this.#resumeIfReady();
+  };
 
   /** Estimates the size of the batch that starts with `piece`. More follows a TLS record or a full read. */
   #expectedBytes(piece: Buffer): number {
@@ -294,7 +313,7 @@ class Direction {
   }
 
   #resumeIfReady(): void {
-    if (!this.#full && !this.#throttled && !this.#closed && !this.ended) this.endpoint.resume();
+    if (!this.#full && !this.#throttled && !this.#awaitsTurn && !this.#closed && !this.ended) this.endpoint.resume();
   }
 }
 
