@@ -20,7 +20,8 @@ spec:
   replicas: {{ .Values.rootProxy.replicas }}
   serviceName: {{ $name }}-roots
   podManagementPolicy: Parallel
-  # Lets agents connect to a new root proxy before the next one is replaced.
+  # Lets agents connect to a new root proxy before the next one is replaced. Some versions of Kubernetes ignore it
+  # for Parallel pods, which leaves agents the stop delay and the drain.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "xylem.pods" (list . "root-proxy") | nindent 6 }}
