@@ -141,7 +141,11 @@ function NextSteps({ invitation: { user, root, domain, pin }, proxy, downloads }
       {chosen.value === 'passkey' && (
         <p class="dim">The client logs in with a password. Set one in the web UI first, under Your account.</p>
       )}
-      <Copyable label="the login command" text={domain === DEFAULT_DOMAIN ? login : `${login} --domain ${domain}`} />
+      <Copyable
+        autofocus={false}
+        label="the login command"
+        text={domain === DEFAULT_DOMAIN ? login : `${login} --domain ${domain}`}
+      />
       <h2>3. Connect</h2>
       <p class="dim">
         <code>xylem ls</code> lists your nodes, and <code>xylem ssh NODE</code> opens a shell.

@@ -11,6 +11,9 @@ import { LabelTags } from './label-tags.tsx';
 import { wellKnownService } from './sites.ts';
 import type { SiteNode } from './sites.ts';
 
+// More would not fit on a phone.
+const MAX_APP_BUTTONS = 2;
+
 const SSH_PORT = 22;
 const HTTPS_PORT = 443;
 
@@ -59,15 +62,22 @@ export function NodeActions({ site, node }: NodeProps) {
   const notice = remark && <span class="restriction">{remark}</span>;
   if (absence || isInaccessible) return <span class="actions">{notice}</span>;
   // A browser can reach neither a closed node nor a locked one.
+  const apps = restriction ? [] : appsAt(host);
   const shell = restriction ? undefined : node.ports.find((port) => wellKnownService(port) === 'ssh');
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
       {notice}
-      {(restriction ? [] : appsAt(host)).map((app, _, all) => (
-        <a key={app} class="button" href={addressOf(app)} target="_blank" rel="noreferrer" aria-label={`Open ${app}`}>
-          {all.length === 1 ? 'Open' : `Open ${app.replace(/\..*/, '')}`}
+      {apps.length > MAX_APP_BUTTONS ? (
+        <a class="button" href="/apps">
+          {apps.length} apps
         </a>
-      ))}
+      ) : (
+        apps.map((app) => (
+          <a key={app} class="button" href={addressOf(app)} target="_blank" rel="noreferrer" aria-label={`Open ${app}`}>
+            {apps.length === 1 ? 'Open' : `Open ${app.replace(/\..*/, '')}`}
+          </a>
+        ))
+      )}
       {shell !== undefined && (
         <>
           <button type="button" onClick={() => openTab(`${host}:${shell}`)} aria-label={`Terminal on ${host}`}>
