@@ -84,7 +84,8 @@ export async function benchSsh(run: BenchRun): Promise<void> {
 /** Resolves with the root proxy's address. */
 async function startSite(rig: Rig, address: string, authorities: string): Promise<string> {
   await rig.startRegistry();
-  const root = (await rig.startProxy('p1')).addresses.public;
+  // Otherwise the client would discover the root proxy's own address, and avoid the delayed link.
+  const root = (await rig.startProxy('p1', `${DISTANT_HOST}:1`)).addresses.public;
   const nodes = NODES.map((name) => ({ name, ports: [{ port: 22, address }] }));
   const agent = await rig.startAgent('office', 'a1', { root, config: { nodes } });
   await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
@@ -110,7 +111,9 @@ async function measureDistance(
         await before?.();
         // Lets the previous connection finish closing.
         await delay(50 + ms);
-        report.record(TABLE, row, `${ms} ms`, await time(command));
+        const tookMs = await time(command);
+        if (tookMs < 2 * ms) throw new Error(`${row} took ${tookMs} ms, so it has bypassed the delayed link`);
+        report.record(TABLE, row, `${ms} ms`, tookMs);
       }
   };
   const routes = [
