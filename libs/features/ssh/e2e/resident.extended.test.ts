@@ -28,6 +28,17 @@ test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
     );
   });
 
+  await suite.test(
+    'the resident process and the certificate do not wait for the lookup of a short name',
+    LIMIT,
+    async () => {
+      // Only the cache has this site, so the lookup fails.
+      const script = `xylem down >/dev/null; cd .config/xylem; rm -f background/ssh; echo web.oslo >>nodes
+      (flock 200; xylem ssh oslo true 2>/dev/null) 200>~/held; await background/ssh && flock -n ~/held ls ssh/web.oslo*-cert.pub`;
+      assert.equal(await run(script), 'ssh/web.oslo:22-cert.pub');
+    },
+  );
+
   await suite.test('Ansible shows a refusal', LIMIT, async () => {
     const script = 'LC_ALL=C.UTF-8 ansible all -T 60 -i broken.berlin, -m raw -a true >out 2>&1; cat out';
     assert.match(await run(script), /xylem: broken\.berlin:22 refused the connection/);

@@ -132,8 +132,7 @@ function prefetchCertificate(
 ): { readonly target: string; readonly login: Promise<CachedSshLogin | undefined> } | undefined {
   if (name.includes('.')) return undefined;
   const isMatch = (node: string): boolean => node.split('.').includes(name);
-  const offered = [...readCachedNames(config.identityDir).ports].filter(([, ports]) => ports.includes(Number(port)));
-  const [only, second] = offered.map(([node]) => node).filter(isMatch);
+  const [only, second] = readCachedNames(config.identityDir).nodes.filter(isMatch);
   if (only === undefined || second !== undefined) return undefined;
   const target = `${only}:${port}`;
   const login = sshLogin(config, target, note, user);

@@ -12,7 +12,7 @@
  * if nobody opens it in time or if the resident process dies, so ssh never waits for a dead process.
  */
 import { spawn } from 'node:child_process';
-import { existsSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, openSync, rmSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { quoteShellWord } from '@xylem/base';
 import { KeyFileError, makePrivateDirectory, writeKeyFile } from '@xylem/pki';
@@ -23,7 +23,7 @@ import { DELEGATED_VARIABLE, findDelegatedLogin } from '@xylem/client/profiles/d
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { STARTED_BY_XYLEM } from './program.ts';
-import { hasInheritableDescriptors } from './processes.ts';
+import { listInheritableDescriptors } from './processes.ts';
 
 /** The statuses that the script handles itself. `lost` is sent first, and remains if the resident process dies. */
 export const LAUNCHER_STATUS = { declined: 100, lost: 101 } as const;
@@ -101,10 +101,16 @@ export function prepareLauncher(xylem: readonly string[]): readonly string[] {
 /** Has the resident process start and open a lane, while the caller looks the node up and obtains a certificate. */
 export function preconnectResident(xylem: readonly string[]): void {
   const [shell, script = ''] = prepareLauncher(xylem);
+  if (shell === undefined || !existsSync('/proc/self/fd')) return;
   // The resident process must not keep a caller's lock or pipe. ssh closes those before it runs the script.
-  if (shell === undefined || hasInheritableDescriptors()) return;
+  const inheritable = listInheritableDescriptors();
+  const empty = openSync('/dev/null', 'r');
+  const stdio = Array.from({ length: Math.max(2, ...inheritable) + 1 }, (_, at) =>
+    inheritable.includes(at) ? empty : 'ignore',
+  );
   // If the resident process declines, the script runs `true`.
-  const child = spawn(shell, [script, 'true', ...xylem.slice(-1)], { stdio: 'ignore' });
+  const child = spawn(shell, [script, 'true', ...xylem.slice(-1)], { stdio });
+  closeSync(empty);
   child.on('error', () => undefined).unref();
 }
 

@@ -1,5 +1,5 @@
 /** Reads processes from /proc. On other systems than Linux, the results are those for a process that has exited. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { querySshSettings, readUserSshSettings } from './program.ts';
 
@@ -22,15 +22,14 @@ export function readCommandLine(pid: number): readonly string[] {
   return readProcessFile(pid, 'cmdline').split('\0').slice(0, -1);
 }
 
-/** Reports whether a child process would inherit more than the standard streams. */
-export function hasInheritableDescriptors(): boolean {
-  return (
-    !existsSync('/proc/self/fd') ||
-    readdirSync('/proc/self/fd').some((name) => {
-      const flags = /^flags:\s*(\d+)/m.exec(readProcessFile(process.pid, `fdinfo/${name}`))?.[1];
-      return Number(name) > 2 && flags !== undefined && (Number.parseInt(flags, 8) & O_CLOEXEC) === 0;
-    })
-  );
+/** Returns the descriptors, besides the standard three, that a child process would inherit. Needs /proc. */
+export function listInheritableDescriptors(): readonly number[] {
+  return readdirSync('/proc/self/fd')
+    .map(Number)
+    .filter((descriptor) => {
+      const flags = /^flags:\s*(\d+)/m.exec(readProcessFile(process.pid, `fdinfo/${descriptor}`))?.[1];
+      return descriptor > 2 && flags !== undefined && (Number.parseInt(flags, 8) & O_CLOEXEC) === 0;
+    });
 }
 
 /** Returns 0 if the parent is unknown. */
