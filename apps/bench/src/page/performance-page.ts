@@ -118,7 +118,7 @@ export function renderSummary(results: readonly BenchResult[]): string {
   const columns = ['xylem-forward', ...paths.map((path) => `tailscale-${path}`)];
   return drawTable([
     ['', 'Xylem, relayed and sealed', ...paths.map((path) => `Tailscale, ${path}`)],
-    ['One SSH command (ms)', ...ssh('0 ms')],
+    ['Warm SSH command (ms)', ...ssh('0 ms')],
     ['The same, 150 ms away', ...ssh('150 ms')],
     ...Object.entries(SUMMARY_ROWS).map(([title, row]) => [
       title,
