@@ -16,6 +16,7 @@ const WITHOUT_JSON = {
   'prints help, or text for another program to load': ['help', 'completion', 'ssh-config', 'export'],
   'always prints JSON': ['api'],
   'only confirms a change, or reports through its exit status': [
+    'apps unshare',
     'ca rollback',
     'ca distrust',
     'ca rotate',

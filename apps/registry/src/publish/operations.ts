@@ -9,7 +9,7 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Operation } from '../api/services.ts';
 
 /** An edit parses the policy several times, which blocks the event loop. */
-const POLICY_EDITS = { perSecond: 0.5, burst: 30 };
+const POLICY_EDITS = { perSecond: 0.5, burst: 60 };
 
 /** Published ports and host names, and web apps. */
 export const PUBLISH_OPERATIONS: readonly Operation[] = [
