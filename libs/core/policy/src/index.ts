@@ -102,6 +102,7 @@ export type { OfferedPorts, RequestablePort } from './rules/privileges.ts';
 export { findLoginEnd, findRequestableLogin } from './rules/requested-logins.ts';
 export {
   findRequestableRules,
+  findUnapprovableRules,
   getRequestOfRule,
   isApprover,
   isRequestableRule,

@@ -7,8 +7,8 @@ import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { includesPort } from './ports.ts';
 import { listSubjectKeys, matchesSubject, resolvePrincipals } from './principals.ts';
-import { findCandidateRules, getRuleIndex } from './rule-index.ts';
-import type { Policy, PolicyQuery, RequestableRule, Rule } from './types.ts';
+import { findCandidateRules, getRuleIndex, subjectKey } from './rule-index.ts';
+import type { Policy, PolicyQuery, RequestableRule, Rule, Subject } from './types.ts';
 
 /** The name of an approved request's rule is this prefix and the request's ID. */
 export const APPROVED_RULE_PREFIX = 'request-';
@@ -54,6 +54,46 @@ export function listRequestableRules(
 export function isApprover(policy: Policy, rule: RequestableRule, user: string, groups: readonly string[]): boolean {
   const principals = resolvePrincipals(policy, user, groups);
   return rule.requestable.approvers.some((subject) => matchesSubject(subject, principals));
+}
+
+export interface PolicyUser {
+  readonly name: string;
+  /** Groups from outside the policy: the registry's user records or single sign-on. */
+  readonly groups: readonly string[];
+  readonly disabled?: boolean;
+}
+
+/**
+ * Returns the names of the requestable rules under which some users' requests have no approver but the requester, with
+ * those users. Disabled users neither request nor approve.
+ *
+ * @param nowMs If given, rules that have expired are left out.
+ */
+export function findUnapprovableRules(
+  policy: Policy,
+  users: readonly PolicyUser[],
+  nowMs = 0,
+): { readonly rule: string; readonly users: readonly string[] }[] {
+  const rules = policy.rules.filter(isRequestableRule).filter((rule) => !hasRuleExpired(rule, nowMs));
+  if (rules.length === 0) return [];
+  const memberships = users
+    .filter(({ disabled }) => disabled !== true)
+    .flatMap(({ name, groups }) =>
+      listSubjectKeys(resolvePrincipals(policy, name, groups)).map((key) => ({ key, name })),
+    );
+  const bySubject = Map.groupBy(memberships, ({ key }) => key);
+  const listMembers = (subjects: readonly Subject[], limit?: number): string[] => [
+    ...new Set(
+      subjects.flatMap((each) => bySubject.get(subjectKey(each))?.slice(0, limit) ?? []).map(({ name }) => name),
+    ),
+  ];
+  return rules.flatMap(({ name, subjects, requestable }) => {
+    // Two approvers can approve for each other, and for everyone else.
+    const [first, second] = listMembers(requestable.approvers, 2);
+    if (second !== undefined) return [];
+    const affected = listMembers(subjects).filter((user) => first === undefined || user === first);
+    return affected.length === 0 ? [] : { rule: name, users: affected.sort() };
+  });
 }
 
 /** An approved request. Port 0 stands for every port of the node that the rule lists. */

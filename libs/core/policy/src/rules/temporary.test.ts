@@ -5,7 +5,7 @@ import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../file/re
 import { decodeExpiringRules, encodeExpiringRules } from '@xylem/pki/statements';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
 import { formatDenial } from './reason.ts';
-import { buildApprovedRule, findRequestableRules } from './requests.ts';
+import { buildApprovedRule, findRequestableRules, findUnapprovableRules } from './requests.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy } from './types.ts';
 
@@ -84,4 +84,20 @@ test('invalid values of until and requestable are reported with a remedy', () =>
     const result = readPolicy(`rules: [{ name: r, ${WHERE}, ${keys} }]`);
     assert.match(result.ok ? 'valid' : result.problems.map(formatPolicyProblem).join('\n'), expected);
   }
+});
+
+test('finds the users whose requests nobody else can approve', () => {
+  const terms = 'requestable: { approvers: [group:leads, alice], maxDuration: 1h }';
+  const policy = parse(`{ name: root, allow: [group:dev], ${WHERE}, ${terms}, until: 2130-01-01 }`);
+  const alice = { name: 'alice', groups: ['dev', 'leads'] };
+  const bob = { name: 'bob', groups: ['dev'] };
+  const carol = { name: 'carol', groups: ['leads'] };
+  const onlyAlice = [{ rule: 'root', users: ['alice'] }];
+  assert.deepEqual(findUnapprovableRules(policy, [alice, bob]), onlyAlice);
+  assert.deepEqual(findUnapprovableRules(policy, [alice, bob, { ...carol, disabled: true }]), onlyAlice);
+  assert.deepEqual(findUnapprovableRules(policy, [bob]), [{ rule: 'root', users: ['bob'] }]);
+  assert.deepEqual(findUnapprovableRules(policy, [alice, bob, carol]), []);
+  assert.deepEqual(findUnapprovableRules(policy, [bob, carol]), []);
+  assert.deepEqual(findUnapprovableRules({ ...policy, groups: new Map([['leads', ['bob']]]) }, [alice, bob]), []);
+  assert.deepEqual(findUnapprovableRules(policy, [alice], UNTIL), []);
 });
