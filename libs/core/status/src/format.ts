@@ -23,9 +23,16 @@ export function formatColumns(rows: readonly (readonly string[])[]): string[] {
 }
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
+const BINARY_UNITS = [
+  ['TiB', 2 ** 40],
+  ['GiB', 2 ** 30],
+  ['MiB', 2 ** 20],
+] as const;
 
-/** Formats a byte count, such as `4.2 MB`. */
+/** Formats a byte count, such as `4.2 MB`. A round binary size, as limits usually are, keeps its unit: `1 GiB`. */
 export function formatSize(bytes: number): string {
+  const binary = BINARY_UNITS.find(([, size]) => bytes >= size);
+  if (binary !== undefined && bytes % binary[1] === 0) return `${bytes / binary[1]} ${binary[0]}`;
   const unit = Math.min(UNITS.length - 1, Math.max(0, Math.floor(Math.log10(Math.max(1, bytes)) / 3)));
   const value = bytes / 1_000 ** unit;
   return `${value < 10 && unit > 0 ? value.toFixed(1) : Math.round(value)} ${UNITS[unit] ?? ''}`;
