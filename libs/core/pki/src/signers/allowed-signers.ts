@@ -27,6 +27,8 @@ const KEY = /^((?:ssh|ecdsa|sk)-\S+)[ \t]+(AAAA[A-Za-z0-9+/]+=*)(?:[ \t].*)?$/s;
 /** A field, in which quotes protect spaces, and the rest of the line. */
 const FIELD = /^((?:[^\s"]|"[^"]*")+)[ \t]+(.*)$/s;
 const OPTION = /^(?:(cert-authority)|(namespaces|valid-after|valid-before)="([^"]*)")(?:,(?=.)|$)/i;
+/** Word processors and chat programs put these in place of the straight quote that opens a value. */
+const CURLY_QUOTE = /^(?:[^"]|"[^"]*")*?=[‘’‚“”„«»]/;
 const TIME = /^(\d{4})(\d\d)(\d\d)(?:(\d\d)(\d\d)(\d\d)?)?(Z|UTC)?$/i;
 
 /** Throws at the first invalid line, where OpenSSH may skip it. Messages do not quote the file. */
@@ -36,6 +38,8 @@ export function parseAllowedSigners(text: string): readonly AllowedSigner[] {
       throw new Error('the key has no user name before it; write: USER namespaces="xylem-login" KEY-TYPE KEY');
     const [, principals = '', rest = ''] = FIELD.exec(line) ?? [];
     const [, optionText = '', keyText = rest] = KEY.test(rest) ? [] : (FIELD.exec(rest) ?? []);
+    if (CURLY_QUOTE.test(optionText))
+      throw new Error('an option has curly quotes; replace them with straight ones (")');
     const key = parseKeyText(keyText);
     const options = parseOptions(optionText);
     const validAfterMs = parseTime(options.get('valid-after')) ?? -Infinity;
