@@ -265,6 +265,15 @@ test('shows who gains and loses access through rules, groups, labels, workload r
   assert.match(plan.warnings.join('\n'), /no administrator remains[^]*20001 is not served until the policy lets alice/);
 });
 
+test('lists a grant once if its rule and the labels that it selects are both new', async (t) => {
+  const bench = await openResourceBench(t, await embedded(t));
+  const { access } = await bench.diff(EVERYTHING);
+  assert.deepEqual(
+    access.map(formatAccessChange).filter((line) => line.includes('gains db.')),
+    ['group:dev (bob) gains db.* with env=staging port 5432'],
+  );
+});
+
 test('moves a publication and an SSH key away from a user whom the same run removes', async (t) => {
   const bench = await openResourceBench(t, await embedded(t));
   const key = `sshKeys: [${createSshKey()}]`;

@@ -17,17 +17,23 @@ export interface AccessState {
 /** Each site takes a comparison of all users. */
 const MAX_COMPARED_SITES = 50;
 
-/** The effect of changed labels is listed separately for each site, under the new policy and for the new users. */
+/**
+ * The effect of changed labels is listed separately for each site, under the new policy and for the new users. If the
+ * old policy ignores a site's change, the comparison of the policies already lists the whole effect, by label.
+ */
 export function diffAccess(before: AccessState, after: AccessState, nowMs: number): PolicyAccessDiff {
   const diffs = [diffPolicyAccess([before.policy, after.policy], before.users, nowMs, after.users)];
   const { rules } = after.policy;
-  const resolver = new LabelRuleResolver(rules);
+  const [oldResolver, newResolver] = [new LabelRuleResolver(before.policy.rules), new LabelRuleResolver(rules)];
+  const findChange = (resolver: LabelRuleResolver, leaf: string) => {
+    const [old = [], wanted = []] = [before, after].map(({ policy }) => narrow(resolver.resolve(policy, leaf), leaf));
+    return JSON.stringify(old) === JSON.stringify(wanted) ? undefined : { leaf, old, wanted };
+  };
   const unlabelled = rules.filter(({ labels }) => labels === undefined);
   const leaves = new Set([before, after].flatMap(({ policy }) => [...(policy.siteLabels?.keys() ?? [])]));
-  const changed = [...leaves].sort().flatMap((leaf) => {
-    const [old = [], wanted = []] = [before, after].map(({ policy }) => narrow(resolver.resolve(policy, leaf), leaf));
-    return JSON.stringify(old) === JSON.stringify(wanted) ? [] : [{ leaf, old, wanted }];
-  });
+  const changed = [...leaves]
+    .sort()
+    .flatMap((leaf) => (findChange(oldResolver, leaf) && findChange(newResolver, leaf)) ?? []);
   for (const { leaf, old, wanted } of changed.slice(0, MAX_COMPARED_SITES)) {
     const withRules = (resolved: readonly Rule[]): Policy => ({
       ...after.policy,
