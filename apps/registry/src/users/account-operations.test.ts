@@ -179,6 +179,7 @@ describe('the account API', () => {
   it('replaces a password only for the current one, and ends old logins', async (t) => {
     const bench = await openBench(t);
     const account = await bench.onboard();
+    assert.deepEqual((await account()).sshAccounts.toSorted(), ['carol', 'readonly']);
     const change = { action: 'set-password', password: 'a new password' };
     assert.equal((await account({ change })).code, 'password-required');
     assert.equal((await account({ change, currentPassword: 'a guess' })).code, 'wrong-password');

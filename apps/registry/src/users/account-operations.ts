@@ -13,6 +13,7 @@ import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import type { PresentedToken } from '@xylem/operations/proofs';
 import { PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
 import type { AccessToken } from '@xylem/pki/statements';
+import { listUserAccounts } from '@xylem/policy/report';
 import { UserService } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
@@ -218,6 +219,9 @@ async function changeFactor(
   }
 }
 
+/** Keeps the response within what clients accept, however large the policy is. */
+const MAX_LISTED_ACCOUNTS = 100;
+
 async function describeAccount({ access, logins }: RegistryServices, record: UserRecord): Promise<AccountSummary> {
   const { totp, recoveryCodes } = await access.factors.of(record.name);
   const nowMs = Date.now();
@@ -227,6 +231,11 @@ async function describeAccount({ access, logins }: RegistryServices, record: Use
     user: record.name,
     groups: [...new Set([...getUserGroups(record, nowMs), ...policyGroups])].sort(),
     logins: record.logins ?? [],
+    sshAccounts: listUserAccounts(
+      policy,
+      { user: record.name, groups: getUserGroups(record, nowMs), nowMs },
+      record.logins,
+    ).slice(0, MAX_LISTED_ACCOUNTS),
     isAdmin: isEnabledAdmin(record, { policy, nowMs }),
     hasPassword: hasUsablePassword(record),
     issuer: record.password === undefined ? (record.external?.issuer ?? '') : '',

@@ -2,6 +2,7 @@
 
 export { AccessReportTooLargeError, listAccess } from './report/list-access.ts';
 export { describePorts, describeScope } from './report/describe.ts';
+export { listUserAccounts } from './report/members.ts';
 export { intersectPeriods, joinPeriods, overlaps, splitPeriod } from './report/periods.ts';
 export { mergeReportRows } from './report/rows.ts';
 export { listSelectedHosts, selectsHost } from './report/targets.ts';

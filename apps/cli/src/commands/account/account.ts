@@ -192,7 +192,7 @@ async function printIdentity(directory: string, json: boolean | undefined, termi
   terminal.out(`${formatColumns(rows.map((row) => row.map(escapeUnprintable))).join('\n')}\n`);
 }
 
-function describeAccess({ user, groups, logins, hasPassword, issuer, passkeys, sshKeys }: AccountSummary): string[][] {
+function describeAccess({ groups, sshAccounts, hasPassword, issuer, passkeys, sshKeys }: AccountSummary): string[][] {
   const methods = [
     hasPassword && 'password',
     issuer,
@@ -201,7 +201,7 @@ function describeAccess({ user, groups, logins, hasPassword, issuer, passkeys, s
   ];
   return [
     ['groups', formatGroupList(groups) || '-'],
-    ['SSH accounts', [...new Set([...logins, user])].join(', ')],
+    ...(sshAccounts === undefined ? [] : [['SSH accounts', sshAccounts.join(', ') || '-']]),
     ['logs in with', methods.filter(Boolean).join(', ') || '-'],
   ];
 }

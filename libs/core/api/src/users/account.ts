@@ -23,6 +23,8 @@ const accountSchema = z.object({
   groups: z.array(z.string()),
   /** Additional SSH account names that `{user}` in a policy rule expands to, besides the user's own name. */
   logins: z.array(z.string()),
+  /** The SSH accounts that the policy grants on at least some nodes. Absent in the responses of older registries. */
+  sshAccounts: z.array(z.string()).optional(),
   isAdmin: z.boolean(),
   hasPassword: z.boolean(),
   /** The user's OpenID provider, or an empty string for a local user. */

@@ -1,7 +1,9 @@
 import { OWN_NAME } from '../rules/decide.ts';
+import { hasRuleExpired } from '../rules/expiry.ts';
+import { includesPort, SSH_PORT } from '../rules/ports.ts';
 import { listSubjectKeys, matchesSubject, resolvePrincipals } from '../rules/principals.ts';
 import { subjectKey } from '../rules/rule-index.ts';
-import type { Policy, Rule } from '../rules/types.ts';
+import type { Policy, PolicyQuery, Rule, TargetPattern } from '../rules/types.ts';
 import type { UserWithGroups } from './terms.ts';
 import type { ReportUser, RowUser } from './types.ts';
 
@@ -14,6 +16,28 @@ export interface IndexedUser extends UserWithGroups {
 /** Returns the SSH accounts that a rule grants. */
 export function listRuleAccounts({ logins = [OWN_NAME], kubernetesGroups, databaseRoles }: Rule): readonly string[] {
   return (kubernetesGroups ?? databaseRoles) === undefined ? logins : [];
+}
+
+/** Returns the SSH accounts that allow rules give a user now. A deny rule may still keep the user from a node. */
+export function listUserAccounts(
+  policy: Policy,
+  { user, groups, nowMs }: Pick<PolicyQuery, 'user' | 'groups' | 'nowMs'>,
+  userLogins: readonly string[] = [],
+): string[] {
+  const principals = resolvePrincipals(policy, user, groups);
+  const accounts = policy.rules
+    .filter((rule) => rule.effect === 'allow' && rule.requestable === undefined && !hasRuleExpired(rule, nowMs))
+    .filter(({ subjects }) => subjects.some((subject) => matchesSubject(subject, principals)))
+    .filter(({ logins, targets }) => logins !== undefined || targets.some(mayBeSshServer))
+    .flatMap(listRuleAccounts);
+  return [...new Set(accounts.flatMap((name) => (name === OWN_NAME ? [...userLogins, user] : name)))];
+}
+
+function mayBeSshServer(target: TargetPattern): boolean {
+  return (
+    includesPort(target, SSH_PORT) ||
+    target.ports?.some((port) => typeof port === 'number' && port % 100 === SSH_PORT) === true
+  );
 }
 
 /** Finds the users to whom each rule applies. */
