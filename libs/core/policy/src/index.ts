@@ -127,4 +127,9 @@ export type {
   WebApp,
 } from './rules/types.ts';
 export { RECORDED_CHANNELS } from './rules/types.ts';
-export { DELEGATED_SSH_ONLY, describeDelegatedTarget, findScopeDenial } from './rules/delegation.ts';
+export {
+  DELEGATED_SSH_ONLY,
+  describeDelegatedTarget,
+  findScopeDenial,
+  summarizeDelegatedTarget,
+} from './rules/delegation.ts';

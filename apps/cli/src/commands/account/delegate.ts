@@ -25,7 +25,7 @@ import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import { makeDirectory } from '@xylem/platform';
-import { describeDelegatedTarget, formatExpiry } from '@xylem/policy';
+import { summarizeDelegatedTarget, formatExpiry } from '@xylem/policy';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { stringify } from 'yaml';
@@ -102,7 +102,7 @@ export function addDelegateCommand(program: Command, terminal: Terminal): void {
 export function formatDelegation(user: string, delegation: Delegation, json: boolean | undefined, more = {}): string {
   if (json === true) return formatJsonOutput({ user, ...toJson(delegation), ...more });
   const { id, name, untilMs, scope } = delegation;
-  const targets = scope.map((target) => `  ${escapeUnprintable(describeDelegatedTarget(target))}\n`).join('');
+  const targets = scope.map((target) => `  ${escapeUnprintable(summarizeDelegatedTarget(target))}\n`).join('');
   return `delegated login ${name} (${id}) of ${user}, until ${formatTime(untilMs)}:\n${targets}`;
 }
 
@@ -262,7 +262,7 @@ function formatList(delegations: readonly Delegation[]): string {
     id,
     name,
     formatTime(untilMs),
-    escapeUnprintable(scope.map(describeDelegatedTarget).join('; ')),
+    escapeUnprintable(scope.map(summarizeDelegatedTarget).join('; ')),
   ]);
   return rows.length === 0
     ? 'no delegated logins\n'

@@ -1,9 +1,10 @@
 /** Narrows what the policy grants a user to the scope of a delegated login. */
-import { findDelegatedTarget, formatTarget } from '@xylem/base';
+import { findDelegatedTarget, formatTarget, isUdp } from '@xylem/base';
 import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
 import { coversDatabase } from './databases.ts';
 import { OWN_NAME } from './decide.ts';
 import type { Denial } from './denial.ts';
+import { KUBERNETES_NODE } from './kubernetes.ts';
 import type { Policy, Rule } from './types.ts';
 
 export function findScopeDenial(delegation: Delegation | undefined, target: Target): Denial | undefined {
@@ -42,6 +43,14 @@ export function narrowRules(
 export function describeDelegatedTarget({ privileges, databases, ...target }: DelegatedTarget): string {
   const as = privileges.length === 0 ? '' : ` as ${privileges.join(', ')}`;
   return `${formatTarget(target)}${as}${databases === undefined ? '' : ` in ${databases.join(', ')}`}`;
+}
+
+const HTTP_PORTS: ReadonlySet<number> = new Set([80, 443, 3000, 8000, 8080, 8443, 9090]);
+
+/** Omits the SSH accounts of a UDP or usual HTTP port. A scope has them on every port, in case an SSH server answers. */
+export function summarizeDelegatedTarget(target: DelegatedTarget): string {
+  const isHttp = HTTP_PORTS.has(target.port) && target.node !== KUBERNETES_NODE && target.databases === undefined;
+  return isHttp || isUdp(target.port) ? formatTarget(target) : describeDelegatedTarget(target);
 }
 
 /** On any other connection, the agent would see neither the account nor the forwards. */
