@@ -262,6 +262,7 @@ for (const kind of STORES) {
       assert.equal(activePolicy.decide(question).allowed, true);
       assert.equal(activePolicy.isAdmin('alice'), true);
       assert.equal(activePolicy.isAdmin('bob'), false);
+      assert.deepEqual([activePolicy.mayAudit('bob'), activePolicy.mayAudit('admin@r1')], [false, true]);
       const { modRevision } = await store.read('/xylem/authority/v1/policy', (text) => text);
       const key = '/xylem/authority/v1/policy';
       await store.commit({ compares: [{ key, modRevision }], steps: [{ type: 'put', key, value: '{}', lease: 0n }] });

@@ -60,8 +60,13 @@ export const USER_ROUTES: readonly Operation[] = [
       handle: (body, context, { user }) => {
         const command =
           'command' in body ? body.command : parseBody(accessCommandSchema, parseRequestJson(body.request));
-        if (!user.startsWith(ADMIN_PREFIX)) return runAccessCommand(context, user, command);
-        throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
+        const onlyReads = command.action === 'list' || command.action === 'show';
+        if (onlyReads || !user.startsWith(ADMIN_PREFIX)) return runAccessCommand(context, user, command);
+        throw new RegistryRequestError(
+          'denied',
+          'a local administrator can only read access requests',
+          'run: xylem login',
+        );
       },
     },
   ),

@@ -20,6 +20,7 @@ import { readTarget } from '@xylem/client/terminal/parse-target';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
 import { addAccessReportCommand } from '../admin/access-report.ts';
+import { selectAdminClient } from '../../admin/local-admin.ts';
 
 interface WaitFlags extends JsonFlag {
   readonly for?: string;
@@ -59,7 +60,7 @@ export function addAccessCommand(program: Command, terminal: Terminal): void {
     .option('--all', 'include denied, revoked and expired requests')
     .option(...JSON_OPTION)
     .action(async ({ all = false, json = false }: JsonFlag & { all?: boolean }, self: Command) => {
-      const list = await sendAccess(loadConfig(self), { action: 'list' });
+      const list = await sendAccess(selectAdminClient(connectionFlags(self)).config, { action: 'list' });
       const requests = list.requests.filter((request) => all || isOpen(request));
       // Open requests are listed first. If the list contains a closed request, it therefore includes every open one.
       const omitted = requests.length === list.requests.length ? list.omitted : 0;
@@ -73,7 +74,10 @@ export function addAccessCommand(program: Command, terminal: Terminal): void {
   addClientCommand(group, 'show <id>', 'show a request, and the nodes and accounts that it covers')
     .option(...JSON_OPTION)
     .action(async (id: string, { json }: JsonFlag, self: Command) => {
-      const request = await sendForOne(loadConfig(self), { action: 'show', id: id.toLowerCase() });
+      const request = await sendForOne(selectAdminClient(connectionFlags(self)).config, {
+        action: 'show',
+        id: id.toLowerCase(),
+      });
       terminal.out(json ? formatJsonOutput({ request }) : formatRequestDetails(request));
     });
   for (const [action, description] of DECISIONS) {

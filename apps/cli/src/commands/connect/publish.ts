@@ -17,6 +17,7 @@ import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 import { isKeyFieldUnknown, isUnknownToRelease05 } from '@xylem/client/compat/publish-request';
 import { fetchNodes } from '@xylem/client/cluster/requestable-nodes';
 import { readSeconds } from '../admin/workload-options.ts';
+import { selectAdminClient } from '../../admin/local-admin.ts';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
 function readPublication(text: string): { readonly at: string; readonly to: string } {
@@ -190,7 +191,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('ls', 'list your published ports and hosts; administrators see those of all users')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      terminal.out(await listPublished(loadClientConfig(connectionFlags(self)), options.json === true));
+      terminal.out(await listPublished(selectAdminClient(connectionFlags(self)).config, options.json === true));
     });
   command('rm <port|host>', 'stop publishing a port or host and close its connections')
     .option('--key <name>', 'revoke only this key', once)
