@@ -10,6 +10,8 @@ import type { SetPolicyResult } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { RESERVED_NAMES } from '../users/users.ts';
 import { StoreDownError } from '../store/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { listRestrictedNodes } from '../membership/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import type { Operation } from '../api/services.ts';
 import { MIB } from '../api/request-limits.ts';
@@ -60,7 +62,10 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/policy/check',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (request, { access }) => checkPolicy(access.activePolicy, request),
+    handle: (request, { access, store }) => {
+      const answer = checkPolicy(access.activePolicy, request);
+      return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
+    },
   }),
 ];
 
@@ -117,6 +122,15 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
       .findLoginExpiries(question, groups)
       .map((atMs) => (atMs === Infinity ? '' : formatExpiry(atMs))),
   };
+}
+
+/** The owner's restriction is no part of the policy, so it changes only the reason of a decision. */
+function explainRestriction(mirror: RegistryStore['mirror'], { leaf, node }: admin.CheckPolicyRequest): string {
+  const restriction = listRestrictedNodes(mirror).find((each) => each.leaf === leaf && each.name === node)?.restriction;
+  if (restriction === undefined) return '';
+  const effect =
+    restriction === 'locked' ? 'accepts only logins signed with a key that the owner lists' : 'refuses everyone';
+  return `; however, ${node}.${leaf} is ${restriction} by its owner, and ${effect}`;
 }
 
 /** Continues the reason of a decision about the connection. */

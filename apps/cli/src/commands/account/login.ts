@@ -11,8 +11,11 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { clientFile, peekSettings, readClientFile, saveTransportMode } from '@xylem/client/profiles/client-file';
 import type { RememberedLogin } from '@xylem/client/profiles/client-file';
+import { escapeUnprintable } from '@xylem/base';
+import { AccessService } from '@xylem/wire/access';
+import { cacheNames } from '@xylem/client/cluster/name-cache';
 import type { CachedNames } from '@xylem/client/cluster/name-cache';
-import { fetchNames, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { proxyTo, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CODE_FILE_HELP, createMfaPrompt } from '@xylem/client/access/second-factor';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
 import { readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
@@ -101,12 +104,27 @@ async function loginUser(
   return login;
 }
 
-/** Refreshes the cache of node names, and returns a line that lists some, or nothing if no root proxy answers. */
-function describeNodes(identityDir: string, root: readonly string[], domain: string): Promise<string> {
-  return fetchNames({ root, isRootGiven: false, domain, identityDir, timeoutMs: LIST_TIMEOUT_MS }).then(
-    (names) => `${names.nodes.length === 0 ? describeWithoutNodes(names) : nodesText(names.nodes)}\n`,
-    () => '',
-  );
+/** Refreshes the cache of node names, and returns lines that list some by state, or nothing if no root proxy answers. */
+async function describeNodes(identityDir: string, root: readonly string[], domain: string): Promise<string> {
+  const config = { root, isRootGiven: false, domain, identityDir, timeoutMs: LIST_TIMEOUT_MS };
+  const response = await withRootProxy(config, (proxy) =>
+    proxy.unary(AccessService.listNodes, { leaf: '' }, LIST_TIMEOUT_MS),
+  ).catch(() => undefined);
+  if (response === undefined) return '';
+  const names = cacheNames(config, response);
+  if (names.nodes.length === 0) return `${describeWithoutNodes(names)}\n`;
+  const headings = new Map<string, string>();
+  for (const { leaf, nodes } of response.leaves)
+    for (const { name, restriction } of nodes)
+      headings.set(
+        `${name}.${leaf}`,
+        restriction ? `${escapeUnprintable(restriction)} by their owners` : 'available nodes',
+      );
+  const groups = Map.groupBy(names.nodes, (name) => headings.get(name) ?? 'offline nodes');
+  return [...groups]
+    .map(([heading, nodes]) => `${heading}: ${nodesText(nodes)}\n`)
+    .sort()
+    .join('');
 }
 
 function describeWithoutNodes({ networks }: CachedNames): string {
@@ -143,7 +161,7 @@ async function obtainLoginProof(
 
 function nodesText(nodes: readonly string[]): string {
   const shown = nodes.slice(0, MAX_LISTED).join(', ');
-  return `available nodes: ${shown}${nodes.length > MAX_LISTED ? ` and ${nodes.length - MAX_LISTED} more: xylem ls` : ''}`;
+  return `${shown}${nodes.length > MAX_LISTED ? ` and ${nodes.length - MAX_LISTED} more: xylem ls` : ''}`;
 }
 
 /** Formats a time in the local time zone. */

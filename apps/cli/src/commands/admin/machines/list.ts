@@ -48,13 +48,17 @@ function machineState({ known, connected, isLive }: MachinePresence): 'online' |
 }
 
 export function describeMachineState(machine: MachinePresence): string {
-  const { absentMs } = machine.known;
+  const { absentMs, nodes } = machine.known;
   const since = formatApproximateDuration(Number(absentMs));
-  return {
+  const state = {
     online: 'online',
     offline: absentMs === 0n ? 'offline' : `offline for ${since}`,
     joined: `joined ${since} ago`,
   }[machineState(machine)];
+  const restrictions = [...Map.groupBy(nodes, ({ restriction }) => restriction)].flatMap(([restriction, { length }]) =>
+    restriction === undefined ? [] : `${length < nodes.length ? 'partly ' : ''}${restriction}`,
+  );
+  return restrictions.length === 0 ? state : `${state}, ${restrictions.join(' and ')} by its owner`;
 }
 
 /** Returns the names of the first few nodes. */
@@ -78,8 +82,9 @@ export function machineJson(machine: Machine): object {
     ...presenceJson(machine),
     version: connected?.version ?? null,
     labels: site.labels,
-    nodes: known.nodes.map(({ name, ports }) => ({
+    nodes: known.nodes.map(({ name, ports, restriction }) => ({
       name,
+      restriction,
       ports: ports.map(formatPort),
       labels: site.nodes.get(name) ?? {},
     })),

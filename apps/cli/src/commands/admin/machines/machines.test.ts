@@ -10,11 +10,12 @@ import { installIdentity, parseJoinToken } from '@xylem/pki';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
-import { runCommand, startXylem } from '../../../testing/run.ts';
+import { runCommand, runXylem, startXylem } from '../../../testing/run.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-machines-'));
 const stops: (() => Promise<unknown>)[] = [];
 let port = 0;
+let pin = '';
 
 const run = (...args: readonly string[]) => runCommand([...args, '--admin-dir', join(directory, 'server', 'admin')]);
 
@@ -65,6 +66,7 @@ before(async () => {
   const address = ['--address', '127.0.0.1', '--port', String(port)];
   const server = start(['server', '--dir', join(directory, 'server'), ...address, ...user, '--site', 'first']);
   await eventually(() => server().includes('more machines'), { describe: server });
+  pin = /--pin (\S+)/.exec(server())?.[1] ?? assert.fail(server());
   const token = await succeed('tokens', 'add', '--site', 'berlin', '--label', 'env=prod');
   const agent = start(['join', '--name', 'a1', '--dir', join(directory, 'a1'), '--node', 'web:80=127.0.0.1:9'], token);
   const shared = await succeed('tokens', 'add', '--uses', '2', '--site', 'tokyo', '--shared');
@@ -75,6 +77,50 @@ before(async () => {
 after(async () => {
   await Promise.all(stops.map((stop) => stop()));
   rmSync(directory, { recursive: true, force: true });
+});
+
+describe('a closed site', () => {
+  it('is marked by machines ls, machines show, policy check and login', async () => {
+    const site = (verb: string) => runCommand(['site', verb, '--dir', join(directory, 'a1')]);
+    await site('close');
+    await eventually(() => succeed('machines', 'ls'), /^berlin\/a1 +online, closed by its owner /m);
+    assert.match(await succeed('machines', 'show', 'berlin/a1'), /^web\.berlin \(closed\) /m);
+    assert.partialDeepStrictEqual((await json('ls')).machines[0], {
+      state: 'online',
+      nodes: [{ restriction: 'closed' }],
+    });
+    assert.match(
+      await succeed('policy', 'check', 'alice', 'web.berlin:80'),
+      /^allowed: .*; however, web\.berlin is closed by its owner, and refuses everyone/,
+    );
+    const login = start([
+      'login',
+      `--pin=${pin}`,
+      '--root',
+      `127.0.0.1:${port}`,
+      '--user',
+      'alice',
+      '--password-file',
+      join(directory, 'password'),
+    ]);
+    await eventually(login, /^closed by their owners: web\.berlin$/m);
+    assert.doesNotMatch(login(), /available nodes/);
+    await site('open');
+    await eventually(() => succeed('machines', 'ls'), /^berlin\/a1 +online /m);
+  });
+});
+
+describe('the local administrator', () => {
+  it('lists access requests and publications without a login', async () => {
+    const env = { HOME: join(directory, 'nobody'), XYLEM_ADMIN_DIR: join(directory, 'server', 'admin') };
+    for (const [command, expected] of [
+      ['access', /^no open access requests/],
+      ['publish', /^nothing is published/],
+    ] as const) {
+      const { out, err } = await runXylem([command, 'ls'], env);
+      assert.match(out, expected, err);
+    }
+  });
 });
 
 describe('xylem machines', () => {

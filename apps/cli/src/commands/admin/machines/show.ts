@@ -97,8 +97,8 @@ function detailsText(details: MachineDetails): string {
     ['unattended return', identity?.unattendedReturn === true ? 'allowed' : ''],
     ['device', device && `${device.id}, joined with token ${device.token}`],
   ].flatMap(([name = '', value]) => (value ? [[`${name}:`, escapeUnprintable(value)]] : []));
-  const nodes = known.nodes.map(({ name, ports }) => [
-    `${name}.${known.leaf}`,
+  const nodes = known.nodes.map(({ name, ports, restriction }) => [
+    `${name}.${known.leaf}${restriction === undefined ? '' : ` (${restriction})`}`,
     ports.map(formatPort).join(' '),
     formatLabels(site.nodes.get(name) ?? {}).join(','),
   ]);
