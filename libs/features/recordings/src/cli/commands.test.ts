@@ -106,7 +106,8 @@ describe('xylem recordings', () => {
     const hidden = await server.runAs('bob', 'recordings', 'export', kubectl);
     assert.equal(hidden.status, 68);
     assert.match(hidden.err, /A session whose login failed, or that ran nothing, has none/);
-    const { status, out } = await run('show', kubectl);
+    const { status, out, err } = await run('show', kubectl);
+    assert.match(err, new RegExp(`xylem recordings export ${kubectl} --format text\n$`));
     assert.equal(status, 0);
     assert.match(
       out,

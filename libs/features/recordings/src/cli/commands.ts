@@ -32,6 +32,14 @@ export function addRecordingsCommand(program: Command, terminal: Terminal): void
         terminal.out('\n');
         for (const piece of formatPlainText(recording)) terminal.out(piece);
       }
+      if (
+        options.json !== true &&
+        !isDatabaseSession(recording.events) &&
+        recording.events.some(([, code]) => code === 'o')
+      )
+        terminal.note(
+          `commands typed in a shell are not listed; to read the session's text: xylem recordings export ${id.trim()} --format text\n`,
+        );
       assertWhole(recording, options);
     });
   addPlayCommand(recordings, terminal);
