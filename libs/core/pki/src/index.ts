@@ -154,6 +154,7 @@ export {
 export type { FullJoinToken, JoinToken } from './credentials/join-token.ts';
 export {
   KeyFileError,
+  describeFileError,
   makePrivateDirectory,
   readKeyFile,
   readSecret,

@@ -210,7 +210,7 @@ function discard(temporary: string): void {
   }
 }
 
-function describeFileError(error: unknown): string {
+export function describeFileError(error: unknown): string {
   if (!(error instanceof Error)) return 'unknown error';
   const code = 'code' in error ? error.code : undefined;
   switch (code) {
@@ -226,7 +226,8 @@ function describeFileError(error: unknown): string {
     case 'EEXIST':
       return 'a file with that name already exists';
     case 'ENOSPC':
-      return 'no space is left on the device';
+    case 'EDQUOT':
+      return 'no space is left on the device; free some disk space';
     case 'EROFS':
       return 'the file system is read-only';
     default:

@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { once } from 'node:events';
+import fs, { mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { createRequire, syncBuiltinESMExports } from 'node:module';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { readAgentConfig } from '@xylem/client/host/installations';
-import { runCommand } from '@xylem/cli/testing/run';
+import { runCommand, startXylem } from '@xylem/cli/testing/run';
 import { loadFeatures } from '@xylem/cli/features';
 import { planClientRun } from './client-program.ts';
 import { selectDatabase } from './connect.ts';
@@ -50,6 +52,35 @@ test('add stores a private copy of the password, --replace renews it and rm dele
   assert.match((await run('db', 'rm', 'order')).err, /did you mean orders\?/);
   assert.deepEqual(JSON.parse((await run('db', 'rm', 'orders', '--json')).out), { site: 'berlin', databases: [] });
   assert.deepEqual(stored(), []);
+});
+
+test('add says why it waits at a silent port, and Ctrl-C leaves no password behind', async (t) => {
+  const { directory, password, stored } = createAgent(t);
+  const silent = createServer((socket) => socket.on('error', () => undefined).resume()).listen(0, '127.0.0.1');
+  t.after(() => silent.close());
+  await once(silent, 'listening');
+  const address = `orders=mysql://admin@127.0.0.1:${silent.address().port}`;
+  const child = startXylem(['db', 'add', address, '--password-file', password, '--dir', directory], {
+    HOME: directory,
+  });
+  t.after(() => child.kill());
+  assert.match(String(await once(child.stderr, 'data')), /^still waiting for .* if this is not a mysql port/);
+  child.kill('SIGINT');
+  assert.deepEqual([await once(child, 'close'), stored()], [[null, 'SIGINT'], []]);
+});
+
+test('add explains a full disk, and leaves nothing behind', async (t) => {
+  const { add, stored } = createAgent(t);
+  const { mock } = t.mock.method(fs, 'fsyncSync', () => {
+    throw Object.assign(new Error('ENOSPC'), { code: 'ENOSPC' });
+  });
+  syncBuiltinESMExports();
+  const { status, err } = await add(ORDERS).finally(() => {
+    mock.restore();
+    syncBuiltinESMExports();
+  });
+  assert.match(err, /database-orders-.*: no space is left on the device; free some disk space\n$/);
+  assert.deepEqual([status, stored()], [1, []]);
 });
 
 test('an agent may have only a database, but not nothing', async (t) => {

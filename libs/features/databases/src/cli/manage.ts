@@ -20,6 +20,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { canPromptSecret, promptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { DatabaseCheck } from '../index.ts';
+import { WAKE_TIMEOUT_MS } from '../types.ts';
 import type { DatabaseEntry } from '../agent/engine.ts';
 import { checkDatabase, readDatabaseStatus } from './host/check.ts';
 import { readDatabaseSettings } from './host/entry.ts';
@@ -27,6 +28,8 @@ import type { DatabaseSettings, EntryFlags } from './host/entry.ts';
 import { listDatabaseNames, loadDraft, putDatabaseEntry, removeDatabaseEntry } from './host/list-file.ts';
 import { removeUnusedFiles, storeFile } from './host/stored-files.ts';
 import { nameFlagsInRemedies, readCaFile, readSecretFile } from './add-flags.ts';
+
+const SLOW_CHECK_MS = 3_000;
 
 export interface ManageFlags extends JsonFlag {
   readonly dir?: string;
@@ -55,6 +58,11 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
   const before = readConfigText(agentConfigFile(directory));
   if (flags.replace !== true && listDatabaseNames(before).includes(name))
     throw new CommandError(STATUS.usage, `database ${name} exists; to give it these settings instead, add --replace`);
+  const interrupt = (): void => {
+    removeUnusedFiles(directory, [name]);
+    process.kill(process.pid, 'SIGINT');
+  };
+  process.once('SIGINT', interrupt);
   try {
     const settings = await storeCredentials(directory, given, flags, terminal);
     const config = await loadDraft(directory, putDatabaseEntry(before, settings));
@@ -71,6 +79,7 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
     for (const advice of listAdvice(entry, config, flags)) terminal.note(`${escapeUnprintable(advice)}\n`);
     printDatabases(config, flags, terminal, check);
   } finally {
+    process.off('SIGINT', interrupt);
     removeUnusedFiles(directory, [name]);
   }
 }
@@ -130,7 +139,11 @@ async function runCheck(
 ): Promise<DatabaseCheck> {
   const { leaf } = config;
   const status = await readDatabaseStatus(config, entry.name);
-  const check = await checkDatabase({ entry, leaf }, flags.checkRole ?? [], status).catch((error: unknown) => {
+  // A server of another kind may stay silent, exactly like a serverless one that is resuming.
+  const hint = `still waiting for ${escapeUnprintable(entry.address)}; a paused server gets ${WAKE_TIMEOUT_MS / 1_000} s to resume; if this is not a ${entry.protocol} port, press Ctrl-C and correct it\n`;
+  const timer = setTimeout(() => terminal.note(hint), SLOW_CHECK_MS);
+  const checking = checkDatabase({ entry, leaf }, flags.checkRole ?? [], status).finally(() => clearTimeout(timer));
+  const check = await checking.catch((error: unknown) => {
     const problem = nameFlagsInRemedies(escapeUnprintable(errorMessage(error)));
     throw new CommandError(STATUS.unavailable, `${problem}; nothing was saved`);
   });

@@ -17,7 +17,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { writeKeyFile } from '@xylem/pki';
+import { describeFileError, writeKeyFile } from '@xylem/pki';
 import { syncDirectory } from '@xylem/platform';
 import { MAX_CONFIG_BYTES } from '@xylem/service';
 import { agentConfigFile } from '@xylem/client/host/installations';
@@ -38,13 +38,17 @@ export function storeFile(
     return file;
   }
   const { uid, gid } = statSync(directory);
-  const descriptor = openSync(file, 'wx', 0o600);
+  let descriptor: number | undefined;
   try {
+    descriptor = openSync(file, 'wx', 0o600);
     fchownSync(descriptor, uid, gid);
     writeFileSync(descriptor, text);
     fsyncSync(descriptor);
+  } catch (cause) {
+    if (descriptor !== undefined) rmSync(file, { force: true });
+    throw new Error(`cannot write ${file}: ${describeFileError(cause)}`, { cause });
   } finally {
-    closeSync(descriptor);
+    if (descriptor !== undefined) closeSync(descriptor);
   }
   // Without its password, the agent could not revoke anything after a power cut.
   syncDirectory(directory);
