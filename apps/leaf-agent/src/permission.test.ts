@@ -251,7 +251,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       await tell(root.registry.leafPolicy({ revision: 2n, revoked: new Map([[revoked, Date.now() + 1]]) }));
       const { code, detail } = await outcomeFor(wanted(), buildSessionProof(session, ALICE));
       assert.equal(code, DENIED);
-      assert.match(detail, /was revoked$/);
+      assert.equal(detail, revoked.startsWith('login/') ? 'user/alice logged out' : `${revoked} was revoked`);
     });
   }
 

@@ -18,6 +18,7 @@ import {
 } from '../testing/user-channel.ts';
 import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
+import { formatRevocationMessage } from './revocation-checker.ts';
 
 /** Tests how root proxies enforce revocations that an administrator makes at the registry. */
 
@@ -145,5 +146,12 @@ test('peers disconnect from a revoked root proxy in both directions', async () =
     p1.log.slice(before).some(({ event }) => event === 'peer.connected'),
     false,
     'p1 does not come back to p2',
+  );
+});
+
+test('a logout is not called a revocation', () => {
+  assert.equal(
+    formatRevocationMessage({ identity: 'login/1-ada', beforeMs: 1, reason: 'logged out' }),
+    'the user logged out',
   );
 });

@@ -213,8 +213,9 @@ export class LeafPolicyCache {
 
   /** Returns a message if a credential depends on a revoked identity or a distrusted root. */
   findRevocation(issued: readonly (readonly [identity: string, atMs: number])[]): string | undefined {
-    const [identity] = issued.find((each) => this.isRevoked(...each)) ?? [];
+    const [identity, atMs = 0] = issued.find((each) => this.isRevoked(...each)) ?? [];
     if (identity === undefined) return undefined;
+    if (this.#merged?.revoked.has(loginRevocationName(identity, atMs)) === true) return `${identity} logged out`;
     return isRootRevocationName(identity) ? formatDistrustMessage(identity) : `${identity} was revoked`;
   }
 
