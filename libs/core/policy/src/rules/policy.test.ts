@@ -105,8 +105,10 @@ describe('a record rule', () => {
     assert.deepEqual([permitsConnection(decision, true), permitsConnection(decision, false)], [true, false]);
     assert.match(
       decision.reason,
-      /but rule watched requires a recorded session: use xylem ssh -p 5432 db-1\.berlin, .* as the user db-1\.berlin:5432/,
+      /but rule watched requires a recorded session: ask an administrator .* for an SSH server use xylem ssh -p 5432 db-1\.berlin, .* as the user db-1\.berlin:5432/,
     );
+    assert.match(formatDenial(decision, { ...QUESTION, isDatabase: true }), /: use xylem db connect db-1\.berlin$/);
+    assert.match(formatDenial(decision, { ...QUESTION, node: 'xylem-kubernetes', port: 443 }), /: use kubectl /);
     assert.match(
       formatDenial(decision, QUESTION),
       /rule watched .* use xylem ssh -p 5432 db-1\.berlin, .* as the user db-1\.berlin:5432$/,

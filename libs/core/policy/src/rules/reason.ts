@@ -15,11 +15,19 @@ import { formatDatabaseSealDenial, formatSealDenial } from './sealing.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule, TargetPattern, PolicyDecision } from './types.ts';
 
 /** Describes how to open a recorded session. Agents send this text too, and do not know which address users dial. */
-function describeRecordedAccess({ node, leaf, port }: Pick<PolicyQuery, 'node' | 'leaf' | 'port'>): string {
+function describeRecordedAccess(
+  query: Pick<PolicyQuery, 'node' | 'leaf' | 'port' | 'isDatabase' | 'isCluster'>,
+): string {
+  const { node, leaf, port } = query;
   const name = `${node}.${leaf}`;
-  const needsPort = port !== SSH_PORT && isPort(port) && !isUdp(port);
+  const exempt = 'ask an administrator to take this port out of the rule';
+  if (query.isDatabase === true) return `use xylem db connect ${name}`;
+  if (isClusterTarget(query)) return 'use kubectl with a context from xylem kubeconfig';
+  if (isUdp(port)) return exempt;
+  const needsPort = port !== SSH_PORT && isPort(port);
   const [destination, user] = needsPort ? [`-p ${port} ${name}`, `${name}:${port}`] : [name, name];
-  return `xylem ssh ${destination}, the web terminal, or ssh to the root proxy's address and port as the user ${user}`;
+  const ssh = `use xylem ssh ${destination}, the web terminal, or ssh to the root proxy's address and port as the user ${user}`;
+  return needsPort ? `${exempt}, or for an SSH server ${ssh}` : ssh;
 }
 
 /** Maximum number of list items in a reason, which must fit on one line. */
@@ -37,7 +45,7 @@ export function explainAllow(
   if (recording === undefined) return allowed;
   if (query.isDatabase === true) return `${allowed}, and rule ${recording.name} records statements`;
   if (isClusterTarget(query)) return `${allowed}, and rule ${recording.name} records kubectl exec and attach`;
-  return `${allowed}, but rule ${recording.name} requires a recorded session: use ${describeRecordedAccess(query)}`;
+  return `${allowed}, but rule ${recording.name} requires a recorded session: ${describeRecordedAccess(query)}`;
 }
 
 /** Explains a denial by naming the deny rule and any allow rule that it overrides. */
@@ -244,7 +252,7 @@ export function formatDenial(
     return `rule ${recordedBy} of the policy requires recording on ${target} and rule ${sealedBy} requires end-to-end encryption; only xylem ssh and kubectl can do both, and only if the policy sets recordings.recipients`;
   if (sealedBy !== undefined) return formatSealDenial(target, sealedBy);
   if (allowed && recordedBy !== undefined)
-    return `sessions on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: use ${describeRecordedAccess(query)}`;
+    return `sessions on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: ${describeRecordedAccess(query)}`;
   if (rule !== undefined)
     return `rule ${rule} of the policy denies ${target} to ${user}; an administrator can change it`;
   if (requestable !== undefined) {
