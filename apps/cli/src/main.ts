@@ -58,6 +58,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
     get rows() {
       return canRedraw(1) ? process.stdout.rows : undefined;
     },
+    get columns() {
+      return (canRedraw(1) && process.stdout.columns) || undefined;
+    },
   };
   const program =
     part === 'all'

@@ -10,7 +10,7 @@ const LATEST_MS = 253_402_300_799_000n;
 /** Returns the audit details of a grant, without the empty ones. An older agent sends no grant. */
 export function describeGrant(grant: carry.Grant | undefined): Readonly<Record<string, string>> {
   if (grant === undefined) return {};
-  const { untilMs } = grant;
+  const { untilMs, standingAccounts = '' } = grant;
   const details = {
     session: grant.session ?? '',
     account: grant.account ?? '',
@@ -18,6 +18,8 @@ export function describeGrant(grant: carry.Grant | undefined): Readonly<Record<s
     rules: grant.rules.join(','),
     requests: grant.requests.join(','),
     accounts: grant.accounts.join(','),
+    // A truncated name could be that of another account.
+    standingAccounts: standingAccounts.length > MAX_CHARACTERS ? '' : standingAccounts,
     kubernetesGroups: grant.kubernetesGroups.join(','),
     databaseRoles: grant.databaseRoles.join(','),
     mfaRule: grant.mfaRule,

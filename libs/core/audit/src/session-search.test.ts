@@ -153,6 +153,24 @@ test("a recording's account replaces the one that the client announced", async (
   assert.deepEqual((await find([...log, recorded], { labels: 'env=prod' }))[0].recordings, ['rec1']);
 });
 
+test('a request is unused only if the session is known to have used an account of another rule', async () => {
+  const log = leg(0, 5, 'p1', { account: 'deploy', requests: 'r1', standingAccounts: 'app,deploy' });
+  const isUnused = async (...accounts: string[]) => {
+    const recorded = accounts.map((account) => event(1, 'p1', 'recording.started', { session: 's1', account }));
+    return (await find([...log, ...recorded]))[0].isRequestUnused;
+  };
+  assert.equal(await isUnused('deploy'), true);
+  for (const accounts of [[], ['root'], ['deploy', 'root']]) assert.equal(await isUnused(...accounts), false);
+});
+
+test('a database session has the roles of its login, or else those of its grant', async () => {
+  const log = leg(0, 5, 'p1', { databaseRoles: 'reader,writer' });
+  const recorded = event(1, 'p1', 'recording.started', { session: 's1', account: 'ann_1f', roles: 'reader' });
+  assert.deepEqual((await find(log))[0].databaseRoles, ['reader', 'writer']);
+  assert.partialDeepStrictEqual(await find([...log, recorded]), [{ account: 'ann_1f' }]);
+  assert.deepEqual((await find([...log, recorded]))[0].databaseRoles, ['reader']);
+});
+
 test('A196: a reused session ID neither hides a session nor adds to that of another user or site', async () => {
   const foreign = { session: 's1', recording: 'planted', account: 'root' };
   const log = [

@@ -15,8 +15,9 @@ export interface AuditSession {
   /** The node and port. */
   readonly node: string;
   readonly labels: readonly string[];
-  /** The Unix account. */
+  /** The Unix or database account. */
   readonly account: string;
+  readonly databaseRoles: readonly string[];
   /** True if only the user's own SSH client named the account. It may have logged in to another one. */
   readonly isAccountAnnounced: boolean;
   /** The access path, such as `client` or `terminal`. */
@@ -38,6 +39,8 @@ export interface AuditSession {
   /** The rules that allowed the session. For temporary access, this is the rule under which it was requested. */
   readonly rules: readonly string[];
   readonly requests: readonly string[];
+  /** True if the session is known to have logged in to an account that its requests do not grant, and another rule does. */
+  readonly isRequestUnused: boolean;
   readonly requestReason: string;
   readonly approvedBy: string;
   readonly recordings: readonly string[];
@@ -137,6 +140,10 @@ function describeSession(
   const loggedIn = listField(recorded, 'account').join(',');
   const path = readField(first, 'path');
   const account = loggedIn || readField(first, 'account');
+  const isAccountAnnounced = account !== '' && loggedIn === '' && (path === 'client' || path === 'peer');
+  const roles = listField(recorded, 'roles');
+  const mayUseRequest = (line: AuditLine): boolean =>
+    readField(line, 'requests') !== '' && !listField([line], 'standingAccounts').includes(account);
   return {
     id: readSessionId(first),
     user: first.actor.replace(/^user\//, ''),
@@ -145,13 +152,15 @@ function describeSession(
     node: first.subject,
     labels: listField([first], 'labels'),
     account,
-    isAccountAnnounced: account !== '' && loggedIn === '' && (path === 'client' || path === 'peer'),
+    databaseRoles: roles.length > 0 ? roles : listField(events, 'databaseRoles'),
+    isAccountAnnounced,
     path,
     source: readField(first, 'source'),
     rootProxies: [...new Set([...legs, ...all].map((leg) => leg.first.instance))],
     ...describeProgress(legs, entries.length > 0 ? all : [], beginning?.startMs, open),
     rules: [...new Set([...rules.filter((rule) => requestRules.length === 0 || !isOfRequest(rule)), ...requestRules])],
     requests,
+    isRequestUnused: requests.length > 0 && !isAccountAnnounced && !events.some(mayUseRequest),
     requestReason: [...new Set(events.map((line) => readField(line, 'requestReason')))].filter(Boolean).join('; '),
     approvedBy: listField(events, 'approvedBy').join(','),
     recordings: listField([...events, ...recorded], 'recording'),

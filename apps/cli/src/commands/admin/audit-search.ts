@@ -125,7 +125,7 @@ async function printSessions(search: Search): Promise<void> {
   for await (const session of findSessions(search)) if (sessions.push(session) > search.limit) break;
   const shown = sessions.slice(0, search.limit);
   if (shown.length === 0) return terminal.note(explainNoSessions(search.query.request, options.label));
-  terminal.out(formatSessionTable(shown));
+  terminal.out(formatSessionTable(shown, terminal.columns));
   terminal.note(formatSessionHints(shown));
   if (sessions.length > shown.length) terminal.note(describeLimit(search.limit, 'sessions'));
 }

@@ -10,10 +10,11 @@ const COLUMNS: Readonly<Record<string, (session: AuditSession) => string>> = {
   DURATION: ({ durationMs }) => (durationMs === null ? '' : formatApproximateDuration(durationMs)),
   USER: describeActor,
   NODE: ({ node }) => node,
-  ACCOUNT: ({ account, isAccountAnnounced }) => `${account}${isAccountAnnounced ? '?' : ''}`,
+  ACCOUNT: ({ account, isAccountAnnounced, databaseRoles }) =>
+    databaseRoles.length > 0 ? `role ${databaseRoles.join(',')}` : `${account}${isAccountAnnounced ? '?' : ''}`,
   VIA: ({ path }) => path,
   RULE: ({ rules }) => rules.join(','),
-  REQUEST: ({ requests }) => requests.join(','),
+  REQUEST: ({ requests, isRequestUnused }) => (isRequestUnused ? 'not used' : requests.join(',')),
   SENT: ({ state, upBytes }) => (state === 'unknown' ? '' : formatSize(upBytes)),
   RECEIVED: ({ state, downBytes }) => (state === 'unknown' ? '' : formatSize(downBytes)),
   RECORDING: ({ recordings }) => recordings.join(','),
@@ -21,19 +22,35 @@ const COLUMNS: Readonly<Record<string, (session: AuditSession) => string>> = {
   END: (session) => [describeSessionEnd(session), session.endDetail].filter((part) => part !== '').join(': '),
 };
 
+/** The order in which columns are hidden until the table fits a terminal. */
+const OPTIONAL_COLUMNS = ['SENT', 'RECEIVED', 'VIA', 'RULE', 'SESSION', 'DURATION'];
+/** The room for the last column. A longer reason wraps, instead of costing every row a column. */
+const END_WIDTH = 12;
+
 /** Only such an ID is put into a command that the reader may paste into a shell. */
 const PLAIN_ID = /^\w[\w-]*$/;
 
 /** Formats the table, followed by the reason of each request in it. */
-export function formatSessionTable(sessions: readonly AuditSession[]): string {
-  const columns = Object.entries(COLUMNS).filter(([, read]) => sessions.some((session) => read(session) !== ''));
-  const rows = sessions.map((session) => columns.map(([, read]) => escapeUnprintable(read(session)) || '-'));
+export function formatSessionTable(sessions: readonly AuditSession[], width = Infinity): string {
+  const columns = new Map(
+    Object.entries(COLUMNS).filter(([, read]) => sessions.some((session) => read(session) !== '')),
+  );
+  const formatRow = (session: AuditSession): string[] =>
+    [...columns.values()].map((read) => escapeUnprintable(read(session)) || '-');
+  const format = (): string[] => formatColumns([[...columns.keys()], ...sessions.map(formatRow)]);
+  const hidden: string[] = [];
+  let table = format();
+  for (const heading of OPTIONAL_COLUMNS) {
+    if ((table[0] ?? '').lastIndexOf('END') + END_WIDTH <= width) break;
+    if (columns.delete(heading)) hidden.push(heading);
+    table = format();
+  }
+  if (hidden.length > 0) table.push('', `to also see ${hidden.join(', ')}, pipe this into less -S`);
   const requests = sessions
-    .filter(({ requestReason }) => requestReason !== '')
+    .filter(({ requestReason, isRequestUnused }) => requestReason !== '' && !isRequestUnused)
     .map(({ requests: ids, approvedBy, requestReason }) =>
       escapeUnprintable(`request ${ids.join(',')}, approved by ${approvedBy}: ${requestReason}`),
     );
-  const table = formatColumns([columns.map(([heading]) => heading), ...rows]);
   return `${[...table, ...(requests.length > 0 ? ['', ...new Set(requests)] : [])].join('\n')}\n`;
 }
 

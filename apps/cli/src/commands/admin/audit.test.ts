@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { describeFailure } from '../base-program.ts';
 import { createProgram } from '../program.ts';
 import { FEATURES } from '../../testing/run.ts';
-import { explainNoSessions } from './audit-sessions.ts';
+import { explainNoSessions, formatSessionTable } from './audit-sessions.ts';
 
 async function audit(...args: readonly string[]): Promise<{ readonly status: number; readonly output: string }> {
   let output = '';
@@ -54,4 +54,38 @@ test('verification fails for an emptied file and for a directory without segment
   assert.equal(emptied.status, 1);
   assert.match(emptied.output, /"sound": false.*the file is empty/s);
   assert.match((await audit('verify', directory)).output, /has no matching audit segments/);
+});
+
+test('the session table fits a terminal, shows database roles and marks an unused request', () => {
+  const shell = {
+    id: '0123456789abcdef',
+    user: 'bob',
+    delegate: '',
+    publishedKey: '',
+    node: 'web.berlin:22',
+    account: 'deploy',
+    databaseRoles: [],
+    path: 'client',
+    state: 'closed',
+    startedAt: '2026-03-01T12:00:00Z',
+    durationMs: 5_000,
+    endReason: 'clean',
+    endDetail: '',
+    upBytes: 1,
+    downBytes: 2,
+    rules: ['production-shell', 'production-root'],
+    requests: ['3f9c2a71d0'],
+    isRequestUnused: true,
+    requestReason: 'disk full',
+    recordings: ['20260301T120000-0123abcd'],
+  };
+  const sessions = [shell, { ...shell, account: 'bob_1f', databaseRoles: ['reader'] }];
+  const table = formatSessionTable(sessions, 120);
+  assert.ok(
+    table.split('\n').every(({ length }) => length <= 120),
+    table,
+  );
+  assert.match(table, /deploy +not used .* role reader .*to also see SENT, RECEIVED, VIA, RULE, SESSION, pipe/s);
+  assert.doesNotMatch(table, /bob_1f|disk full/);
+  assert.match(formatSessionTable(sessions), /VIA +RULE +REQUEST +SENT +RECEIVED +RECORDING +SESSION/);
 });

@@ -270,3 +270,12 @@ test('a connection to an address is cut when a denied node is listed there', asy
   await turnOver();
   assert.equal(cuts.length, 1);
 });
+
+test('a grant with a request names the accounts that the request does not give', async () => {
+  const bench = new GrantBench(NODES);
+  const approved = { ...DB, name: 'request-ab12', logins: ['root', 'app'], until: bench.after(HOUR_MS) };
+  await bench.sign({ rules: [approved, { ...DB, logins: ['deploy', 'app'] }] });
+  const issued = await bench.issue(SSH);
+  assert.ok(issued.kind === 'granted');
+  assert.equal(grantToWire(issued).standingAccounts, 'deploy');
+});

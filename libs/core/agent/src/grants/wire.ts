@@ -1,5 +1,5 @@
 import { isStandbyRequest } from '@xylem/connection';
-import { findPrivilegeExpiry, listGrantRequests } from '@xylem/policy';
+import { findPrivilegeExpiry, getRequestOfRule, listGrantRequests } from '@xylem/policy';
 import type { Privilege, TargetAlias } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { IssuedGrant } from './issuer.ts';
@@ -32,6 +32,14 @@ export function grantToWire({
   );
   const ports = new Map(hostDatabases.map(({ node, port }) => [port, { node, port }]));
   const privilegesUntilMs = Math.min(...privileges.map((one) => findPrivilegeExpiry(policy, request.user, grant, one)));
+  const requested = grant.rules.flatMap((rule) => (getRequestOfRule(rule) === undefined ? [] : rule.name));
+  const standing = privileges.filter(
+    ({ kind, rules }) => kind === 'account' && !rules.some((rule) => requested.includes(rule)),
+  );
+  const standingAccounts = standing
+    .flatMap(({ name }) => name ?? [])
+    .slice(0, MAX_NAMES)
+    .join(',');
   return {
     user: requester.user,
     login: requester.login,
@@ -42,6 +50,7 @@ export function grantToWire({
     rules: [...new Set(grant.rules.map(({ name }) => name))].slice(0, MAX_NAMES),
     requests: listGrantRequests(grant).slice(0, MAX_NAMES),
     accounts: names('account'),
+    ...(requested.length > 0 && standingAccounts !== '' && { standingAccounts }),
     kubernetesGroups: names('kubernetes-group'),
     ...(databaseProtocol !== undefined && { databaseProtocol }),
     databaseRoles: names('database-role'),

@@ -10,6 +10,8 @@ export interface Terminal {
   readonly color: boolean;
   /** Terminal height in lines, or undefined if standard output is a file or a pipe. */
   readonly rows: number | undefined;
+  /** Terminal width, if standard output is a terminal that reports one. */
+  readonly columns?: number | undefined;
 }
 
 /** Reports whether a file descriptor is a terminal that supports cursor movement. */

@@ -570,7 +570,11 @@ export interface Grant {
     | HostDatabases
     | undefined;
   /** The agent's other nodes on the host, separated by commas, whose labels the audit log adds. Never sent to a user. */
-  hostNodes?: string | undefined;
+  hostNodes?:
+    | string
+    | undefined;
+  /** If there are `requests`, those of `accounts` that none of them grants, separated by commas. It is only audited. */
+  standingAccounts?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3435,6 +3439,7 @@ function createBaseGrant(): Grant {
     databaseRoles: [],
     hostDatabases: undefined,
     hostNodes: undefined,
+    standingAccounts: undefined,
     _unknownFields: {},
   };
 }
@@ -3518,6 +3523,9 @@ export const Grant: MessageFns<Grant> = {
     }
     if (message.hostNodes !== undefined) {
       writer.uint32(186).string(message.hostNodes);
+    }
+    if (message.standingAccounts !== undefined) {
+      writer.uint32(194).string(message.standingAccounts);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3727,6 +3735,14 @@ export const Grant: MessageFns<Grant> = {
             message.hostNodes = reader.string();
             continue;
           }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.standingAccounts = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3781,6 +3797,7 @@ export const Grant: MessageFns<Grant> = {
       ? HostDatabases.fromPartial(object.hostDatabases)
       : undefined;
     message.hostNodes = object.hostNodes ?? undefined;
+    message.standingAccounts = object.standingAccounts ?? undefined;
     return message;
   },
 };
