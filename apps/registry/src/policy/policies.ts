@@ -4,7 +4,15 @@ import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
-import { findRedactedHeaders, formatPolicyProblem, readNewPolicy, isAdmin, redactPolicyText } from '@xylem/policy';
+import {
+  findRedactedHeaders,
+  formatPolicyProblem,
+  readNewPolicy,
+  isAdmin,
+  redactPolicyText,
+  findApproverWarnings,
+  readPolicy,
+} from '@xylem/policy';
 import type { KnownNames, Policy } from '@xylem/policy';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { listPastLoginNames } from './name-reuse.ts';
@@ -12,7 +20,7 @@ import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from './policy-record.ts';
 import type { PolicyRecord, PolicyVersion } from './policy-record.ts';
-import { decodeUser, getUserGroups } from '../users/user-record.ts';
+import { decodeUser, getUserGroups, toPolicyUser } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
 
 export interface PolicyStoreDeps {
@@ -90,6 +98,14 @@ export class PolicyStore {
     if ((read.record?.version ?? 0) !== expected) throw conflict(read.record?.version ?? 0, expected);
     const version = await this.#replace(read, yaml, actor);
     return { kind: 'set', version, warnings };
+  }
+
+  /** Returns a warning for each rule of the stored policy that lacks an approver. */
+  async checkApprovers(): Promise<readonly string[]> {
+    const { record } = await this.#read();
+    const outcome = record && readPolicy(record.yaml);
+    if (outcome?.ok !== true) return [];
+    return findApproverWarnings(outcome.policy, (await this.#users()).map(toPolicyUser)).map(({ message }) => message);
   }
 
   /**
@@ -177,6 +193,7 @@ function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownName
   return {
     users: new Set(users.map(({ name }) => name)),
     groups: new Set(users.flatMap((user) => getUserGroups(user, nowMs))),
+    members: users.map(toPolicyUser),
   };
 }
 

@@ -272,19 +272,15 @@ function readOptions({ owner, prune, release, takeOver, otherDeployment = false 
   return { owner: owner || DEFAULT_OWNER, prune, release, takeOver, otherDeployment };
 }
 
-/** Checks a new policy against the users and labels that the run leaves. */
+/** Checks a new policy against the users and labels that the run leaves, or only the approvers of an unchanged one. */
 async function findPolicyWarnings(
   stage: StagedStore,
   changes: readonly Change[],
   actor: string,
 ): Promise<readonly string[]> {
   const { after } = changes.find(({ kind, action }) => kind === 'Policy' && action !== 'adopt') ?? {};
-  if (after?.kind !== 'Policy') return [];
-  const outcome = await new PolicyStore({ store: stage, audit: stage.audit, now: Date.now }).set(
-    after.text,
-    0,
-    actor,
-    true,
-  );
+  const policies = new PolicyStore({ store: stage, audit: stage.audit, now: Date.now });
+  if (after?.kind !== 'Policy') return policies.checkApprovers();
+  const outcome = await policies.set(after.text, 0, actor, true);
   return outcome.kind === 'invalid' ? [] : outcome.warnings;
 }

@@ -10,6 +10,7 @@ import {
 import * as z from 'zod';
 import { findSharedAppHost } from '@xylem/policy';
 import { jsonDecoder } from '../store/collection.ts';
+import type { PolicyUser } from '@xylem/policy';
 
 const ENCODED_GROUP = 'b64:';
 /** The longest group name whose encoded form is a valid 0.2 group name. */
@@ -218,6 +219,11 @@ export function getUserGroups(record: UserRecord, nowMs: number): readonly strin
   const lapsed = listLapsedGroups(record, nowMs);
   const from = record.external?.groups.filter((group) => !lapsed.includes(group)) ?? [];
   return [...new Set([...record.groups, ...from])].sort();
+}
+
+/** Includes the groups of an expired sign-on, because they return with the user's next login. */
+export function toPolicyUser(record: UserRecord): PolicyUser {
+  return { name: record.name, groups: getUserGroups(record, 0), disabled: record.disabled };
 }
 
 /** Returns the base64-encoded key from an `authorized_keys` line. */

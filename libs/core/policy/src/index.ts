@@ -30,7 +30,7 @@ export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
 export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
-export { findUserMentions } from './file/warnings.ts';
+export { findApproverWarnings, findUserMentions } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
 export { resolveRequest } from './rules/approvals.ts';
 export type { Approval, RequestPart } from './rules/approvals.ts';
@@ -108,6 +108,7 @@ export {
   isRequestableRule,
   listRequestableRules,
 } from './rules/requests.ts';
+export type { PolicyUser } from './rules/requests.ts';
 export { slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
 export { listPortBoundLogins } from './rules/ssh-ports.ts';
 export type { ReportedPorts } from './rules/ssh-ports.ts';

@@ -24,6 +24,7 @@ export interface PolicyReviewContext {
     readonly name: string;
     readonly groups: readonly string[];
     readonly externalGroups: readonly string[];
+    readonly disabled?: boolean;
   }[];
   readonly identities: readonly { readonly identity: string; readonly state: string }[];
   /** The trusted labels. Absent if the registry predates labels. */
@@ -50,6 +51,7 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
   const outcome = readNewPolicy(text, {
     users: new Set(users.keys()),
     groups: new Set([...users.values()].flat()),
+    members: context.users.map((user) => ({ ...user, groups: users.get(user.name) ?? [] })),
     removedUsers: new Set(names('user', 'removed')),
     leaves: new Set(names('leaf', 'active')),
     labels: context.labels,

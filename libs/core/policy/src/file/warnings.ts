@@ -5,6 +5,8 @@ import { formatExpiry, hasRuleExpired } from '../rules/expiry.ts';
 import { coversTargetPattern } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { firstPortOutside } from '../rules/ports.ts';
+import { findUnapprovableRules } from '../rules/requests.ts';
+import type { PolicyUser } from '../rules/requests.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../rules/types.ts';
 import { findDatabaseWarnings } from './database-warnings.ts';
 import { formatSubject } from './grammar.ts';
@@ -17,6 +19,8 @@ import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts
 export interface KnownNames {
   readonly users: ReadonlySet<string>;
   readonly groups: ReadonlySet<string>;
+  /** The users with their groups. If they are absent, the approvers of rules are not checked. */
+  readonly members?: readonly PolicyUser[];
   /** Users who have logged in and have been removed since. */
   readonly removedUsers?: ReadonlySet<string>;
   /** Leaf clusters that at least one agent has joined. */
@@ -55,7 +59,8 @@ export function findPolicyWarnings(
     ...(known === undefined ? [] : leafWarnings(policy.rules, known.leaves)),
     ...(known?.labels === undefined ? [] : labelWarnings(policy.rules, known.labels)),
     ...shadowWarnings(policy.rules),
-    ...policy.rules.flatMap(temporaryWarnings),
+    ...policy.rules.flatMap(expiryWarnings),
+    ...findApproverWarnings(policy, known?.members ?? []),
     ...policy.rules.flatMap(findUnrecordedClusterWarnings),
     ...findDatabaseWarnings(policy.rules),
     ...findSshPortWarnings(policy, known?.groups),
@@ -100,16 +105,17 @@ function namedSubjects({ subjects, requestable }: Rule): readonly Subject[] {
   return [...subjects, ...(requestable?.approvers ?? [])];
 }
 
-function temporaryWarnings(rule: Rule): readonly PolicyWarning[] {
-  if (hasRuleExpired(rule, Date.now())) {
-    const message = `rule ${rule.name} expired at ${formatExpiry(rule.untilMs ?? 0)} and has no effect`;
-    return [{ message, paths: [pathInRule(rule.name, 'until')] }];
-  }
-  const [only, ...others] = rule.requestable?.approvers ?? [];
-  if (only?.kind !== 'user' || others.length > 0) return [];
-  if (!rule.subjects.some((subject) => coversSubject(subject, only))) return [];
-  const message = `rule ${rule.name}: ${only.user} is the only approver and cannot approve their own requests; add another`;
-  return [{ message, paths: [pathInRule(rule.name, 'requestable', 'approvers')] }];
+function expiryWarnings(rule: Rule): readonly PolicyWarning[] {
+  if (!hasRuleExpired(rule, Date.now())) return [];
+  const message = `rule ${rule.name} expired at ${formatExpiry(rule.untilMs ?? 0)} and has no effect`;
+  return [{ message, paths: [pathInRule(rule.name, 'until')] }];
+}
+
+export function findApproverWarnings(policy: Policy, users: readonly PolicyUser[]): readonly PolicyWarning[] {
+  return findUnapprovableRules(policy, users, Date.now()).map(({ rule, users: [first, ...others] }) => ({
+    message: `rule ${rule}: no other user can approve the requests of ${first}${others.length > 0 ? ` and ${others.length} more` : ''}; add an approver`,
+    paths: [pathInRule(rule, 'requestable', 'approvers')],
+  }));
 }
 
 function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): readonly PolicyWarning[] {
