@@ -90,7 +90,7 @@ function createSite(
   const networks = new NetworkGate(config.networks, { nodes, resolve, opsPort });
   const owner = new OwnerGate(config, { nodes, networks });
   const site = new SiteObserver(config.identity.dir, owner, log);
-  nodes.setRestrictions(owner.describeNodes());
+  nodes.setRestrictions(owner.describeNodes(), (node) => owner.findOpeningEnd(node));
   owner.onChanged = () => {
     site.changed();
     nodes.onChanged();

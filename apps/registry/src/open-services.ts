@@ -316,6 +316,10 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
     labelRules,
     appsWithOptions,
     appPins: appPins.list(),
+    pendingRequests: activePolicy.pendingRequests.map((record) => ({
+      user: record.user,
+      rules: listRuleNames(record),
+    })),
     approvedRequests: activePolicy.requests
       .filter(({ status }) => status === 'approved')
       .map((record) => ({

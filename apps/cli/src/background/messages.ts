@@ -52,6 +52,12 @@ export class BackgroundMessages {
       void showNotification({ title: `Xylem (${source})`, text: toOneLine(message) });
   }
 
+  /** Shows a message that a burst of failures must not suppress. The caller limits the rate. */
+  announce(source: string, message: string): void {
+    this.log(`${source}: ${message}`);
+    void showNotification({ title: `Xylem (${source})`, text: toOneLine(message) });
+  }
+
   /** Asks for a login or a second factor. */
   prompt(source: string, due: DueStatus): void {
     this.log(`${source}: ${due.reason}; run: ${due.command}`);

@@ -3,6 +3,7 @@ import type { Duplex } from 'node:stream';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection, DatagramEndpoint, Endpoint } from '@xylem/connection';
+import { sendAccess } from '@xylem/client/access/access-requests';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { LoginRefusedError } from '@xylem/client/dial/dial-errors';
 import { Dialler } from '@xylem/client/dial/dialler';
@@ -16,6 +17,7 @@ import type { DialHooks, FailedDial } from '@xylem/client/dial/dial-hooks';
 import { SiteCache } from '../proxy/site-cache.ts';
 import { LoginKeeper } from './login-keeper.ts';
 import type { LoginKeeperOptions } from './login-keeper.ts';
+import { RequestWatch } from './request-watch.ts';
 
 /** The background client's connections to one deployment. Unlike a Dialler, it outlives logins and waits for them. */
 export class ProfileSession {
@@ -23,6 +25,7 @@ export class ProfileSession {
   readonly config: ClientConfig;
   readonly sites: SiteCache;
   readonly logins: LoginKeeper;
+  readonly requests: RequestWatch;
   /** Shows the reason for a failed connection, or a warning, to the user. */
   readonly failed: (error: unknown) => void;
   readonly #hooks: readonly DialHooks[];
@@ -35,6 +38,10 @@ export class ProfileSession {
     this.config = options.config;
     this.sites = new SiteCache(options.config);
     this.logins = new LoginKeeper({ ...options, profile: profile.name });
+    this.requests = new RequestWatch(
+      () => sendAccess(options.config, { action: 'list' }),
+      (text) => options.messages.announce(profile.name, text),
+    );
     this.failed = (error) =>
       options.messages.report(profile.name, nameProfileInRemedies(errorMessage(error), options.config.identityDir));
   }

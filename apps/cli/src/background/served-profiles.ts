@@ -101,6 +101,7 @@ export class ServedProfiles {
     for (const { session, listeners } of this.#options.mode === 'up' ? this.#running : []) {
       await listeners.start();
       session.logins.renewAhead(this.#countConnections(session) > 0);
+      void session.requests.poll(session.config.identityDir, session.logins.login);
     }
     for (const session of this.#draining) {
       session.reloadLogin();

@@ -210,6 +210,18 @@ for (const release of [undefined, findRelease('0.3')]) {
       assert.ok(host in JSON.parse(await xylem('ls --ansible')).all.hosts);
     });
 
+    test("an approver's background client announces a request", LIMIT, async (t) => {
+      const { request } = JSON.parse(await xylem('access request web.prod --for 2h --reason more --no-wait --json'));
+      t.after(() => xylem(`access revoke ${request.id}`));
+      await xylem('up', 'lena');
+      t.after(() => xylem('down', 'lena'));
+      const { log } = JSON.parse(await xylem('status --json', 'lena')).background;
+      await eventually(
+        () => readFileSync(log, 'utf8'),
+        new RegExp(`dana@example.com requests web.prod for 2h; run: xylem access show ${request.id}`),
+      );
+    });
+
     test('SSH sessions outlive a stopped client, and the forward returns with the next one', LIMIT, async () => {
       const sessions = await openSessions();
       assert.match(await xylem('status'), /open connections/);

@@ -74,7 +74,8 @@ describe('from trial to production', { timeout: 400_000 }, () => {
   });
 
   test('the example applies, with a summary that fits a terminal', async () => {
-    const { out } = await deployment.administer('apply', path('access'));
+    const { out, err } = await deployment.administer('apply', path('access'));
+    assert.doesNotMatch(err, /can approve/);
     assert.ok(
       out
         .slice(out.indexOf('Access changes:'))
@@ -83,7 +84,14 @@ describe('from trial to production', { timeout: 400_000 }, () => {
       out,
     );
     for (const user of ['tester', 'bob', 'carol']) await logIn(user);
-    assert.doesNotMatch((await admin('users', 'ls')).out, /none \(required\)/);
+    assert.deepEqual((await admin('users', 'ls')).out.match(/^\S+(?=.*none \(required\))/gm), ['dave']);
+  });
+
+  test('a change of users that leaves a single approver gets a warning', async () => {
+    cpSync(path('access'), path('one-lead'), { recursive: true });
+    edit('one-lead/users.yaml', /.*dave.*\n/, '');
+    const { err } = await admin('diff', path('one-lead'));
+    assert.match(err, /^warning: rule production-root: no other user can approve the requests of tester; add an/m);
   });
 
   test('root is visible from the list to the approval', async () => {
@@ -98,6 +106,14 @@ describe('from trial to production', { timeout: 400_000 }, () => {
     );
     const { out } = await as('bob', 'access', 'request', 'web', '--for', '1h', '--reason', 'disk full', '--no-wait');
     assert.match((await as('tester', 'access', 'ls')).out, /pending +bob +web\.berlin as root /);
+    const waiting = '1 access request is waiting for your approval; run: xylem access ls';
+    for (const command of ['ls', 'status']) {
+      const shown = await eventually(
+        () => as('tester', command),
+        ({ err }) => err.includes(waiting),
+      );
+      assert.doesNotMatch(shown.out, /approval/);
+    }
     const approved = await as('tester', 'access', 'approve', /^request (\w{4})/.exec(out)[1]);
     assert.match(approved.out, /for web\.berlin as root was approved/, approved.err);
     assert.equal((await check()).status, 0);

@@ -141,10 +141,12 @@ test('a site that joins closed is shown so, and admits nobody', LONG, async () =
 
 test('the owner opens a node, sees who is connected, and cuts them off', LONG, async (t) => {
   assert.match(await site('open', 'wbe'), /no such node: "wbe"/);
-  assert.match(await site('open', 'web.berlin', '--for', '2h'), /^0 site berlin is closed; web is open until 2/);
+  assert.match(await site('open', 'web.berlin', '--for', '4m'), /^0 site berlin is closed; web is open until 2/);
   const forward = await hold(t);
   const { sessions } = JSON.parse((await site('sessions', '--json')).slice(2));
   assert.partialDeepStrictEqual(sessions, [{ user: 'alice', target: 'web:7', downBytes: 5 }]);
+  await eventually(() => machine.run(['ls']), /^web\.berlin +7 +\S+Z \(site closes\)$/m);
+  await forward.until(/your access to web\.berlin:7 ends in .*; the site closes then/);
   assert.equal(await site('close'), '0 site berlin is closed\nno node is locked\n');
   await forward.until(/was reset: the site is closed by its owner/);
   assert.match(

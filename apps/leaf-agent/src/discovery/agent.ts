@@ -155,7 +155,7 @@ export class DiscoveryAgent implements AgentHost {
   #offerChanged(): void {
     const { grants, nodes, owner } = this.#deps.dialDeps;
     grants.decideAll();
-    nodes.setRestrictions(owner.describeNodes());
+    nodes.setRestrictions(owner.describeNodes(), (node) => owner.findOpeningEnd(node));
     this.#sendOffer();
     this.#refreshAddresses();
   }

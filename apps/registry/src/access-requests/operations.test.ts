@@ -70,6 +70,11 @@ test('access requests', async (t) => {
   const { store, as, ask, check, setPolicy } = await openBench(t);
   const { id } = (await ask()).requests[0];
 
+  await t.test('a list says whether the caller is an approver', async () => {
+    assert.equal((await as('bob', { action: 'list' })).mayApprove, true);
+    assert.equal((await as('dave', { action: 'list' })).mayApprove, false);
+  });
+
   await t.test('a repeated request is not stored twice', async () => {
     assert.equal((await ask()).requests[0].id, id);
     assert.equal((await as('bob', { action: 'summary' })).pending, 1);

@@ -3,6 +3,7 @@ import { RateQuota } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { VersionedRecord } from '@xylem/pki';
+import { findUnapprovableRules, isApprover, isRequestableRule } from '@xylem/policy';
 import type { AccessRequestList, AccessRequestView } from '@xylem/api';
 import {
   ACCESS_REQUESTS_PREFIX,
@@ -33,6 +34,7 @@ import { listApprovals } from '../policy/temporary-rules.ts';
 import { Collection } from '../store/collection.ts';
 import type { StoredRecord } from '../store/collection.ts';
 import { commitAudited, conflictError, planWrite, retryOnConflict } from '../store/transaction.ts';
+import { toPolicyUser } from '../users/user-record.ts';
 
 export interface AccessRequestServiceDeps {
   readonly store: RegistryStore;
@@ -96,7 +98,10 @@ export class AccessRequestService {
       if (bytes > MAX_LIST_BYTES) break;
       views.push(view);
     }
-    return { requests: views, omitted: visible.length - views.length };
+    const mayApprove = context.policy.rules
+      .filter(isRequestableRule)
+      .some((rule) => isApprover(context.policy, rule, user, activePolicy.getUserGroups(user)));
+    return { requests: views, omitted: visible.length - views.length, mayApprove };
   }
 
   listVisible(user: string): AccessRequestRecord[] {
@@ -299,7 +304,14 @@ export class AccessRequestService {
   }
 
   #describe(request: AccessRequestRecord, user: string): AccessRequestView {
-    return describeRequest(request, user, this.#deps.activePolicy.requestContext, this.#deps.listAgents);
+    const { requestContext: context, users } = this.#deps.activePolicy;
+    const view = describeRequest(request, user, context, this.#deps.listAgents);
+    const unapprovable =
+      view.status === 'pending' ? findUnapprovableRules(context.policy, users.map(toPolicyUser)) : [];
+    const found = unapprovable.find((each) => view.rules.includes(each.rule) && each.users.includes(request.user));
+    if (found === undefined) return view;
+    const warning = `no other user can approve it; ask an administrator to add an approver to rule ${found.rule}`;
+    return { ...view, warning };
   }
 
   /**

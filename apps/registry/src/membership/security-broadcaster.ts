@@ -22,6 +22,7 @@ export type SecurityPolicyFields = Pick<
   | 'appsWithOptions'
   | 'appPins'
   | 'approvedRequests'
+  | 'pendingRequests'
   | 'temporaryRules'
   | 'labelRules'
   | 'rules'
@@ -204,5 +205,6 @@ function serializeContent(security: wire.Security): string {
     security.appPins,
     security.acmeKeyAuthorizations,
     security.approvedRequests,
+    security.pendingRequests,
   ]);
 }

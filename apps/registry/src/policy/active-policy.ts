@@ -48,7 +48,7 @@ import {
   isAddressListedAsNode,
 } from './listed-nodes.ts';
 import { SiteLabelReader } from './site-labels.ts';
-import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions } from './temporary-rules.ts';
+import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 import { decodeUser, getUserGroups, extractSshKey } from '../users/user-record.ts';
@@ -135,6 +135,7 @@ export class ActivePolicy {
   #combined = UNSET_POLICY;
   #approvedRules: readonly Rule[] = [];
   #requests: readonly AccessRequestRecord[] = [];
+  #pendingRequests: readonly AccessRequestRecord[] = [];
   #requestTexts: readonly string[] = [];
   /** Refreshes the rules when the next one expires. */
   #expiry: NodeJS.Timeout | undefined;
@@ -181,6 +182,11 @@ export class ActivePolicy {
   /** All stored access requests. */
   get requests(): readonly AccessRequestRecord[] {
     return this.#requests;
+  }
+
+  /** The requests that wait for a decision, and that the policy still permits. Listeners are told when they change. */
+  get pendingRequests(): readonly AccessRequestRecord[] {
+    return this.#pendingRequests;
   }
 
   /** The state against which access requests are checked. */
@@ -453,7 +459,14 @@ export class ActivePolicy {
       userLogins === before.userLogins &&
       siteLabels === before.policy.siteLabels &&
       isDeepStrictEqual(published, before.published);
-    if (combined === undefined && isSame) return;
+    const [wasPending, context] = [this.#pendingRequests, { ...this.requestContext, groups }];
+    this.#pendingRequests = this.#requests.filter(
+      (each) => each.status === 'pending' && listApprovals(each, context).length > 0,
+    );
+    if (combined === undefined && isSame) {
+      if (!isDeepStrictEqual(wasPending, this.#pendingRequests)) this.#notifyListeners();
+      return;
+    }
     const policy = { ...(combined ?? before).policy, siteLabels };
     this.#rules = {
       ...before,
@@ -463,6 +476,10 @@ export class ActivePolicy {
       userLogins,
       published,
     };
+    this.#notifyListeners();
+  }
+
+  #notifyListeners(): void {
     for (const listener of [...this.#listeners]) listener(this.#rules);
   }
 

@@ -53,3 +53,32 @@ test('says which ports are temporary, and lists an extension in place of its req
     { leaf: 'berlin', node: 'db', ports: [22, 80], untilMs: BigInt(first) },
   ]);
 });
+
+test('says when an account or a network ends, unless another rule continues it', () => {
+  const until = "allow: [alice], sites: [berlin], until: '2130-01-31T10:00:00Z'";
+  const { policy: expiring } = readPolicy(`rules:
+  - { name: always, allow: [alice], sites: [berlin], nodes: [web], networks: [10.1.0.0/24], logins: [deploy] }
+  - { name: visit, nodes: [web, db], networks: [10.0.0.0/8], logins: [deploy, root], ${until} }
+`);
+  const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
+  const texts = { policy: '', rules: encodeDistributedPolicy(expiring) };
+  authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [] });
+  const nodes = ['web', 'db'].map((name) => ({ name, ports: [22] }));
+  const networks = { entries: ['10.1.0.0/24', '10.2.0.0/24'].map((pattern) => ({ pattern, ports: ['22'] })) };
+  const listed = { leaves: [{ leaf: 'berlin', nodes, networks }], absent: [], rootProxies: [] };
+  const end = { leaf: 'berlin', untilMs: BigInt(Date.parse('2130-01-31T10:00:00Z')) };
+  const { requestable } = withRequestableNodes(listed, listed, 'alice', authorizer);
+  assert.deepEqual(requestable.expiringPrivileges, [{ ...end, node: 'web', privilege: 'root' }]);
+  assert.deepEqual(requestable.expiringNetworks, [{ ...end, pattern: '10.2.0.0/24' }]);
+  const delegated = withRequestableNodes(listed, undefined, 'alice', authorizer).requestable;
+  assert.deepEqual([delegated.expiring, delegated.expiringPrivileges], [[{ ...end, node: 'db', ports: [22] }], []]);
+});
+
+test('counts the requests that wait for an approver, except their own', () => {
+  const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
+  const texts = { policy: '', rules: encodeDistributedPolicy(policy) };
+  const pendingRequests = ['alice', 'carol'].map((user) => ({ user, rules: ['on-call'] }));
+  authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [], pendingRequests });
+  assert.equal(authorizer.countWaitingRequests('carol'), 1);
+  assert.equal(authorizer.countWaitingRequests('bob'), undefined);
+});

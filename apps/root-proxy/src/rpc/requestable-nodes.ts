@@ -3,6 +3,7 @@ import { formatLabels, getNodeLabels, isExtendedLabel } from '@xylem/policy/labe
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { readNetworkList } from '../tunnels/offered-networks.ts';
 
 type Authorizer = Pick<
   DialAuthorizer,
@@ -12,6 +13,8 @@ type Authorizer = Pick<
   | 'labels'
   | 'approvedRequests'
   | 'findExpiry'
+  | 'findNetworkExpiry'
+  | 'expiringPrivileges'
   | 'hasExpiringRules'
 >;
 
@@ -21,19 +24,28 @@ const FRAMING_BYTES = 8;
 /**
  * Adds as many requestable nodes to a response as fit, and counts the rest. Also says when the user's access ends.
  *
- * @param all The nodes before they were filtered for the user.
+ * @param all The nodes before they were filtered for the user. Undefined for a delegated login, which can request
+ *   nothing, and must not learn of its user's requests and other privileges.
  */
 export function withRequestableNodes(
   response: access.ListNodesResponse,
-  all: access.ListNodesResponse,
+  all: access.ListNodesResponse | undefined,
   user: string,
   authorizer: Authorizer,
 ): access.ListNodesResponse {
-  const found = authorizer.mayRequestAny(user) ? listRequestableNodes(all, user, authorizer) : [];
-  const approved = listLatestRequests(user, authorizer);
+  const found = all && authorizer.mayRequestAny(user) ? listRequestableNodes(all, user, authorizer) : [];
+  const approved = all ? listLatestRequests(user, authorizer) : [];
   const bare = {
     ...response,
-    requestable: { nodes: [], reachable: [], omitted: found.length, approved, expiring: [] },
+    requestable: {
+      nodes: [],
+      reachable: [],
+      omitted: found.length,
+      approved,
+      expiring: [],
+      expiringPrivileges: [],
+      expiringNetworks: [],
+    },
   };
   let roomBytes = MAX_ANSWER_BYTES - access.ListNodesResponse.encode(bare).finish().length - FRAMING_BYTES;
   const takeFitting = <Entry>(entries: readonly Entry[], type: access.MessageFns<Entry>): Entry[] =>
@@ -47,8 +59,16 @@ export function withRequestableNodes(
     found.filter(({ isReachable }) => isReachable),
     access.RequestableNode,
   );
+  const expiringPrivileges = takeFitting(
+    all ? listPrivilegeEnds(response, user, authorizer) : [],
+    access.ExpiringPrivilege,
+  );
+  const expiringNetworks = takeFitting(listNetworkEnds(response, user, authorizer), access.ExpiringNetwork);
   const omitted = found.length - nodes.length - reachable.length;
-  return { ...response, requestable: { nodes, reachable, omitted, approved, expiring } };
+  return {
+    ...response,
+    requestable: { nodes, reachable, omitted, approved, expiring, expiringPrivileges, expiringNetworks },
+  };
 }
 
 /** Of a request and its extensions, returns only the one that ends last. */
@@ -65,7 +85,7 @@ function listExpiringPorts(
   user: string,
   authorizer: Authorizer,
 ): readonly access.ExpiringPorts[] {
-  if (!authorizer.hasExpiringRules()) return [];
+  if (!authorizer.hasExpiringRules(user)) return [];
   return [...leaves, ...absent].flatMap(({ leaf, nodes }) =>
     nodes.flatMap(({ name: node, ports: offered, databaseProtocol }) => {
       const isDatabase = databaseProtocol !== undefined;
@@ -73,6 +93,35 @@ function listExpiringPorts(
         authorizer.findExpiry({ user, leaf, node, port, isListedNode: true, isDatabase }),
       );
       return [...byEnd].flatMap(([ms, ports]) => (ms === undefined ? [] : { leaf, node, ports, untilMs: BigInt(ms) }));
+    }),
+  );
+}
+
+function listPrivilegeEnds(
+  { leaves, absent }: access.ListNodesResponse,
+  user: string,
+  authorizer: Authorizer,
+): readonly access.ExpiringPrivilege[] {
+  if (!authorizer.hasExpiringRules(user)) return [];
+  return [...leaves, ...absent].flatMap(({ leaf, nodes }) =>
+    nodes.flatMap(({ name: node, databaseProtocol, ...offered }) => {
+      const isDatabase = databaseProtocol !== undefined;
+      const ends = authorizer.expiringPrivileges({ user, leaf, node, isListedNode: true, isDatabase }, offered);
+      return [...ends].map(([privilege, ms]) => ({ leaf, node, privilege, untilMs: BigInt(ms) }));
+    }),
+  );
+}
+
+function listNetworkEnds(
+  { leaves }: access.ListNodesResponse,
+  user: string,
+  authorizer: Authorizer,
+): readonly access.ExpiringNetwork[] {
+  if (!authorizer.hasExpiringRules(user)) return [];
+  return leaves.flatMap(({ leaf, networks }) =>
+    readNetworkList(networks).flatMap((network) => {
+      const ms = authorizer.findNetworkExpiry(user, leaf, network);
+      return ms === undefined ? [] : { leaf, pattern: network.pattern, untilMs: BigInt(ms) };
     }),
   );
 }

@@ -36,16 +36,19 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
       // A delegated login cannot sign in to an app.
       const entries = delegation === undefined ? [...apps.of(user)] : [];
       const listed = entries.length === 0 ? nodes : { ...nodes, apps: { entries } };
-      return includeRequestable === true && delegation === undefined
-        ? withRequestableNodes(listed, all, user, authorizer)
-        : listed;
+      if (includeRequestable !== true) return listed;
+      if (delegation !== undefined) return withRequestableNodes(listed, undefined, user, authorizer);
+      const waitingRequests = authorizer.countWaitingRequests(user);
+      return withRequestableNodes({ ...listed, waitingRequests }, all, user, authorizer);
     },
   }),
   operation(AccessService.getStatus, {
     route: 'GET /v1/status',
     caller: 'user',
-    handle: async (_request, { overview, authorizer, caller }) =>
-      new VisibleNodes(authorizer, caller.user).status(await overview.status()),
+    handle: async (_request, { overview, authorizer, caller }) => ({
+      ...new VisibleNodes(authorizer, caller.user).status(await overview.status()),
+      waitingRequests: authorizer.countWaitingRequests(caller.user),
+    }),
   }),
   operation(AccessService.listMachines, {
     route: 'GET /v1/machines',

@@ -134,6 +134,7 @@ export function parseOfferedNodes(
         ...(databaseProtocol !== undefined && { databaseProtocol }),
         ...(rest.hasUnconfirmedRevocation === true && { hasUnconfirmedRevocation: true }),
         ...(isName(rest.restriction ?? '') && { restriction: rest.restriction }),
+        ...(new Date(rest.openUntilMs ?? 0).getTime() > 0 && { openUntilMs: rest.openUntilMs }),
         ...encodeReportedLabels(formatLabels(parseLabels(listReportedLabels(rest)))),
       }))
     );

@@ -20,7 +20,7 @@ export { AutoRenewingIdentity } from './renewal/auto-renewing-identity.ts';
 export { CredentialError, isCredentialProblem, openCredentials } from './renewal/credentials.ts';
 export { openFileCredentials } from './renewal/file-credentials.ts';
 export type { ServiceCredentials } from './renewal/file-credentials.ts';
-export { ACCESS_WARNING_MS, formatAccessNotice, watchAccessEnd } from './users/access-end.ts';
+export { ACCESS_WARNING_MS, findFirstEnd, formatAccessNotice, watchAccessEnd } from './users/access-end.ts';
 export type { AccessEnd, AccessNotice } from './users/access-end.ts';
 export {
   ACCESS_REQUESTS_PATH,

@@ -85,6 +85,7 @@ export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
 export { findMfaDenial, MFA_REMEDY, requiresMfaToLogIn, usesMfa } from './rules/mfa.ts';
 export {
   evaluatePolicyWithAliases,
+  findNetworkExpiry,
   inferHostKind,
   listAliasRules,
   listAllowedNetworks,
@@ -97,7 +98,7 @@ export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
 export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
-export { listRequestablePorts } from './rules/privileges.ts';
+export { listExpiringPrivileges, listRequestablePorts } from './rules/privileges.ts';
 export type { OfferedPorts, RequestablePort } from './rules/privileges.ts';
 export { findLoginEnd, findRequestableLogin } from './rules/requested-logins.ts';
 export {

@@ -44,6 +44,32 @@ describe('xylem access', { timeout: 170_000 }, () => {
     for (const { id } of requests) await run('bob', 'access', 'revoke', id);
   });
 
+  it('warns in the policy and in the request if nobody can approve', async () => {
+    const file = server.writeFile('next.yaml', POLICY.replace('2h', '3h'));
+    for (const command of [['set', '--check'], ['diff']]) {
+      const { out, err } = await server.runAs('alice', 'policy', ...command, file);
+      assert.deepEqual(
+        (out + err).match(/rule \S+ no other user can approve .*/g),
+        ['rule databases: no other user can approve the requests of bob; add an approver'],
+        out + err,
+      );
+    }
+    const pending = await run('bob', 'access', 'request', 'db.first', ...TERMS, '--no-wait');
+    assert.match(pending, /is pending, but no other user can approve it; .* add an approver to rule databases\n$/);
+    const [, id] = pending.split(' ');
+    assert.match(await run('alice', 'access', 'show', id), /^Warning +no other user can approve it/m);
+    await run('bob', 'access', 'revoke', id);
+  });
+
+  it('counts a request for its approver until it is decided', async () => {
+    const count = async () => JSON.parse(await run('alice', 'ls', '--json')).waitingRequests;
+    const { id, warning } = (await request('web.first')).request;
+    assert.equal(warning, undefined);
+    await eventually('the request is counted', async () => (await count()) === 1);
+    await run('alice', 'access', 'deny', id);
+    await eventually('no request is counted', async () => (await count()) === undefined);
+  });
+
   it('completes a node name without its site', async () => {
     const { id, targets } = (await request('web:22')).request;
     assert.deepEqual(targets, ['web.first:22']);

@@ -6,6 +6,8 @@ import type { LabelSelector } from '@xylem/policy/labels';
 import { formatColumns } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import { formatNodeName, selectRequestable, suggestRequest } from '@xylem/client/cluster/requestable-nodes';
+import { holdsDelegatedLogin } from '@xylem/client/profiles/delegated-login';
+import { readStoredLogin } from '../../background/stored-login.ts';
 
 /** Describes a node for `--json`. */
 export function describeRequestableNode(node: access.RequestableNode): object {
@@ -24,20 +26,33 @@ export function describeRequestableNode(node: access.RequestableNode): object {
   };
 }
 
-function toSeconds(ms: bigint): string {
-  return formatExpiry(Number(ms - (ms % 1_000n)));
+export function toSeconds(ms: bigint | number): string {
+  return formatExpiry(Math.floor(Number(ms) / 1_000) * 1_000);
+}
+
+export function formatLoginEnd(directory: string): string {
+  const login = readStoredLogin(directory);
+  const subject = holdsDelegatedLogin(directory) ? 'This delegated login' : 'Your login';
+  return login === undefined ? '' : `${subject} ends at ${toSeconds(login.notAfterMs)}\n`;
 }
 
 type ListedNode = Pick<access.RequestableNode, 'leaf' | 'name'> & { readonly ports: readonly number[] };
 
 /** Returns a function that says when the access to a node ends, and names the ports unless it means all of them. */
-export function createAccessEndFormatter({ requestable }: access.ListNodesResponse): (node: ListedNode) => string {
-  const byNode = Map.groupBy(requestable?.expiring ?? [], ({ node, leaf }) => formatNodeName({ name: node, leaf }));
-  return (node) => {
+export function createAccessEndFormatter({
+  requestable,
+}: access.ListNodesResponse): (node: ListedNode, openUntilMs?: number) => string {
+  const nameOf = ({ node, leaf }: Record<'node' | 'leaf', string>): string => formatNodeName({ name: node, leaf });
+  const byNode = Map.groupBy(requestable?.expiring ?? [], nameOf);
+  const privileges = Map.groupBy(requestable?.expiringPrivileges ?? [], nameOf);
+  return (node, openUntilMs) => {
     const ends = (byNode.get(formatNodeName(node)) ?? []).map(({ ports, untilMs }) => {
       const isWhole = node.ports.every((port) => ports.includes(port));
       return `${toSeconds(untilMs)}${isWhole ? '' : ` (${ports.map(formatPort).join(' ')})`}`;
     });
+    for (const { privilege, untilMs } of privileges.get(formatNodeName(node)) ?? [])
+      ends.push(`${toSeconds(untilMs)} (as ${escapeUnprintable(privilege)})`);
+    if (openUntilMs !== undefined) ends.push(`${toSeconds(openUntilMs)} (site closes)`);
     return [...new Set(ends)].join(', ');
   };
 }

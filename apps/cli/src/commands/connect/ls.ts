@@ -7,6 +7,7 @@ import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { fetchNodes, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
+import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import { selectNodes } from '@xylem/client/cluster/node-selection';
@@ -23,6 +24,7 @@ import {
   createAccessEndFormatter,
   describeRequestableNode,
   formatApprovedRequests,
+  formatLoginEnd,
   formatRequestableTable,
 } from './list-requestable.ts';
 import { addressAt } from './publish.ts';
@@ -63,7 +65,7 @@ async function listNodes(
     for (const warning of warnings) terminal.note(warning);
   } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector, apps));
   else {
-    const networks = selection.selector.length === 0 ? formatNetworkTable(response.leaves) : '';
+    const networks = selection.selector.length === 0 ? formatNetworkTable(response) : '';
     const tables = [
       nodes.length === 0 ? '' : `${listText(response, nodes)}${formatApprovedRequests(response)}`,
       networks,
@@ -74,6 +76,8 @@ async function listNodes(
       formatRequestableTable(response, selection.selector, MAX_REQUESTABLE_ROWS),
     ].filter((table) => table !== '');
     terminal.out(tables.length === 0 ? explainEmptyList(leaf, selection.selector) : tables.join('\n'));
+    if (terminal.rows !== undefined) terminal.note(formatLoginEnd(config.identityDir));
+    if (response.waitingRequests) terminal.note(formatWaitingRequests(response.waitingRequests, config.identityDir));
   }
   if (notice !== '') terminal.note(notice);
 }
@@ -100,11 +104,12 @@ function listJson(
   const groups = Map.groupBy(selected, ({ leaf, offline }) => `${leaf}/${offline?.agent ?? ''}`);
   const describe = (leaf: string, agent: string): readonly object[] =>
     (groups.get(`${leaf}/${agent}`) ?? []).map(
-      ({ name, ports, databaseProtocol, restriction, labels, reportedLabels }) => ({
+      ({ name, ports, databaseProtocol, restriction, openUntilMs, labels, reportedLabels }) => ({
         name,
         ports: ports.map(formatPort),
         databaseProtocol,
         restriction,
+        openUntil: openUntilMs && formatExpiry(openUntilMs),
         labels,
         reportedLabels,
       }),
@@ -132,25 +137,40 @@ function listJson(
       ports: ports.map(formatPort),
       expiresAt: formatExpiry(Number(untilMs)),
     }));
+  const expiringPrivileges = (response.requestable?.expiringPrivileges ?? [])
+    .filter(({ leaf, node }) => names.has(`${node}.${leaf}`))
+    .map(({ leaf, node, privilege, untilMs }) => ({
+      leaf,
+      name: node,
+      privilege,
+      expiresAt: formatExpiry(Number(untilMs)),
+    }));
+  const expiringNetworks = (response.requestable?.expiringNetworks ?? []).map(({ untilMs, ...network }) => ({
+    ...network,
+    expiresAt: formatExpiry(Number(untilMs)),
+  }));
   return formatJsonOutput({
     leaves: leaves.filter(isListed),
     offline: offline.filter(isListed),
     ...(requestable.length > 0 && { requestable }),
     ...(expiring.length > 0 && { expiring }),
+    ...(expiringPrivileges.length > 0 && { expiringPrivileges }),
+    ...(expiringNetworks.length > 0 && { expiringNetworks }),
     ...(apps.length > 0 && { apps }),
+    waitingRequests: response.waitingRequests,
   });
 }
 
 function listText(response: access.ListNodesResponse, nodes: readonly LabelledNode[]): string {
   const formatEnd = createAccessEndFormatter(response);
   const rows = nodes
-    .map(({ leaf, name, ports, databaseProtocol, restriction, labels, reportedLabels, offline }) => [
+    .map(({ leaf, name, ports, databaseProtocol, restriction, openUntilMs, labels, reportedLabels, offline }) => [
       escapeUnprintable(`${name}.${leaf}`),
       ports.map(formatPort).join(' '),
       escapeUnprintable(databaseProtocol ?? ''),
       formatLabels(labels).join(','),
       formatLabels(reportedLabels).join(','),
-      formatEnd({ leaf, name, ports }),
+      formatEnd({ leaf, name, ports }, openUntilMs),
       restriction === undefined ? '' : `${escapeUnprintable(restriction)} by its owner`,
       offline === undefined ? '' : `OFFLINE for ${formatApproximateDuration(offline.absentMs)}`,
     ])

@@ -6,6 +6,7 @@ import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { Command } from 'commander';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { readAgentConfig } from '@xylem/client/host/installations';
@@ -34,6 +35,8 @@ const MAX_NAMED_AGENTS = 3;
 interface StatusReport {
   readonly json: object;
   readonly text: string;
+  /** For standard error, below the text. */
+  readonly note?: string;
 }
 
 async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise<StatusReport> {
@@ -42,7 +45,9 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
   const connection = clientTransport()?.choice();
   const failures = findWriteFailures(response).map(formatFinding);
   const text = [statusText(matrix, connection, color), ...(failures.length > 0 ? ['\n', ...failures] : [])].join('');
-  return { json: { ...withFormat1Fields(matrix, response), connection }, text };
+  const { waitingRequests } = response;
+  const note = waitingRequests ? formatWaitingRequests(waitingRequests, config.identityDir) : '';
+  return { json: { ...withFormat1Fields(matrix, response), connection, waitingRequests }, text, note };
 }
 
 async function describeAgent(directory: string): Promise<StatusReport> {
@@ -135,5 +140,6 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
         throw error;
       });
       terminal.out(json === true ? formatJsonOutput({ ...report.json, ...(isShown && { background }) }) : report.text);
+      if (json !== true && report.note) terminal.note(report.note);
     });
 }

@@ -57,6 +57,8 @@ export interface IssuedGrant {
   readonly hostDatabases?: readonly carry.HostDatabase[];
   /** The agent's other nodes on the host, separated by commas. */
   readonly hostNodes?: string | undefined;
+  /** When the owner's opening of the node ends, in Unix milliseconds. */
+  readonly openUntilMs?: number | undefined;
   /** Set if the dial opens no new connection to the node. */
   readonly resume?: carry.Resume | undefined;
 }
@@ -89,7 +91,8 @@ export class GrantIssuer {
     if (requester.kind === 'refused') return requester;
     const issued = this.#askOwner(dial, requester) ?? (await this.#applyPolicy(dial, requester));
     const verdict = issued.kind === 'granted' ? await this.#narrow(dial, issued) : issued;
-    return verdict.kind === 'granted' ? verdict : { ...verdict, requester };
+    const openUntilMs = this.#deps.owner.findOpeningEnd(node);
+    return verdict.kind === 'granted' ? { ...verdict, openUntilMs } : { ...verdict, requester };
   }
 
   /** Decides without using the owner's network. Call it again after each wait, during which the site may have closed. */

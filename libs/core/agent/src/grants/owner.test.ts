@@ -7,6 +7,7 @@ import { SshKeys } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { NOTHING_UNSAVED, identifySignerLine } from '../owner/unsaved.ts';
 import { GrantBench } from '../testing/grants.ts';
+import { grantToWire } from './wire.ts';
 
 const keys = new SshKeys();
 after(() => keys.close());
@@ -56,6 +57,8 @@ test('closing cuts connections whatever the policy says, and a timed opening end
   close(JSON.stringify({ open: [{ node: 'web', until: new Date(untilMs) }] }));
   assert.deepEqual([web.length, db.length, await dial('web')], [0, 1, 'granted']);
   for (const node of ['db', 'twin', '10-0-0-5']) assert.match(await dial(node), /^closed: .*closed by its owner/);
+  assert.equal(grantToWire(await bench.issue({ node: 'web', port: 80 })).openUntilMs, BigInt(untilMs));
+  assert.equal(bench.owner.findOpeningEnd('db'), undefined);
   t.mock.method(Date, 'now', () => untilMs);
   assert.match(await dial('web'), /^closed/);
   bench.owner.reload();

@@ -22,6 +22,7 @@ export function grantToWire({
   databaseProtocol,
   hostDatabases = [],
   hostNodes,
+  openUntilMs,
 }: IssuedGrant): carry.Grant {
   const names = (wanted: Privilege['kind']): string[] =>
     privileges.flatMap(({ kind, name }) => (kind === wanted ? (name ?? []) : [])).slice(0, MAX_NAMES);
@@ -60,6 +61,7 @@ export function grantToWire({
     sealedBy: grant.sealedBy ?? '',
     untilMs: grant.untilMs === Infinity ? 0n : BigInt(grant.untilMs),
     ...(privilegesUntilMs < grant.untilMs && { privilegesUntilMs: BigInt(privilegesUntilMs) }),
+    ...(openUntilMs !== undefined && { openUntilMs: BigInt(openUntilMs) }),
     ...(hostNodes !== undefined && { hostNodes }),
     aliases: distinct.map(aliasToWire),
     ...(requester.proxy !== undefined && ports.size > 0 && { hostDatabases: { entries: [...ports.values()] } }),

@@ -154,12 +154,19 @@ export class NodeList {
     this.onChanged();
   }
 
-  /** Advertises which nodes the site's owner has closed or locked, until the nodes are replaced. */
-  setRestrictions(describe: (node: string) => string | undefined): void {
-    if (this.offered.every(({ name, restriction }) => restriction === describe(name))) return;
-    const nodes = this.offered.map((node) => ({ ...node, restriction: describe(node.name) }));
+  /** Advertises which nodes the site's owner has closed, locked or opened for a time, until the nodes are replaced. */
+  setRestrictions(describe: (node: string) => string | undefined, findEnd: (node: string) => number | undefined): void {
+    if (
+      this.offered.every((node) => node.restriction === describe(node.name) && node.openUntilMs === findEnd(node.name))
+    )
+      return;
+    const nodes = this.offered.map((node) => ({
+      ...node,
+      restriction: describe(node.name),
+      openUntilMs: findEnd(node.name),
+    }));
     const fits = tunnel.Offer.encode({ nodes }).finish().length <= MAX_RESTRICTED_LIST_BYTES;
-    this.offered = fits ? nodes : nodes.map((node) => ({ ...node, restriction: undefined }));
+    this.offered = fits ? nodes : nodes.map((node) => ({ ...node, restriction: undefined, openUntilMs: undefined }));
   }
 
   #withSshPorts(node: tunnel.Node): tunnel.Node {

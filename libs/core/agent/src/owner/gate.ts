@@ -111,6 +111,13 @@ export class OwnerGate {
     return isOpen(this.#switch, node) ? undefined : { reason: 'closed', detail: `${CLOSED} ${node} --for 2h` };
   }
 
+  /** Returns when the node closes, in Unix milliseconds, if it is open for a limited time. */
+  findOpeningEnd(node: string): number | undefined {
+    const openings = this.#switch.open.filter((opening) => (opening.node ?? node) === node);
+    const endMs = Math.max(...openings.map(({ until }) => (until === undefined ? Infinity : Date.parse(until))));
+    return Number.isFinite(endMs) ? endMs : undefined;
+  }
+
   /** Decides by the configuration alone. `checkHost` covers the names of a locked host that only DNS reveals. */
   findDenial(node: string, address: NodeAddress, requester: DialRequester): Denial | undefined {
     const isLocked = this.#isLockedByName(node) || this.#isLockedAddress(address);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { formatAccessNotice, watchAccessEnd } from './access-end.ts';
+import { findFirstEnd, formatAccessNotice, watchAccessEnd } from './access-end.ts';
 import type { AccessEnd } from './access-end.ts';
 
 const MINUTE_MS = 60_000;
@@ -49,4 +49,14 @@ test('a connection that closes at once prints nothing', async (t) => {
   const { stop, advanceTo } = watch(t, { untilMs: MINUTE_MS, request: undefined });
   stop();
   assert.deepEqual(await advanceTo(1), []);
+});
+
+test("a session at a root proxy is warned of its rule, its site's opening and its login, whichever ends first", async (t) => {
+  const { state, advanceTo } = watch(t, undefined);
+  const byRule = { untilMs: 10 * MINUTE_MS, request: undefined };
+  assert.equal(findFirstEnd(byRule, 20 * MINUTE_MS, 60 * MINUTE_MS), byRule);
+  Object.defineProperty(state, 'end', { get: () => findFirstEnd(undefined, 20 * MINUTE_MS, 60 * MINUTE_MS) });
+  assert.match((await advanceTo(20.25)).join('\n'), /^your access .* at 00:20 UTC; the site closes then.*$/);
+  assert.deepEqual(await advanceTo(54), ['your access to db.berlin:22 was extended']);
+  assert.match((await advanceTo(61)).join('\n'), /^your access .* at 01:00 UTC; your login expires then.*$/);
 });

@@ -5,6 +5,8 @@ export interface AccessEnd {
   readonly untilMs: number;
   /** The ID of the request to extend. Undefined if the access comes from a rule with `until`. */
   readonly request: string | undefined;
+  /** What ends, unless it is a rule or a request: the time for which the owner has opened the site, or the login. */
+  readonly cause?: 'opening' | 'login';
 }
 
 /** `extended` follows only an `ending`. Its `end` is undefined if the access no longer has one. */
@@ -17,6 +19,20 @@ export const ACCESS_WARNING_MS = 300_000;
 const SETTLED_MS = 5_000;
 /** Timers do not follow the wall clock while a machine sleeps, and an extension can arrive at any time. */
 const CHECK_INTERVAL_MS = 30_000;
+const REMEDIES = {
+  rule: 'an administrator can extend it',
+  opening: 'the site closes then, unless its owner extends the time with xylem site open',
+  login: 'your login expires then, and you must connect again',
+} as const;
+
+/** Returns the first of the ends that a session at a root proxy has: by its rules, its site's owner and its login. */
+export function findFirstEnd(byRule: AccessEnd | undefined, openUntilMs: number, loginUntilMs: number): AccessEnd {
+  // A session that has outlived the opening shows that the owner has extended it. The agent needs a moment to close it.
+  const isOpeningFirst = openUntilMs + CHECK_INTERVAL_MS > Date.now() && openUntilMs < loginUntilMs;
+  const untilMs = isOpeningFirst ? openUntilMs : loginUntilMs;
+  if (byRule !== undefined && byRule.untilMs < untilMs) return byRule;
+  return { untilMs, request: undefined, cause: isOpeningFirst ? 'opening' : 'login' };
+}
 
 /**
  * Calls `notify` five minutes before the access ends, and again for each later end. Returns a function that stops.
@@ -56,12 +72,13 @@ export function watchAccessEnd(
 export function formatAccessNotice(target: string, { kind, end }: AccessNotice): string {
   if (end === undefined) return `your access to ${target} no longer expires`;
   const time = `${new Date(end.untilMs).toISOString().slice(11, 16)} UTC`;
+  if (kind === 'extended' && end.cause === 'login') return `your access to ${target} was extended`;
   if (kind === 'extended') return `your access to ${target} was extended until ${time}`;
   const minutes = Math.round((end.untilMs - Date.now()) / 60_000);
   const left = minutes > 1 ? `in ${minutes} minutes` : 'in about a minute';
   const remedy =
     end.request === undefined
-      ? 'an administrator can extend it'
+      ? REMEDIES[end.cause ?? 'rule']
       : `to stay connected, run: xylem access extend ${end.request}`;
   return `your access to ${target} ends ${left}, at ${time}; ${remedy}`;
 }

@@ -85,6 +85,8 @@ const viewSchema = z.object({
   privileges: z.array(z.string()).default([]),
   /** Null for a closed request. In a list, only pending requests have it. */
   coverage: coverageSchema.nullable().default(null),
+  /** Set if nobody can approve a pending request. Lists omit it. */
+  warning: z.string().optional(),
 });
 /** An access request as one user sees it. Times are in RFC 3339 format. */
 export type AccessRequestView = z.output<typeof viewSchema>;
@@ -93,6 +95,8 @@ const responseSchema = z.object({
   requests: z.array(viewSchema),
   /** Number of requests that did not fit in the response. */
   omitted: z.int(),
+  /** In the response to `list`, whether the caller is an approver of any rule. Older registries omit it. */
+  mayApprove: z.boolean().optional(),
 });
 export type AccessRequestList = z.output<typeof responseSchema>;
 

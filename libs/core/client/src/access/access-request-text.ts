@@ -2,6 +2,7 @@
 import { escapeUnprintable, truncateToSeconds } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import type { AccessRequestView, RequestCoverage } from '@xylem/api';
+import { commandFor } from '../profiles/profiles.ts';
 
 const OPEN_STATUSES: ReadonlySet<string> = new Set(['pending', 'approved', 'suspended']);
 
@@ -13,7 +14,9 @@ export function isOpen({ status }: AccessRequestView): boolean {
 export function formatOutcome(request: AccessRequestView): string {
   const { id, status, user, target, approvers, decidedBy, revokedBy, expiresAt, comment, coverage } = request;
   const outcomes: Readonly<Partial<Record<string, string>>> = {
-    pending: `is pending; ${approvers.join(', ')} can run: xylem access approve ${id}`,
+    pending: request.warning
+      ? `is pending, but ${request.warning}`
+      : `is pending; ${approvers.join(', ')} can run: xylem access approve ${id}`,
     approved: `was approved by ${decidedBy}; access ends at ${expiresAt}`,
     denied: `was denied by ${decidedBy}`,
     revoked: `was revoked by ${revokedBy}`,
@@ -27,6 +30,12 @@ export function formatOutcome(request: AccessRequestView): string {
   const reconnect = addsRoles ? '; an open database session must reconnect to use the roles' : '';
   const outcome = outcomes[status] ?? `is ${status}`;
   return escapeUnprintable(`request ${id} by ${user} for ${scope}${extension} ${outcome}${note}${reconnect}`);
+}
+
+/** Returns a line that tells an approver how many requests wait for the login in `directory`. */
+export function formatWaitingRequests(number: number, directory: string): string {
+  const subject = number === 1 ? '1 access request is' : `${number} access requests are`;
+  return `${subject} waiting for your approval; run: ${commandFor(directory, 'access ls')}\n`;
 }
 
 export function formatRequestTable(requests: readonly AccessRequestView[]): string {
@@ -69,6 +78,7 @@ export function formatRequestDetails(request: AccessRequestView): string {
     ['Reason', request.reason],
     ['Requested', truncateToSeconds(request.requestedAt)],
     ['Approvers', request.approvers.join(', ')],
+    ['Warning', request.warning ?? ''],
     [request.status === 'denied' ? 'Denied by' : 'Approved by', request.decidedBy ?? ''],
     ['Revoked by', request.revokedBy ?? ''],
     ['Comment', request.comment],

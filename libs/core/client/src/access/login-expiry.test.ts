@@ -29,3 +29,12 @@ test('warns ten minutes before each login expires', (t) => {
   assert.equal(said.length, 2);
   stop();
 });
+
+test('the warning for a delegated login says whom to ask', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  const said: string[] = [];
+  const tls = { notAfterMs: () => 60 * MINUTE_MS, onChange: () => () => undefined };
+  warnBeforeLoginExpiry(tls, (text) => said.push(text), 'alice');
+  t.mock.timers.tick(50 * MINUTE_MS);
+  assert.match(said.join(), /^xylem: this delegated login expires at \d\d:\d\d, .*; ask alice for another\n$/);
+});

@@ -8,10 +8,13 @@ const SETTLED_MS = 5_000;
 /**
  * Warns ten minutes before the login expires, and again for each later login. Returns a function that cancels the
  * warning.
+ *
+ * @param delegatedBy The user of a delegated login, which cannot be renewed.
  */
 export function warnBeforeLoginExpiry(
   tls: Pick<FileTlsSource, 'notAfterMs' | 'onChange'>,
   note: (text: string) => void,
+  delegatedBy?: string,
 ): () => void {
   let timer: NodeJS.Timeout | undefined;
   const warn = (): void => {
@@ -19,7 +22,9 @@ export function warnBeforeLoginExpiry(
     if (leftMs <= 0) return;
     const at = new Date(tls.notAfterMs()).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' });
     note(
-      `xylem: your login expires at ${at}; run xylem login in another terminal so that your open connections are not closed\n`,
+      delegatedBy
+        ? `xylem: this delegated login expires at ${at}, which closes its connections; ask ${delegatedBy} for another\n`
+        : `xylem: your login expires at ${at}; run xylem login in another terminal so that your open connections are not closed\n`,
     );
   };
   const arm = (): void => {

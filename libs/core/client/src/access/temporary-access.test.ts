@@ -14,10 +14,14 @@ const view = (id: string, minutes: number, changes: object = {}) => ({
   ...changes,
 });
 
-function watch(t: TestContext, listRequests: () => Promise<object[]>) {
+function watch(t: TestContext, listRequests: () => Promise<object[]>, nodes: object[] = []) {
   t.mock.timers.enable({ apis: ['setTimeout', 'Date'], now: 0 });
   const lines: string[] = [];
-  const access = new TemporaryAccessWatch(listRequests, (line) => lines.push(line.trim()));
+  const access = new TemporaryAccessWatch(
+    listRequests,
+    (line) => lines.push(line.trim()),
+    async () => ({ leaves: [{ nodes }] }),
+  );
   t.after(() => access.close());
   const advanceTo = async (minutes: number): Promise<string> => {
     while (Date.now() < minutes * MINUTE_MS) {
@@ -61,4 +65,14 @@ test('A188: names who revoked the request, and shows the comment as text', async
   const cause = await access.explainClose(TARGET);
   assert.match(cause, /^; carol revoked request a \(done.+\)$/);
   assert.ok(!cause.includes('\u001b'));
+});
+
+test("warns before the owner's opening ends, and follows its extension", async (t) => {
+  const { access, advanceTo } = watch(t, async () => [], [{ name: 'db', openUntilMs: 20 * MINUTE_MS }]);
+  for (const _ of [1, 2]) access.watch(TARGET, grant({ requests: [], openUntilMs: ENDS_AT_10.untilMs }), false);
+  assert.equal(await advanceTo(14), '');
+  assert.match(
+    await advanceTo(21),
+    /^xylem: your access to db\.berlin:22 ends in 5 minutes, at 00:20 UTC; the site closes.*$/,
+  );
 });

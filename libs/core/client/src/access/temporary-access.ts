@@ -5,14 +5,18 @@ import type { AccessEnd, AccessRequestView } from '@xylem/api';
 import { escapeUnprintable, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
+import type { access } from '@xylem/wire/access';
 
 /** The time that a warning or the cause of a close waits for a registry. */
 const LOOKUP_MS = 5_000;
 const MAX_WATCHED_TARGETS = 100;
 
+type ListNodes = (leaf: string) => Promise<access.ListNodesResponse>;
+
 interface Watched {
   readonly requests: readonly string[];
   readonly untilMs: number;
+  readonly openUntilMs: number;
   readonly stop: () => void;
 }
 
@@ -20,11 +24,17 @@ interface Watched {
 export class TemporaryAccessWatch {
   readonly #listRequests: () => Promise<readonly AccessRequestView[]>;
   readonly #note: (text: string) => void;
+  readonly #listNodes: ListNodes;
   /** The lookup in progress, which connections that close together share. */
   #pending: Promise<readonly AccessRequestView[]> | undefined;
   readonly #watched = new Map<string, Watched>();
 
-  constructor(listRequests: () => Promise<readonly AccessRequestView[]>, note: (text: string) => void) {
+  constructor(
+    listRequests: () => Promise<readonly AccessRequestView[]>,
+    note: (text: string) => void,
+    listNodes: ListNodes,
+  ) {
+    this.#listNodes = listNodes;
     this.#listRequests = listRequests;
     this.#note = note;
   }
@@ -39,22 +49,34 @@ export class TemporaryAccessWatch {
     const usesPrivileges = isSsh || grant.kubernetesGroups.length > 0 || grant.databaseRoles.length > 0;
     const untilMs = Number((usesPrivileges ? grant.privilegesUntilMs : undefined) ?? grant.untilMs);
     const name = formatTarget(target);
-    if (this.#watched.get(name)?.untilMs === untilMs) return;
-    this.#watched.get(name)?.stop();
+    const openUntilMs = Number(grant.openUntilMs ?? 0);
+    const known = this.#watched.get(name);
+    if (known?.untilMs === untilMs && known.openUntilMs === openUntilMs) return;
+    known?.stop();
     this.#watched.delete(name);
-    if (untilMs === 0 || this.#watched.size >= MAX_WATCHED_TARGETS) return;
+    if ((untilMs === 0 && openUntilMs === 0) || this.#watched.size >= MAX_WATCHED_TARGETS) return;
     const { requests } = grant;
     let end: AccessEnd = { untilMs, request: requests[0] };
     const findEnd = async (): Promise<AccessEnd> => {
-      const leftMs = end.untilMs - Date.now();
-      if (requests.length > 0 && leftMs > 0 && leftMs <= ACCESS_WARNING_MS)
-        end = findLatestEnd(await this.#lookUp(), end);
+      if (requests.length > 0 && isNear(end.untilMs)) end = findLatestEnd(await this.#lookUp(), end);
       return end;
     };
-    const stop = watchAccessEnd(findEnd, (notice) =>
-      this.#note(`xylem: ${escapeUnprintable(formatAccessNotice(name, notice))}\n`),
+    const stops = [findEnd, this.#followOpening(target, openUntilMs)].map((find) =>
+      watchAccessEnd(find, (notice) => this.#note(`xylem: ${escapeUnprintable(formatAccessNotice(name, notice))}\n`)),
     );
-    this.#watched.set(name, { requests, untilMs, stop });
+    this.#watched.set(name, { requests, untilMs, openUntilMs, stop: () => stops.forEach((stop) => stop()) });
+  }
+
+  /** Returns a function that finds when the owner's opening ends. The list of nodes shows whether it was extended. */
+  #followOpening({ leaf, node }: Target, grantedUntilMs: number): () => Promise<AccessEnd> {
+    let untilMs = grantedUntilMs;
+    return async () => {
+      const list = isNear(untilMs) ? await this.#listNodes(leaf).catch(() => undefined) : undefined;
+      const listed = list?.leaves.flatMap(({ nodes }) => nodes).find(({ name }) => name === node);
+      // An older root proxy lists no end, so its absence does not show that the site stays open.
+      untilMs = listed?.openUntilMs ?? untilMs;
+      return { untilMs, request: undefined, cause: 'opening' };
+    };
   }
 
   /** Returns who revoked the access to the target, as a clause to append to the agent's cause, or an empty string. */
@@ -83,6 +105,10 @@ export class TemporaryAccessWatch {
       .finally(() => (this.#pending = undefined));
     return Promise.race([this.#pending, sleep(LOOKUP_MS, [], { ref: false })]);
   }
+}
+
+function isNear(untilMs: number): boolean {
+  return untilMs > Date.now() && untilMs <= Date.now() + ACCESS_WARNING_MS;
 }
 
 /** Follows the request that ends at the known time to its last approved extension. */

@@ -20,6 +20,8 @@ export interface LabelledNode {
   readonly databaseProtocol?: string;
   /** `closed` or `locked`, if the site's owner restricts the node. */
   readonly restriction?: string;
+  /** When the owner's opening of the node ends, in Unix milliseconds. */
+  readonly openUntilMs?: number;
   /** The labels from join tokens and administrators, including those of the site. */
   readonly labels: Labels;
   /** The labels from the agent's own configuration. */
@@ -70,13 +72,14 @@ function listLabelledNodes({
   const sites = new Map(encoded.map((site) => [site.leaf, decodeSiteLabels(site)]));
   const describe = (
     leaf: string,
-    { name, ports, databaseProtocol, restriction, ...rest }: tunnel.Node,
+    { name, ports, databaseProtocol, restriction, openUntilMs, ...rest }: tunnel.Node,
   ): LabelledNode => ({
     leaf,
     name,
     ports,
     ...(databaseProtocol !== undefined && { databaseProtocol }),
     ...(restriction !== undefined && { restriction }),
+    ...(openUntilMs !== undefined && { openUntilMs }),
     labels: getNodeLabels(sites.get(leaf), name),
     reportedLabels: parseLabels(listReportedLabels(rest)),
   });

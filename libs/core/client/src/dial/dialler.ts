@@ -136,7 +136,7 @@ export class Dialler {
     this.#tls = shared?.tls ?? openIdentity(config);
     this.#factorPrompt = factorPrompt ?? new DialFactorPrompt(config, note, isWatched);
     const listRequests = async () => (await sendAccess(config, { action: 'list' })).requests;
-    this.#temporaryAccess = new TemporaryAccessWatch(listRequests, note);
+    this.#temporaryAccess = new TemporaryAccessWatch(listRequests, note, (leaf) => fetchNodes(config, leaf));
     this.#lanes = shared?.lanes ?? new ClientLanes(config, this.#tls);
     this.#ownsLanes = shared === undefined;
     const downgrades = new DowngradeGuard(config, note, mustSeal);
@@ -147,9 +147,10 @@ export class Dialler {
       downgrades,
       reusesLanes: !dialsOnce || shared !== undefined,
     });
+    const delegatedBy = this.#identity.kind === 'delegate' ? this.user : undefined;
     this.#stopWarning =
-      (dialsOnce || factorPrompt === undefined) && this.#identity.kind !== 'delegate'
-        ? warnBeforeLoginExpiry(this.#tls, (text) => note(nameProfileInRemedies(text, config.identityDir)))
+      dialsOnce || factorPrompt === undefined
+        ? warnBeforeLoginExpiry(this.#tls, (text) => note(nameProfileInRemedies(text, config.identityDir)), delegatedBy)
         : undefined;
   }
 

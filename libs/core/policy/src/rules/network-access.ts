@@ -109,6 +109,23 @@ export function listAllowedNetworks(
   return mergeNetworks(parts.filter(({ ports }) => ports.length > 0));
 }
 
+/** Returns when an expiring rule first takes away some of the user's access to a network, in Unix milliseconds. */
+export function findNetworkExpiry(
+  policy: Policy,
+  query: Omit<PolicyQuery, 'node' | 'port'>,
+  network: NetworkPorts,
+): number | undefined {
+  const ends = new Set(listUserRules(policy, query).flatMap(({ untilMs }) => untilMs ?? []));
+  const current = listAllowedNetworks(policy, query, [network]);
+  const isReduced = (part: NetworkPorts, nowMs: number): boolean => {
+    const left = listAllowedNetworks(policy, { ...query, nowMs }, [part]).find(
+      ({ pattern }) => pattern === part.pattern,
+    );
+    return subtractPorts(part.ports, left?.ports ?? []).length > 0;
+  };
+  return [...ends].sort((a, b) => a - b).find((ms) => current.some((part) => isReduced(part, ms)));
+}
+
 /** Merges the entries that have the same pattern, and sorts the result. */
 export function mergeNetworks(networks: readonly NetworkPorts[]): readonly NetworkPorts[] {
   return [...Map.groupBy(networks, ({ pattern }) => pattern)]

@@ -1,4 +1,4 @@
-/** Finds what a user would gain on a node through an access request. */
+/** Finds what a user would gain on a node through an access request, or will lose when a rule expires. */
 import { findRoleExpiry, formatDatabaseRole, listGrantedRoles } from './databases.ts';
 import { OWN_NAME, evaluatePolicy, listMatchingRules } from './decide.ts';
 import { isClusterTarget } from './kubernetes.ts';
@@ -39,6 +39,27 @@ export function listRequestablePorts(
     const rules = candidates.filter((rule) => !allowed || listAdded(rule).length > 0);
     return rules.length === 0 ? [] : { port, isReachable: allowed, rules, privileges: rules.flatMap(listAdded) };
   });
+}
+
+/** Returns the end of each SSH account, database role or Kubernetes group that ends before the access to its port. */
+export function listExpiringPrivileges(
+  policy: Policy,
+  node: Omit<PolicyQuery, 'port'>,
+  { ports, sshPorts }: OfferedPorts,
+): ReadonlyMap<string, number> {
+  const ends = new Map<string, number>();
+  for (const port of ports) {
+    const query = { ...node, port };
+    const isSsh = port === SSH_PORT || sshPorts?.ports.includes(port) === true;
+    const held = listMatchingRules(policy, query).filter(({ effect }) => effect === 'allow');
+    for (const { untilMs, ...rule } of held) {
+      if (untilMs === undefined) continue;
+      const later = held.filter((each) => (each.untilMs ?? Infinity) > untilMs);
+      for (const name of later.length === 0 ? [] : listAddedPrivileges(rule, later, query, isSsh))
+        ends.set(name, Math.min(untilMs, ends.get(name) ?? Infinity));
+    }
+  }
+  return ends;
 }
 
 function listAddedPrivileges(rule: Rule, held: readonly Rule[], query: PolicyQuery, isSsh: boolean): readonly string[] {

@@ -10,21 +10,27 @@ import {
   findChannelDenial,
   findLoginEnd,
   findMfaRequirement,
+  findNetworkExpiry,
   findNextExpiry,
   findRestrictingRule,
   getRequestOfRule,
   inferHostKind,
   isAdmin,
+  isApprover,
+  isRequestableRule,
   isClusterTarget,
   isDatabaseRule,
   mayAgentRecord,
   mayAudit,
   KUBERNETES_NODE,
   listAllowedNetworks,
+  listExpiringPrivileges,
   listRequestablePorts,
   listRequestableRules,
   listRestrictingRules,
   matchesPattern,
+  matchesSubject,
+  resolvePrincipals,
   permitsConnection,
   mayPublish,
   toDenial,
@@ -75,7 +81,13 @@ type PolicyPart = PolicyTexts &
   Partial<
     Pick<
       wire.Security,
-      'appsWithOptions' | 'appPins' | 'approvedRequests' | 'keyedHosts' | 'appKeys' | 'passthroughHosts'
+      | 'appsWithOptions'
+      | 'appPins'
+      | 'approvedRequests'
+      | 'pendingRequests'
+      | 'keyedHosts'
+      | 'appKeys'
+      | 'passthroughHosts'
     >
   >;
 
@@ -107,6 +119,7 @@ export class DialAuthorizer {
   findIsDatabase: (leaf: string, node: string) => boolean | undefined = () => undefined;
   /** For the audit log. */
   approvedRequests: readonly wire.ApprovedRequest[] = [];
+  #pendingRequests: readonly wire.PendingRequest[] = [];
   #policy: Policy = EMPTY_POLICY;
   #groups: ReadonlyMap<string, readonly string[]> = new Map();
   #problem: string | undefined = UNKNOWN;
@@ -168,6 +181,7 @@ export class DialAuthorizer {
     const groupsText = JSON.stringify([groups, published, keyedHosts, appKeys, passthroughHosts, userLoginsDigest]);
     this.#appPins = appPins;
     this.approvedRequests = update.approvedRequests ?? [];
+    this.#pendingRequests = update.pendingRequests ?? [];
     const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
     const isAppsNew = areRulesNew || appsWithOptions !== this.#appsText;
     if (!isAppsNew && groupsText === this.#groupsText) return false;
@@ -337,9 +351,24 @@ export class DialAuthorizer {
     return listRequestableRules(this.#policy, this.#questionOf({ user, leaf: '', node: '', port: 0 })).length > 0;
   }
 
-  /** Whether any rule or approved request has an end. */
-  hasExpiringRules(): boolean {
-    return this.#policy.rules.some(({ untilMs }) => untilMs !== undefined);
+  /** Returns the number of requests that wait for the user's approval, or undefined if there are none. */
+  countWaitingRequests(user: string): number | undefined {
+    const others = this.#pendingRequests.filter((request) => request.user !== user);
+    if (others.length === 0) return undefined;
+    const groups = this.#groups.get(user) ?? [];
+    const own = this.#policy.rules.filter(
+      (rule) => isRequestableRule(rule) && isApprover(this.#policy, rule, user, groups),
+    );
+    const names = new Set(own.map(({ name }) => name));
+    return others.filter(({ rules }) => rules.every((name) => names.has(name))).length || undefined;
+  }
+
+  /** Whether any of the user's rules or approved requests has an end. */
+  hasExpiringRules(user: string): boolean {
+    const principals = resolvePrincipals(this.#policy, user, this.#groups.get(user) ?? []);
+    return this.#policy.rules.some(
+      ({ untilMs, subjects }) => untilMs !== undefined && subjects.some((each) => matchesSubject(each, principals)),
+    );
   }
 
   /** Returns when each of the user's approved requests ends, by its ID. */
@@ -362,6 +391,14 @@ export class DialAuthorizer {
   /** Returns when the access to a target expires, in Unix milliseconds, or undefined if it does not. */
   findExpiry(dial: DialAccessRequest): number | undefined {
     return evaluatePolicy(this.#policy, this.#questionOf(dial)).untilMs;
+  }
+
+  expiringPrivileges(node: Omit<DialAccessRequest, 'port'>, offered: OfferedPorts): ReadonlyMap<string, number> {
+    return listExpiringPrivileges(this.#policy, this.#questionOf({ ...node, port: 0 }), offered);
+  }
+
+  findNetworkExpiry(user: string, leaf: string, network: NetworkPorts): number | undefined {
+    return findNetworkExpiry(this.#policy, this.#questionOf({ user, leaf, node: '', port: 0 }), network);
   }
 
   /** Returns when the user's login to an account on the target ends, or undefined if it is permanent. */

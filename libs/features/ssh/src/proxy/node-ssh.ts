@@ -1,6 +1,6 @@
 import { withDetails } from '@xylem/audit';
 import type { Duplex } from 'node:stream';
-import { formatAccessNotice, watchAccessEnd } from '@xylem/api';
+import { findFirstEnd, formatAccessNotice, watchAccessEnd } from '@xylem/api';
 import type { AccessNotice } from '@xylem/api';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
@@ -38,7 +38,7 @@ export interface NodeLogin extends RelayedLogin {
   /** The details that tie an audit event to this connection. */
   readonly auditDetails: Readonly<Record<string, string>>;
   readonly tunnel: () => DialledConnection['tunnel'];
-  /** Reports when temporary access is about to end, for as long as the login lasts. */
+  /** Reports when the access is about to end, for as long as the login lasts. */
   readonly watchAccess: (notify: (notice: AccessNotice) => void) => void;
   /** Logs out gracefully, and forces the connection closed after a short delay. */
   readonly end: () => void;
@@ -170,10 +170,13 @@ export class NodeSshClient {
     const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, databases, ...session });
     const watchAccess: NodeLogin['watchAccess'] = (notify) => {
       if (transport.stream.destroyed) return;
-      transport.stream.once(
-        'close',
-        watchAccessEnd(() => gate.findLoginEnd({ user, ...target }, login), notify),
-      );
+      const findEnd = () =>
+        findFirstEnd(
+          gate.findLoginEnd({ user, ...target }, login),
+          Number(grant?.openUntilMs ?? 0),
+          principal.notAfterMs,
+        );
+      transport.stream.once('close', watchAccessEnd(findEnd, notify));
     };
     return {
       watchAccess,

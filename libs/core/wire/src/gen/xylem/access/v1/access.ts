@@ -54,7 +54,11 @@ export interface ListNodesResponse {
     | string
     | undefined;
   /** Absent if the caller may open no app. */
-  apps?: AccessibleApps | undefined;
+  apps?:
+    | AccessibleApps
+    | undefined;
+  /** The number of access requests that wait for the caller's approval. Absent if there are none. */
+  waitingRequests?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -81,6 +85,27 @@ export interface RequestableNodes {
   expiring: ExpiringPorts[];
   /** The ports that the caller can reach already, and on which a request adds privileges. */
   reachable: RequestableNode[];
+  /** The SSH accounts, database roles and Kubernetes groups that end before the access to their node does. */
+  expiringPrivileges: ExpiringPrivilege[];
+  /** When the access to each listed network, or to a part of it, first ends. */
+  expiringNetworks: ExpiringNetwork[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ExpiringPrivilege {
+  leaf: string;
+  node: string;
+  privilege: string;
+  /** In Unix milliseconds. */
+  untilMs: bigint;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ExpiringNetwork {
+  leaf: string;
+  pattern: string;
+  /** In Unix milliseconds. */
+  untilMs: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -190,7 +215,11 @@ export interface GetStatusResponse {
   /** Unix time in milliseconds at the responding root proxy. */
   clockMs: bigint;
   /** `revision` under its 0.1 name, for clients that read JSON. */
-  stamp?: Stamp | undefined;
+  stamp?:
+    | Stamp
+    | undefined;
+  /** The number of access requests that wait for the caller's approval. Absent if there are none. */
+  waitingRequests?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -723,6 +752,7 @@ function createBaseListNodesResponse(): ListNodesResponse {
     extendedLabels: undefined,
     addressStatement: undefined,
     apps: undefined,
+    waitingRequests: undefined,
     _unknownFields: {},
   };
 }
@@ -752,6 +782,9 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     }
     if (message.apps !== undefined) {
       AccessibleApps.encode(message.apps, writer.uint32(114).fork()).join();
+    }
+    if (message.waitingRequests !== undefined) {
+      writer.uint32(120).uint32(message.waitingRequests);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -841,6 +874,14 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
             message.apps = AccessibleApps.decode(reader, reader.uint32());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.waitingRequests = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -882,6 +923,7 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     message.apps = (object.apps !== undefined && object.apps !== null)
       ? AccessibleApps.fromPartial(object.apps)
       : undefined;
+    message.waitingRequests = object.waitingRequests ?? undefined;
     return message;
   },
 };
@@ -1041,7 +1083,16 @@ export const AccessibleApp: MessageFns<AccessibleApp> = {
 };
 
 function createBaseRequestableNodes(): RequestableNodes {
-  return { nodes: [], omitted: 0, approved: [], expiring: [], reachable: [], _unknownFields: {} };
+  return {
+    nodes: [],
+    omitted: 0,
+    approved: [],
+    expiring: [],
+    reachable: [],
+    expiringPrivileges: [],
+    expiringNetworks: [],
+    _unknownFields: {},
+  };
 }
 
 export const RequestableNodes: MessageFns<RequestableNodes> = {
@@ -1060,6 +1111,12 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     }
     for (const v of message.reachable) {
       RequestableNode.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.expiringPrivileges) {
+      ExpiringPrivilege.encode(v!, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.expiringNetworks) {
+      ExpiringNetwork.encode(v!, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1125,6 +1182,22 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
             message.reachable.push(RequestableNode.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.expiringPrivileges.push(ExpiringPrivilege.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.expiringNetworks.push(ExpiringNetwork.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1155,6 +1228,216 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     message.approved = object.approved?.map((e) => ApprovedRequestEnd.fromPartial(e)) || [];
     message.expiring = object.expiring?.map((e) => ExpiringPorts.fromPartial(e)) || [];
     message.reachable = object.reachable?.map((e) => RequestableNode.fromPartial(e)) || [];
+    message.expiringPrivileges = object.expiringPrivileges?.map((e) => ExpiringPrivilege.fromPartial(e)) || [];
+    message.expiringNetworks = object.expiringNetworks?.map((e) => ExpiringNetwork.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseExpiringPrivilege(): ExpiringPrivilege {
+  return { leaf: "", node: "", privilege: "", untilMs: 0n, _unknownFields: {} };
+}
+
+export const ExpiringPrivilege: MessageFns<ExpiringPrivilege> = {
+  encode(message: ExpiringPrivilege, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.leaf !== "") {
+      writer.uint32(10).string(message.leaf);
+    }
+    if (message.node !== "") {
+      writer.uint32(18).string(message.node);
+    }
+    if (message.privilege !== "") {
+      writer.uint32(26).string(message.privilege);
+    }
+    if (message.untilMs !== 0n) {
+      if (BigInt.asUintN(64, message.untilMs) !== message.untilMs) {
+        throw new globalThis.Error("value provided for field message.untilMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.untilMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExpiringPrivilege {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExpiringPrivilege();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.privilege = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.untilMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ExpiringPrivilege>, I>>(base?: I): ExpiringPrivilege {
+    return ExpiringPrivilege.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ExpiringPrivilege>, I>>(object: I): ExpiringPrivilege {
+    const message = createBaseExpiringPrivilege();
+    message.leaf = object.leaf ?? "";
+    message.node = object.node ?? "";
+    message.privilege = object.privilege ?? "";
+    message.untilMs = (object.untilMs !== undefined && object.untilMs !== null) ? BigInt(object.untilMs) : 0n;
+    return message;
+  },
+};
+
+function createBaseExpiringNetwork(): ExpiringNetwork {
+  return { leaf: "", pattern: "", untilMs: 0n, _unknownFields: {} };
+}
+
+export const ExpiringNetwork: MessageFns<ExpiringNetwork> = {
+  encode(message: ExpiringNetwork, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.leaf !== "") {
+      writer.uint32(10).string(message.leaf);
+    }
+    if (message.pattern !== "") {
+      writer.uint32(18).string(message.pattern);
+    }
+    if (message.untilMs !== 0n) {
+      if (BigInt.asUintN(64, message.untilMs) !== message.untilMs) {
+        throw new globalThis.Error("value provided for field message.untilMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.untilMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExpiringNetwork {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExpiringNetwork();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pattern = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.untilMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ExpiringNetwork>, I>>(base?: I): ExpiringNetwork {
+    return ExpiringNetwork.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ExpiringNetwork>, I>>(object: I): ExpiringNetwork {
+    const message = createBaseExpiringNetwork();
+    message.leaf = object.leaf ?? "";
+    message.pattern = object.pattern ?? "";
+    message.untilMs = (object.untilMs !== undefined && object.untilMs !== null) ? BigInt(object.untilMs) : 0n;
     return message;
   },
 };
@@ -2176,6 +2459,7 @@ function createBaseGetStatusResponse(): GetStatusResponse {
     control: undefined,
     clockMs: 0n,
     stamp: undefined,
+    waitingRequests: undefined,
     _unknownFields: {},
   };
 }
@@ -2211,6 +2495,9 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
     }
     if (message.stamp !== undefined) {
       Stamp.encode(message.stamp, writer.uint32(74).fork()).join();
+    }
+    if (message.waitingRequests !== undefined) {
+      writer.uint32(160).uint32(message.waitingRequests);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2300,6 +2587,14 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
             message.stamp = Stamp.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.waitingRequests = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2335,6 +2630,7 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
       : undefined;
     message.clockMs = (object.clockMs !== undefined && object.clockMs !== null) ? BigInt(object.clockMs) : 0n;
     message.stamp = (object.stamp !== undefined && object.stamp !== null) ? Stamp.fromPartial(object.stamp) : undefined;
+    message.waitingRequests = object.waitingRequests ?? undefined;
     return message;
   },
 };

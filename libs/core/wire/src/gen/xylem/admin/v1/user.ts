@@ -164,6 +164,8 @@ export interface AccessRequest {
     | undefined;
   /** The SSH accounts, Kubernetes groups and database roles that the rules name. */
   privileges: string[];
+  /** Set if nobody can approve a pending request. Absent in a list. */
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1789,6 +1791,7 @@ function createBaseAccessRequest(): AccessRequest {
     extends: "",
     coverage: undefined,
     privileges: [],
+    warning: undefined,
     _unknownFields: {},
   };
 }
@@ -1857,6 +1860,9 @@ export const AccessRequest: MessageFns<AccessRequest> = {
     }
     for (const v of message.privileges) {
       writer.uint32(170).string(v!);
+    }
+    if (message.warning !== undefined) {
+      writer.uint32(178).string(message.warning);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2050,6 +2056,14 @@ export const AccessRequest: MessageFns<AccessRequest> = {
             message.privileges.push(reader.string());
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2098,6 +2112,7 @@ export const AccessRequest: MessageFns<AccessRequest> = {
       ? AccessRequestCoverage.fromPartial(object.coverage)
       : undefined;
     message.privileges = object.privileges?.map((e) => e) || [];
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };

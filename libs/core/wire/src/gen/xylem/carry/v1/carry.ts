@@ -574,7 +574,11 @@ export interface Grant {
     | string
     | undefined;
   /** If there are `requests`, those of `accounts` that none of them grants, separated by commas. It is only audited. */
-  standingAccounts?: string | undefined;
+  standingAccounts?:
+    | string
+    | undefined;
+  /** When the node closes, in Unix milliseconds, if the site's owner has opened it for a limited time. */
+  openUntilMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3440,6 +3444,7 @@ function createBaseGrant(): Grant {
     hostDatabases: undefined,
     hostNodes: undefined,
     standingAccounts: undefined,
+    openUntilMs: undefined,
     _unknownFields: {},
   };
 }
@@ -3526,6 +3531,12 @@ export const Grant: MessageFns<Grant> = {
     }
     if (message.standingAccounts !== undefined) {
       writer.uint32(194).string(message.standingAccounts);
+    }
+    if (message.openUntilMs !== undefined) {
+      if (BigInt.asUintN(64, message.openUntilMs) !== message.openUntilMs) {
+        throw new globalThis.Error("value provided for field message.openUntilMs of type uint64 too large");
+      }
+      writer.uint32(200).uint64(message.openUntilMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3743,6 +3754,14 @@ export const Grant: MessageFns<Grant> = {
             message.standingAccounts = reader.string();
             continue;
           }
+          case 25: {
+            if (tag !== 200) {
+              break;
+            }
+
+            message.openUntilMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3798,6 +3817,9 @@ export const Grant: MessageFns<Grant> = {
       : undefined;
     message.hostNodes = object.hostNodes ?? undefined;
     message.standingAccounts = object.standingAccounts ?? undefined;
+    message.openUntilMs = (object.openUntilMs !== undefined && object.openUntilMs !== null)
+      ? BigInt(object.openUntilMs)
+      : undefined;
     return message;
   },
 };

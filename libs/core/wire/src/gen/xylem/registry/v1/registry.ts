@@ -393,7 +393,18 @@ export interface Security {
   /** The answers to pending ACME http-01 challenges. Each is the challenge's token, a dot and the account's thumbprint. */
   acmeKeyAuthorizations: string[];
   /** Opaque proof of the store's latest write. A registry that gets it back can tell whether the store was rolled back. */
-  checkpoint?: string | undefined;
+  checkpoint?:
+    | string
+    | undefined;
+  /** The requests that wait for a decision, so that root proxies can tell approvers. No decision depends on it. */
+  pendingRequests: PendingRequest[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PendingRequest {
+  user: string;
+  /** The requestable rules. */
+  rules: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3460,6 +3471,7 @@ function createBaseSecurity(): Security {
     approvedRequests: [],
     acmeKeyAuthorizations: [],
     checkpoint: undefined,
+    pendingRequests: [],
     _unknownFields: {},
   };
 }
@@ -3543,6 +3555,9 @@ export const Security: MessageFns<Security> = {
     }
     if (message.checkpoint !== undefined) {
       writer.uint32(418).string(message.checkpoint);
+    }
+    for (const v of message.pendingRequests) {
+      PendingRequest.encode(v!, writer.uint32(482).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3752,6 +3767,14 @@ export const Security: MessageFns<Security> = {
             message.checkpoint = reader.string();
             continue;
           }
+          case 60: {
+            if (tag !== 482) {
+              break;
+            }
+
+            message.pendingRequests.push(PendingRequest.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3808,6 +3831,90 @@ export const Security: MessageFns<Security> = {
     message.approvedRequests = object.approvedRequests?.map((e) => ApprovedRequest.fromPartial(e)) || [];
     message.acmeKeyAuthorizations = object.acmeKeyAuthorizations?.map((e) => e) || [];
     message.checkpoint = object.checkpoint ?? undefined;
+    message.pendingRequests = object.pendingRequests?.map((e) => PendingRequest.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePendingRequest(): PendingRequest {
+  return { user: "", rules: [], _unknownFields: {} };
+}
+
+export const PendingRequest: MessageFns<PendingRequest> = {
+  encode(message: PendingRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    for (const v of message.rules) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PendingRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePendingRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rules.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PendingRequest>, I>>(base?: I): PendingRequest {
+    return PendingRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PendingRequest>, I>>(object: I): PendingRequest {
+    const message = createBasePendingRequest();
+    message.user = object.user ?? "";
+    message.rules = object.rules?.map((e) => e) || [];
     return message;
   },
 };

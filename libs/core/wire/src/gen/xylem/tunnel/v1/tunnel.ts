@@ -264,7 +264,11 @@ export interface Node {
     | string
     | undefined;
   /** Set by a root proxy in a list of machines, if an auditor may see the node but not connect to it. */
-  isInaccessible?: boolean | undefined;
+  isInaccessible?:
+    | boolean
+    | undefined;
+  /** When the node closes, in Unix milliseconds, if the site's owner has opened it for a limited time. Only displayed. */
+  openUntilMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2431,6 +2435,7 @@ function createBaseNode(): Node {
     hasUnconfirmedRevocation: undefined,
     restriction: undefined,
     isInaccessible: undefined,
+    openUntilMs: undefined,
     _unknownFields: {},
   };
 }
@@ -2473,6 +2478,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.isInaccessible !== undefined) {
       writer.uint32(136).bool(message.isInaccessible);
+    }
+    if (message.openUntilMs !== undefined) {
+      writer.uint32(145).double(message.openUntilMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2596,6 +2604,14 @@ export const Node: MessageFns<Node> = {
             message.isInaccessible = reader.bool();
             continue;
           }
+          case 18: {
+            if (tag !== 145) {
+              break;
+            }
+
+            message.openUntilMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2638,6 +2654,7 @@ export const Node: MessageFns<Node> = {
     message.hasUnconfirmedRevocation = object.hasUnconfirmedRevocation ?? undefined;
     message.restriction = object.restriction ?? undefined;
     message.isInaccessible = object.isInaccessible ?? undefined;
+    message.openUntilMs = object.openUntilMs ?? undefined;
     return message;
   },
 };

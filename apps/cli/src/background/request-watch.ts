@@ -1,0 +1,46 @@
+import type { AccessRequestList } from '@xylem/api';
+import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
+import { commandFor } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { StoredLoginFacts } from './stored-login.ts';
+
+const APPROVER_INTERVAL_MS = 30_000;
+/** For a user who approves no rule, or whom the registry refuses. */
+const IDLE_INTERVAL_MS = 600_000;
+
+/** Tells an approver, once, about each access request that waits for them. */
+export class RequestWatch {
+  readonly #list: () => Promise<AccessRequestList>;
+  readonly #notify: (text: string) => void;
+  #announced: ReadonlySet<string> = new Set();
+  #cert = '';
+  #dueAtMs = 0;
+
+  constructor(list: () => Promise<AccessRequestList>, notify: (text: string) => void) {
+    this.#list = list;
+    this.#notify = notify;
+  }
+
+  /** Asks a registry if that is due or the login is new. It never rejects, and never asks the user to log in. */
+  async poll(directory: string, login: StoredLoginFacts | undefined): Promise<void> {
+    if (login === undefined || login.notAfterMs <= Date.now()) return;
+    if (login.cert === this.#cert && Date.now() < this.#dueAtMs) return;
+    [this.#cert, this.#dueAtMs] = [login.cert, Date.now() + IDLE_INTERVAL_MS];
+    try {
+      const { requests, mayApprove = true } = await this.#list();
+      if (mayApprove) this.#dueAtMs = Date.now() + APPROVER_INTERVAL_MS;
+      const waiting = requests.filter(({ actions }) => actions.includes('approve'));
+      const [first, second] = waiting.filter(({ id }) => !this.#announced.has(id));
+      this.#announced = new Set(waiting.map(({ id }) => id));
+      if (second !== undefined) this.#notify(formatWaitingRequests(waiting.length, directory));
+      else if (first !== undefined) {
+        const command = commandFor(directory, `access show ${first.id}`);
+        this.#notify(`${first.user} requests ${first.target} for ${first.duration}; run: ${command}`);
+      }
+    } catch (error) {
+      // A laptop is often offline, which deserves no notification.
+      if (error instanceof CommandError && error.status === STATUS.unavailable)
+        this.#dueAtMs = Date.now() + APPROVER_INTERVAL_MS;
+    }
+  }
+}
