@@ -10,6 +10,7 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/client/src/compat/publish-request.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/labels.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/user-replay.ts', 'earlier releases'],
+  ['libs/core/status/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],

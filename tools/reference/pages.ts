@@ -14,6 +14,7 @@ import { code, table } from './markdown.ts';
 import { buildOpenApi } from './openapi.ts';
 import { permissionsPage } from './permissions.ts';
 import { readMethods } from './proto-docs.ts';
+import { problemsPage } from './problems.ts';
 
 type Command = ReturnType<typeof createProgram>;
 
@@ -30,6 +31,7 @@ export function referencePages(root: string): ReadonlyMap<string, string> {
     configuration: configurationPage(),
     metrics: metricsPage(),
     'log-events': eventsPage(root),
+    problems: problemsPage(),
     permissions: permissionsPage(),
   };
   const texts = new Map(

@@ -16,7 +16,7 @@ import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { REGISTRY_LEGACY_KEYS } from './compat/legacy-keys.ts';
 import { accessHistoryKeys } from './config/access-history-settings.ts';
-import { accessRequestKeys } from './config/access-request-settings.ts';
+import { accessRequestKeys, notificationKeys } from './config/notification-settings.ts';
 import { backupConfigSchema } from './config/backup-settings.ts';
 import { oidcKeys } from './config/oidc-settings.ts';
 
@@ -197,6 +197,9 @@ const keys = z.strictObject({
   grants: z
     .strictObject({ requireSigned: z.boolean().describe('allow only dials that the xylem client signs') })
     .optional(),
+  notifications: notificationKeys
+    .optional()
+    .describe('Notifications of problems; add receivers with xylem notifications add'),
   accessRequests: accessRequestKeys.optional(),
   accessHistory: accessHistoryKeys.optional(),
   oidc: oidcKeys.optional(),

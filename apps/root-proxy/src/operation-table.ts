@@ -10,6 +10,7 @@ import { UPGRADE_OPERATIONS } from './rpc/agent-upgrades.ts';
 import { DIAL } from './rpc/dial-operation.ts';
 import { FIND_PATH } from './rpc/paths.ts';
 import { STATUS_OPERATIONS } from './rpc/status-operations.ts';
+import { CHECK_LIVE_STATE } from './rpc/live-problems.ts';
 
 /**
  * Every operation that a root proxy serves. docs/reference/permissions.md is generated from it. Health checks and
@@ -22,6 +23,7 @@ export const OPERATIONS = [
   FIND_PATH,
   ...STATUS_OPERATIONS,
   ...UPGRADE_OPERATIONS,
+  CHECK_LIVE_STATE,
   ...PAGE_OPERATIONS,
   ...SIGN_IN_OPERATIONS,
   ...CONSOLE_OPERATIONS,

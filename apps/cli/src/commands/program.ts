@@ -5,6 +5,7 @@ import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts
 import type { AddCommand } from './base-program.ts';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
+import { addNotificationsCommand } from './admin/notifications.ts';
 import { addAddressesCommand } from './admin/addresses.ts';
 import { addAgentsCommand } from './admin/agents.ts';
 import { addApiCommand } from './admin/api.ts';
@@ -93,6 +94,7 @@ const GROUPS = new Map([
       'identities',
       'ca',
       'addresses',
+      'notifications',
       'backup',
       'restore',
       'audit',
@@ -112,6 +114,7 @@ const COMMANDS: readonly AddCommand[] = [
   addApiCommand,
   addApiKeysCommand,
   addMfaCommands,
+  addNotificationsCommand,
   addAuditCommands,
   addBackupCommand,
   addCaCommand,

@@ -14,6 +14,7 @@ type Coverage =
   | readonly [keyof Actions | keyof Checks, ...(keyof Actions | keyof Checks)[]]
   | { readonly unmodelled: string };
 
+const RECEIVER = { unmodelled: 'a receiver of notifications gets messages, and no access' } as const;
 const ADDRESS = { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' } as const;
 const READS = { unmodelled: 'changes nothing' };
 const OUTCOME = { unmodelled: 'reports the outcome of a decision, and changes no access' };
@@ -106,6 +107,10 @@ export const ADMIN_METHODS: Readonly<
   getAddresses: READS,
   addAddress: ADDRESS,
   removeAddress: ADDRESS,
+  listReceivers: READS,
+  addReceiver: RECEIVER,
+  removeReceiver: RECEIVER,
+  testReceiver: RECEIVER,
   removeToken: ENROLS,
   addFleetToken: ENROLS,
   listDevices: READS,
@@ -226,6 +231,8 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
   'address.added': ADDRESS,
   'address.removed': ADDRESS,
+  'receiver.added': RECEIVER,
+  'receiver.removed': RECEIVER,
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },
   'authority.rotated': ['rotateCa'],
   'authority.distrusted': ['distrustCa'],

@@ -19,7 +19,8 @@ import type { PasswordCost } from '../users/passwords.ts';
 import { PolicyStore } from '../policy/policies.ts';
 import { PublicationService } from '../publish/publications.ts';
 import type { ListAgents } from '../access-requests/request-coverage.ts';
-import { AccessWebhook } from '../access-requests/request-webhook.ts';
+import { Receivers } from '../notifications/receivers.ts';
+import { readSecretFiles } from '../notifications/webhook.ts';
 import { AccessRequestService } from '../access-requests/requests.ts';
 import { ScimService } from '../scim/service.ts';
 import { checkNotDeactivated } from '../scim/users.ts';
@@ -44,6 +45,7 @@ export interface AccessServices {
   readonly activePolicy: ActivePolicy;
   readonly publications: PublicationService;
   readonly requests: AccessRequestService;
+  readonly receivers: Receivers;
   /** Rejects with an OperatingError if the webhook's files are unusable. */
   check(): Promise<void>;
   /** Stores the initial policy, if there is none, once the store is reachable. Safe to call more than once. */
@@ -90,13 +92,13 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
   });
   const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
-  const webhook = openWebhook(settings, telemetry);
+  const receivers = new Receivers({ settings, store: records, audit, telemetry });
   const requests = new AccessRequestService({
     store: records,
     activePolicy,
     audit,
     listAgents: options.listAgents,
-    announce: (kind, request) => webhook?.send(kind, request),
+    announce: (kind, request) => receivers.announceRequest(kind, request),
   });
   const factors = new FactorStore({ store: records, users, audit, now });
   const stopGuard = guardPasswords({ mirror: records.mirror, users, factors, activePolicy });
@@ -115,11 +117,8 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     passwords,
     policies,
     activePolicy,
-    async check() {
-      await webhook?.check().catch((error: unknown) => {
-        throw new OperatingError(errorMessage(error), { cause: error });
-      });
-    },
+    receivers,
+    check: () => checkWebhookFiles(settings),
     start() {
       if (first !== undefined) void storeInitialPolicy(policies, first, telemetry, closed.signal);
     },
@@ -128,7 +127,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
       stopGuard();
       directory.close();
       requests.close();
-      webhook?.close();
+      receivers.close();
       activePolicy.close();
     },
   };
@@ -145,10 +144,11 @@ function warnOfNameReuse(
   if (warnings.length > 0 && listPastLoginNames(mirror).includes(name)) warn(warnings.join('; '));
 }
 
-function openWebhook({ accessRequests, root }: RegistrySettings, { log }: Telemetry): AccessWebhook | undefined {
-  const onFailure = (failure: Record<string, string>): void => log.warn(EVENT.accessWebhookFailed, failure);
-  const webUrl = accessRequests?.webhook?.webUrl ?? (root && `https://${root}`);
-  return accessRequests?.webhook && new AccessWebhook({ ...accessRequests.webhook, webUrl, onFailure });
+async function checkWebhookFiles({ accessRequests }: RegistrySettings): Promise<void> {
+  if (accessRequests?.webhook === undefined) return;
+  await readSecretFiles(accessRequests.webhook).catch((error: unknown) => {
+    throw new OperatingError(errorMessage(error), { cause: error });
+  });
 }
 
 function readInitialPolicy(file: string): string {

@@ -79,6 +79,7 @@ export class RegistryMaintenance {
   warnings(): Problem[] {
     return this.#monitor.failedMembers.map((address) => ({
       component: 'membership',
+      subject: address,
       detail: `the etcd member at ${address} does not serve requests; check it with etcdctl endpoint health, or remove it from store.endpoints`,
     }));
   }

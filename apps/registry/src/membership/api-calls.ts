@@ -1,7 +1,7 @@
 /**
  * Passes requests for live state on to root proxies, so that the registry's address serves the whole JSON API. A call
  * travels in a session that the root proxy opened, and names the user without any credential. The answer is not
- * trusted, so it is never parsed. See docs/internals/decisions/one-api.md.
+ * trusted, so it is passed on without being parsed. See docs/internals/decisions/one-api.md.
  */
 import { randomUUID } from 'node:crypto';
 import { CountQuota } from '@xylem/base';
@@ -28,6 +28,10 @@ export class RootProxyApiCalls {
   readonly #sessions = new Set<AnsweringSession>();
   readonly #waiting = new Map<string, { session: AnsweringSession; resolve: (answer?: JsonResponse) => void }>();
   readonly #perUser = new CountQuota(MAX_CALLS.perUser);
+
+  get hasRootProxy(): boolean {
+    return this.#sessions.size > 0;
+  }
 
   /** Returns the function to call when the session ends. */
   attach(session: AnsweringSession): () => void {

@@ -129,14 +129,17 @@ export class ChangeConfirmations {
     return [
       ...overdue.map(({ proxy, cause }) => ({
         component: 'confirmation',
+        subject: proxy,
         detail: `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ${remedy(proxy)}`,
       })),
       ...lost.map((proxy) => ({
         component: 'membership',
+        subject: proxy,
         detail: `root proxy ${proxy} ${CAUSES.lost}; ${remedy(proxy)}`,
       })),
       ...[...this.#clones].map(([proxy, { address }]) => ({
         component: 'membership',
+        subject: proxy,
         detail: `a second root proxy named ${proxy} runs at ${address}; stop it, or join it under a name of its own`,
       })),
     ];

@@ -95,6 +95,7 @@ function listProblems({
 function listWarnings({
   confirmations,
   maintenance,
-}: Pick<RegistryServices, 'confirmations' | 'maintenance'>): access.HealthProblem[] {
-  return [...confirmations.listWarnings(), ...maintenance.warnings()];
+  access: { receivers },
+}: Pick<RegistryServices, 'confirmations' | 'maintenance' | 'access'>): access.HealthProblem[] {
+  return [...confirmations.listWarnings(), ...maintenance.warnings(), ...receivers.listWarnings()];
 }

@@ -15,6 +15,7 @@ import { RemoteAdminServer } from './admin-listener.ts';
 import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener, USER_CONNECTION_MS } from './listener.ts';
 import type { EnrolmentListenerOptions } from './listener.ts';
+import { startNotifier } from './start-notifier.ts';
 
 const QUEUE_LIMIT_BYTES = 20 * 1024 * 1024;
 
@@ -69,7 +70,9 @@ export function openServers(
   });
   // The listener presents the replica's own certificate and picks up renewals.
   caService.onChange(() => enrolment.useTls(caService.enrolTls));
+  const notifier = startNotifier(services, dispatcher);
   const close = async (): Promise<void> => {
+    notifier.close();
     await grpc.close(0);
     await admin.close();
     http.close();

@@ -38,14 +38,7 @@ export const UPGRADE_OPERATIONS: readonly Operation<UpgradeServices>[] = [
     route: 'GET /v1/agent-upgrades',
     caller: 'auditor',
     refusal: ONLY_ADMINISTRATORS,
-    handle: async (request, context) => {
-      const own = describeOwn(context, request);
-      const missing = request.agents.filter((name) => !own.some(({ agent }) => agent === name));
-      if (missing.length === 0) return { agents: own };
-      const others = await callPeers(context.peers, UpgradePeerService.describeAgents, { agents: missing }, PEER_MS);
-      const byName = new Map(others.flatMap(({ agents }) => agents.map((entry) => [entry.agent, entry] as const)));
-      return { agents: [...own, ...byName.values()] };
-    },
+    handle: describeAgents,
   }),
   operation(UpgradeService.deliverOrder, {
     route: 'POST /v1/agent-upgrades',
@@ -78,6 +71,18 @@ export const UPGRADE_OPERATIONS: readonly Operation<UpgradeServices>[] = [
     handle: (request, context) => ({ delivered: deliverOwn(context, request) }),
   }),
 ];
+
+export async function describeAgents(
+  request: upgrade.DescribeAgentsRequest,
+  context: UpgradeServices,
+): Promise<upgrade.DescribeAgentsResponse> {
+  const own = describeOwn(context, request);
+  const missing = request.agents.filter((name) => !own.some(({ agent }) => agent === name));
+  if (missing.length === 0) return { agents: own };
+  const others = await callPeers(context.peers, UpgradePeerService.describeAgents, { agents: missing }, PEER_MS);
+  const byName = new Map(others.flatMap(({ agents }) => agents.map((entry) => [entry.agent, entry] as const)));
+  return { agents: [...own, ...byName.values()] };
+}
 
 /** Returns the newest tunnel of `leaf/agent`. An older one may belong to a process that has since been replaced. */
 function findTunnel({ leaves }: UpgradeServices, name: string): Tunnel | undefined {

@@ -109,7 +109,13 @@ export class DeploymentOverview {
     ];
   }
 
+  /** Returns the status, truncated to fit in one response. */
   async status(): Promise<access.GetStatusResponse> {
+    const whole = await this.wholeStatus();
+    return { ...whole, proxies: truncateStatuses(whole.proxies), absent: truncateAgents(whole.absent) };
+  }
+
+  async wholeStatus(): Promise<access.GetStatusResponse> {
     const { proxy, link, tunnelServer } = this.#deps;
     const [all, { answer, agents }] = await Promise.all([this.#all(), tunnelServer.inventory.describe(DESCRIBE_MS)]);
     const { state, revision } = link.status();
@@ -118,8 +124,8 @@ export class DeploymentOverview {
       registryConnected: state === 'connected',
       revision: revision ?? 0n,
       stamp: { epoch: 0n, revision: revision ?? 0n },
-      proxies: truncateStatuses(all),
-      absent: truncateAgents(absentFrom(all, agents)),
+      proxies: [...all],
+      absent: [...absentFrom(all, agents)],
       control: this.#control(answer),
       clockMs: BigInt(Date.now()),
     };

@@ -63,6 +63,7 @@ export const HTTP_REQUESTS: readonly string[] = [
   'GET /v1/audit-events',
   'GET /v1/agent-upgrades',
   'POST /v1/agent-upgrades',
+  'GET /v1/live-problems',
   'GET /',
   `GET ${SIGN_ON_CALLBACK_PATH}`,
   'GET /.well-known/jwks.json',

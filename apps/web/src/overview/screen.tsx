@@ -1,8 +1,9 @@
+import { PROBLEMS, couldNotCheck, formatNames, formatTitle, runChecks } from '@xylem/status/problems';
+import type { Finding, Problem } from '@xylem/status/problems';
 import { AccessService } from '@xylem/wire/access';
-import { AdminService } from '@xylem/wire/admin';
+import { UpgradeService } from '@xylem/wire/upgrade';
 import { useEffect, useMemo } from 'preact/hooks';
 import { accessSummary } from '../access/summary.ts';
-import { fetchApiKeys, fetchTokens, fetchUsers, fetchWaitingDevices } from '../administration/lists.ts';
 import { call } from '../calls.ts';
 import { proxyNames, sites, unresponsiveProxies } from '../live.ts';
 import { RequestFailedError } from '../session.ts';
@@ -11,60 +12,66 @@ import { Query, useRefreshing } from '../ui/query.tsx';
 import { LoadingIndicator, Screen } from '../ui/screen.tsx';
 import { Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
-import { fetchUpgradeProgress } from '../upgrades/tab.tsx';
 import { waitingDevices } from '../waiting-devices.ts';
-import * as attention from './attention.ts';
-import type { AttentionItem } from './attention.ts';
 import './overview.css';
 
 const REFRESH_MS = 30_000;
 const NOT_IMPLEMENTED = 501;
-const ORDER = { bad: 0, partly: 1, none: 2 } as const;
+const SEVERITIES = {
+  fail: { order: 0, mood: 'bad', label: 'Problem:' },
+  warn: { order: 1, mood: 'partly', label: 'Warning:' },
+  advice: { order: 2, mood: 'none', label: 'Advice:' },
+} as const;
+/** A problem with more findings than this is summarized by their names. */
+const MAX_EXPLAINED = 3;
 
-const CHECKS: Readonly<Record<string, () => Promise<readonly AttentionItem[]>>> = {
-  services: async () => attention.checkServices(await call(AccessService.getStatus, {}), Date.now()),
-  'waiting devices': async () => attention.checkDevices(await fetchWaitingDevices()),
-  upgrades: async () => attention.checkUpgrades(await fetchUpgradeProgress()),
-  'API keys': async () => attention.checkApiKeys(await fetchApiKeys(), Date.now()),
-  'the CA': async () => attention.checkAuthority(await call(AdminService.getAuthority, {})),
-  tokens: async () => attention.checkTokens(await fetchTokens()),
-  users: async () => attention.checkUsers(await fetchUsers()),
-};
+interface AttentionItem extends Pick<Problem, 'severity' | 'link'> {
+  readonly title: string;
+  readonly lines: readonly string[];
+}
 
-/** Runs every check. Those that fail become an item too, so that a failure never looks like good news. */
-async function runChecks(): Promise<readonly AttentionItem[]> {
-  const failures: { readonly what: string; readonly cause: string }[] = [];
-  const found = await Promise.all(
-    Object.entries(CHECKS).map(([what, check]) =>
-      check().catch((error: Error) => {
-        // A deployment with an external CA has no tokens, API keys or rotation.
-        if (!(error instanceof RequestFailedError && error.status === NOT_IMPLEMENTED))
-          failures.push({ what, cause: error.message });
-        return [];
-      }),
-    ),
+async function fetchItems(): Promise<readonly AttentionItem[]> {
+  const failures: Finding[] = [];
+  const findings = await runChecks('overview', {
+    status: await call(AccessService.getStatus, {}).catch((error) => void failures.push(couldNotCheck('mesh', error))),
+    describeAgents: (request) => call(UpgradeService.describeAgents, request),
+    registry: (method, request) => call(method, request),
+    isUnsupported: (error) => error instanceof RequestFailedError && error.status === NOT_IMPLEMENTED,
+  });
+  const named = [...findings, ...failures].filter(({ subjects }) => subjects.length > 0);
+  return [...Map.groupBy(named, ({ problem }) => problem)].flatMap(([id, own]) =>
+    id ? summarize(PROBLEMS[id], own) : [],
   );
-  const unchecked = Array.from(
-    Map.groupBy(failures, ({ cause }) => cause),
-    ([detail, failed]): AttentionItem => {
-      const title = `Could not check ${new Intl.ListFormat('en').format(failed.map(({ what }) => what).sort())}`;
-      return { severity: 'bad', title, detail, link: undefined };
+}
+
+function summarize(problem: Problem, findings: readonly Finding[]): AttentionItem {
+  const listNames = (some: readonly Finding[]): string[] => [...new Set(some.flatMap(({ subjects }) => subjects))];
+  const byText = Map.groupBy(findings, ({ text }) => text);
+  const lines = Array.from(
+    byText.size > MAX_EXPLAINED ? new Map([[problem.remedy, findings]]) : byText,
+    ([text, own]) => {
+      const names = formatNames(listNames(own));
+      return text.split(';')[0]?.includes(names) ? text : `${names}: ${text}`;
     },
   );
-  return [...found.flat(), ...unchecked];
+  return { ...problem, title: formatTitle(problem.title, listNames(findings).length), lines };
+}
+
+/** Waiting requests are not in the table of problems, because they differ from one viewer to the next. */
+function summarizeRequests(pending: number): readonly AttentionItem[] {
+  const title = `${formatTitle(['access request waits', 'access requests wait'], pending)} for your approval`;
+  return pending === 0 ? [] : [{ severity: 'warn', title, lines: [], link: '/access' }];
 }
 
 /** Shows administrators and auditors what needs attention. */
 export function OverviewScreen() {
-  const checks = useMemo(() => new Query(runChecks), []);
+  const checks = useMemo(() => new Query(fetchItems), []);
   useRefreshing(checks, REFRESH_MS);
   useEffect(() => void checks.refresh(), [checks]);
-  const isLoading = sites.value === undefined || checks.value.value === undefined;
-  const items = [
-    ...attention.checkRequests(accessSummary.value.pending),
-    ...attention.checkSites(sites.value ?? []),
-    ...(checks.value.value ?? []),
-  ].sort((a, b) => ORDER[a.severity] - ORDER[b.severity]);
+  const isLoading = checks.value.value === undefined;
+  const items = [...summarizeRequests(accessSummary.value.pending), ...(checks.value.value ?? [])].sort(
+    (a, b) => SEVERITIES[a.severity].order - SEVERITIES[b.severity].order,
+  );
   return (
     <Screen title="Overview">
       <Figures />
@@ -72,7 +79,7 @@ export function OverviewScreen() {
         {items.length > 0 && (
           <ul class="card attention">
             {items.map((item) => (
-              <Item key={item.title + item.detail} item={item} />
+              <Item key={item.title} item={item} />
             ))}
           </ul>
         )}
@@ -114,14 +121,14 @@ function Figures() {
   );
 }
 
-function Item({ item: { severity, title, detail, link } }: { readonly item: AttentionItem }) {
+function Item({ item: { severity, title, lines, link } }: { readonly item: AttentionItem }) {
   const content = (
     <>
-      <State mood={severity}>
-        <span class="unseen">{{ bad: 'Problem:', partly: 'Warning:', none: 'Advice:' }[severity]}</span>
+      <State mood={SEVERITIES[severity].mood}>
+        <span class="unseen">{SEVERITIES[severity].label}</span>
       </State>
       <b>{title}</b>
-      <span class="dim">{detail}</span>
+      <span class="dim">{lines.join('\n')}</span>
     </>
   );
   return (

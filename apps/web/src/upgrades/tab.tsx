@@ -1,7 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
-import { MAX_DESCRIBED_AGENTS, UpgradeService } from '@xylem/wire/upgrade';
-import type { upgrade } from '@xylem/wire/upgrade';
+import { UpgradeService } from '@xylem/wire/upgrade';
 import { call } from '../calls.ts';
 import { CommandButton } from '../commands/command-button.tsx';
 import { UPGRADE_MACHINES } from '../commands/recipes.ts';
@@ -14,8 +13,8 @@ import { Search } from '../ui/search.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
-import { summarizeUpgrades } from './progress.ts';
-import type { MachineUpgrade, UpgradeProgress } from './progress.ts';
+import { describeUpgrades } from '@xylem/status/upgrades';
+import type { MachineUpgrade, UpgradeProgress } from '@xylem/status/upgrades';
 import './upgrades.css';
 
 const REFRESH_MS = 3_000;
@@ -31,13 +30,8 @@ const STATES: Readonly<Record<MachineUpgrade['state'], readonly [Severity, strin
 export async function fetchUpgradeProgress(): Promise<UpgradeProgress> {
   const machines =
     sites.peek()?.flatMap((site) => site.machines) ?? (await call(AccessService.listMachines, {})).machines;
-  const names = machines.flatMap(({ leaf, agent, offline }) => (offline ? [] : [`${leaf}/${agent}`]));
-  const described: upgrade.ConnectedAgent[] = [];
-  for (let first = 0; first < names.length; first += MAX_DESCRIBED_AGENTS) {
-    const agents = names.slice(first, first + MAX_DESCRIBED_AGENTS);
-    described.push(...(await call(UpgradeService.describeAgents, { agents })).agents);
-  }
-  return summarizeUpgrades(described);
+  const connected = machines.filter(({ offline }) => !offline);
+  return describeUpgrades(connected, (request) => call(UpgradeService.describeAgents, request));
 }
 
 const progress = new Query(fetchUpgradeProgress);

@@ -12,7 +12,7 @@ import { QueryResult } from '../ui/query.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
-import { EXPIRY_WARNING_MS } from '../overview/attention.ts';
+import { EXPIRY_WARNING_MS } from '@xylem/status/problems';
 
 const accounts = createListQuery(fetchServiceAccounts, 'xylem service-accounts ls');
 const keys = createListQuery(fetchApiKeys, 'xylem api-keys ls');

@@ -105,6 +105,10 @@ export type AuditKind =
   | 'address.added'
   /** An administrator stopped announcing a public address. */
   | 'address.removed'
+  /** An administrator added a receiver of notifications. */
+  | 'receiver.added'
+  /** An administrator removed a receiver of notifications. */
+  | 'receiver.removed'
   /** A root CA rotation moved to another phase. */
   | 'authority.rotated'
   /** The key of a root CA was declared compromised. */

@@ -97,6 +97,11 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'access.refused': { denied: 'was not allowed to request or decide on access to' },
   'address.added': { done: 'added the address', failed: 'failed to add the address' },
   'address.removed': { done: 'removed the address', failed: 'failed to remove the address' },
+  'receiver.added': { done: 'added the notification receiver', failed: 'failed to add the notification receiver' },
+  'receiver.removed': {
+    done: 'removed the notification receiver',
+    failed: 'failed to remove the notification receiver',
+  },
   'app.pinned': { done: 'trusted the first certificate of', failed: 'failed to store the certificate of' },
   'resources.applied': { done: 'applied the files of', failed: 'failed to apply the files of' },
   'policy.set': { done: 'set the', failed: 'failed to set the' },

@@ -10,7 +10,6 @@ export { applyStatementPatch, createStatementPatch } from './statements/patch.ts
 export { loadRegistrySigningKey } from './statements/registry-key.ts';
 export type { StatementKey } from './statements/registry-key.ts';
 export {
-  DIAL_SIGNATURE_TTL_MS,
   createSignedDialRequest,
   verifyDialSignature,
   isUnsigned,
@@ -21,6 +20,7 @@ export type { SignedDialFields } from './statements/signed-dial.ts';
 export { StatementError, StatementSigner } from './statements/signer.ts';
 export {
   CLOCK_TOLERANCE_MS,
+  DIAL_SIGNATURE_TTL_MS,
   MAX_ACCESS_LIFETIME_MS,
   MAX_POLICY_LIFETIME_MS,
   MAX_SESSION_LIFETIME_MS,

@@ -2,7 +2,7 @@
  * Builds the status matrix, which shows the tunnel state between every leaf agent and every root proxy, and renders it
  * for a terminal. The CLI and the web UI both use it.
  */
-export type { OfflineEntry, NodeConflict } from './problems.ts';
+export type { OfflineEntry, NodeConflict } from './absences-and-conflicts.ts';
 export { formatApproximateDuration, formatColumns, formatSize } from './format.ts';
 export { describeIdleTraffic } from './idle-traffic.ts';
 export { buildMatrix, describeNeededProxies } from './matrix.ts';

@@ -1,8 +1,8 @@
 import { ProxyState } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
-import { findOfflineEntries, findConflicts } from './problems.ts';
-import type { OfflineEntry, NodeConflict } from './problems.ts';
+import { findOfflineEntries, findConflicts } from './absences-and-conflicts.ts';
+import type { OfflineEntry, NodeConflict } from './absences-and-conflicts.ts';
 
 /** State of the tunnel between one agent and one root proxy. */
 export type CellState =

@@ -99,7 +99,7 @@ export class Rig {
   readonly #proxies = new Map<string, { readonly component: ComponentFiles; readonly addresses: ProxyAddresses }>();
   readonly #registryAddress: string;
   #registry: PreparedRegistry | undefined;
-  readonly #replicas: RegistryAddresses[] = [];
+  readonly #replicas = new Map<string, RegistryAddresses>();
 
   private constructor(directory: string, files: CredentialFiles, user: User, registry: string, options: RigOptions) {
     this.#directory = directory;
@@ -144,13 +144,13 @@ export class Rig {
     return service;
   }
 
-  /** Starts a further registry on the same etcd cluster. Only root proxies that are first started later use it. */
+  /** Starts or restarts a further registry on the same etcd cluster. Only root proxies that are first started later use it. */
   async startReplica(id: string): Promise<Service> {
-    const addresses = { listen: await this.freeAddress(), enrol: await this.freeAddress() };
+    const addresses = this.#replicas.get(id) ?? { listen: await this.freeAddress(), enrol: await this.freeAddress() };
     const { component, ops } = await this.#prepareRegistry(id, id, addresses);
     const service = this.#start(id, 'registry', component);
     await waitReady(service, ops);
-    this.#replicas.push(addresses);
+    this.#replicas.set(id, addresses);
     return service;
   }
 
@@ -326,7 +326,7 @@ export class Rig {
     const [publicAddress = '', peer = '', ops = ''] = await Promise.all(
       [0, 0, 0].map((port) => this.#ports.address(port)),
     );
-    const registries = [this.#firstRegistry(), ...this.#replicas];
+    const registries = [this.#firstRegistry(), ...this.#replicas.values()];
     this.#write(component, {
       identity: { dir: component.path, ...(registries.length > 1 && { enrol: registries.map(({ enrol }) => enrol) }) },
       id,

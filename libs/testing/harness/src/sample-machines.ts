@@ -25,7 +25,14 @@ interface SocketRoute {
   send(message: Buffer): void;
 }
 
+interface RequestRoute {
+  fetch(): Promise<{ ok(): boolean; body(): Promise<Buffer> }>;
+  fulfill(response: { body: Buffer }): Promise<void>;
+  abort(): Promise<void>;
+}
+
 interface RoutablePage {
+  route(url: RegExp, handler: (route: RequestRoute) => Promise<void>): Promise<unknown>;
   routeWebSocket(url: RegExp, handler: (route: SocketRoute) => void): Promise<unknown>;
 }
 
@@ -40,6 +47,18 @@ export async function addSampleSites(page: RoutablePage, count: number): Promise
 /** Like `addSampleSites`, but each site is one labelled server that offers only itself. */
 export async function addSampleServers(page: RoutablePage, count: number): Promise<void> {
   await addSamples(page, count, describeServer);
+  await page.route(new RegExp(`${AccessService.getStatus.path}$`), async (route) => {
+    const response = await route.fetch().catch(() => undefined);
+    if (response?.ok() !== true) return route.abort();
+    const status = access.GetStatusResponse.decode(await response.body());
+    const { machines } = access.ListMachinesResponse.decode(encodeSamples(count, describeServer, 0));
+    for (const { leaf, agent, offline } of machines) {
+      const tunnel = access.TunnelStatus.fromPartial({ leaf, agent, state: 'claimed' });
+      if (offline) status.absent.push(access.KnownAgent.fromPartial({ leaf, agent, ...offline }));
+      else for (const { tunnels } of status.proxies) tunnels.push(tunnel);
+    }
+    await route.fulfill({ body: Buffer.from(access.GetStatusResponse.encode(status).finish()) });
+  });
 }
 
 type Describe = (index: number) => Pick<access.Machine, 'leaf' | 'agent' | 'nodes' | 'labels'>;

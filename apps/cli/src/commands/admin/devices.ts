@@ -12,6 +12,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { fetchDevices } from '../../admin/admin-lists.ts';
+import { describeDeviceNotes } from '@xylem/status/problems';
 
 interface DeviceListFlags {
   readonly pending?: boolean;
@@ -48,24 +49,11 @@ export function formatDeviceTable(devices: readonly admin.Device[]): string {
   const rows = devices.map((device) => {
     const { id, state, leaf, agent, address, token, requestedAtMs } = device;
     const age = formatApproximateDuration(Math.max(0, Date.now() - Number(requestedAtMs)));
-    return [id, state, leaf || '-', agent, address, token || '-', age, describeNotes(device)].map(escapeUnprintable);
+    return [id, state, leaf || '-', agent, address, token || '-', age, describeDeviceNotes(device)].map(
+      escapeUnprintable,
+    );
   });
   return `${formatColumns([['DEVICE', 'STATE', 'SITE', 'AGENT', 'ADDRESS', 'TOKEN', 'AGE', 'NOTES'], ...rows]).join('\n')}\n`;
-}
-
-export function describeNotes({ leaf, reflashed, nameTaken, ephemeral, returning }: admin.Device): string {
-  const notes = [
-    reflashed && 're-flashed',
-    nameTaken && 'name taken',
-    ephemeral && 'ephemeral',
-    leaf === '' && 'root proxy',
-    returning !== undefined && `returning after ${formatApproximateDuration(Number(returning.awayMs))}`,
-    returning?.superseded !== undefined && 'earlier key',
-    returning?.superseded?.unverified === true && 'UNVERIFIED',
-    returning?.superseded?.nameConnected === true && 'NAME CONNECTED',
-    returning?.keyCopied === true && 'KEY COPIED',
-  ];
-  return notes.filter((note) => note !== false).join(', ') || '-';
 }
 
 function describeDecision(

@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto';
 import { basename, dirname } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { escapeUnprintable, errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
@@ -12,7 +11,6 @@ import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { AdminFlags } from '@xylem/client/admin/admin-client';
 import { identityFiles, rootProxyRemedy, proxyTo, fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import { adminEnvironment, loadClientConfig } from '@xylem/client/profiles/config';
@@ -30,9 +28,7 @@ import { formatFinding } from '@xylem/client/terminal/finding';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { readDelegation } from '@xylem/api';
 import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
-import { diagnoseMesh } from './mesh.ts';
-import { diagnoseProduction } from './production.ts';
-import { diagnoseRegistry } from './registry.ts';
+import { diagnoseMesh, diagnoseProduction, diagnoseRegistry, mayAudit } from './deployment.ts';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { diagnoseSite } from '../site/state.ts';
 import { diagnoseAgent, probeNodes } from './agent.ts';
@@ -41,7 +37,6 @@ import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
-import { diagnoseAddresses } from './addresses.ts';
 import { hasValidLogin, preferLocalAdmin } from '../../admin/local-admin.ts';
 
 /** Warn when less than this fraction of the certificate lifetime remains. */
@@ -51,21 +46,20 @@ const SERVICE_CONFIG_FILES = new Set(['leaf-agent.yaml', 'root-proxy.yaml']);
 
 interface Answer {
   readonly status: access.GetStatusResponse;
-  /** How far the local clock is ahead of the root proxy's. */
-  readonly aheadMs: number;
+  readonly findings: readonly Finding[];
 }
 
 /**
  * Checks the identity, each configured root proxy, and then the mesh. A stage is skipped if an earlier failure makes it
- * impossible to run.
+ * impossible to run. Resolves with whether the login can go on to check a registry.
  */
-async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
+async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<boolean> {
   const tls = checkIdentity(config, now, found);
-  if (tls === undefined) return;
+  if (tls === undefined) return false;
   if (readDelegation(config.identityDir) !== undefined) {
     tls.close();
     // A delegated login may not read the deployment's status.
-    return fetchNames(config).then(
+    await fetchNames(config).then(
       ({ nodes }) =>
         found({
           state: nodes.length > 0 ? 'ok' : 'warn',
@@ -75,6 +69,7 @@ async function diagnose(config: ClientConfig, now: number, found: (finding: Find
       (error: unknown) =>
         found({ state: 'fail', what: 'nodes', text: nameProfileInRemedies(errorMessage(error), config.identityDir) }),
     );
+    return false;
   }
   const answers: Answer[] = [];
   for (const address of config.root) {
@@ -85,8 +80,11 @@ async function diagnose(config: ClientConfig, now: number, found: (finding: Find
     if (proxies.length > 1) await checkBalancer(config, address, tls, proxies, found);
   }
   const [answer] = answers;
-  if (answer !== undefined) diagnoseMesh(answer.status, answer.aheadMs, found);
   tls.close();
+  if (answer === undefined) return false;
+  const { status, findings } = answer;
+  findings.forEach(found);
+  return mayAudit(status) && status.registryConnected && status.control?.storeSilentMs === 0n;
 }
 
 function checkIdentity(
@@ -158,7 +156,6 @@ async function checkRoot(
     await channel.connect();
     const connected = performance.now() - started;
     const status = await channel.unary(AccessService.getStatus, {}, config.timeoutMs);
-    const aheadMs = Date.now() - Number(status.clockMs);
     found({
       state: 'ok',
       what,
@@ -179,7 +176,7 @@ async function checkRoot(
       });
     const choice = clientTransport()?.choice(reached);
     if (choice !== undefined) found(describeTransport(choice));
-    return { status, aheadMs };
+    return { status, findings: await diagnoseMesh(channel, config, status) };
   } catch (error) {
     if (error instanceof ConnectError)
       found({
@@ -253,13 +250,6 @@ async function checkBalancer(
   found({ state: 'warn', what, text });
 }
 
-function diagnoseServer(flags: AdminFlags, found: (finding: Finding) => void): Promise<void> {
-  return withRegistry(flags, async (registry) => {
-    await diagnoseRegistry(registry, Date.now(), found);
-    (await diagnoseAddresses(registry, flags.adminDir ?? '')).forEach(found);
-  });
-}
-
 /** Checks the services on this machine. If a service cannot be inspected, reports a finding instead of throwing. */
 async function diagnoseLocalServices(
   { servers, agents, rootProxies }: LocalServices,
@@ -271,7 +261,7 @@ async function diagnoseLocalServices(
     found({ state: 'fail', what, text: error.message });
   };
   for (const { adminDir, config } of servers) {
-    await diagnoseServer({ adminDir }, found).catch(reportAs('registry'));
+    await diagnoseRegistry({ adminDir }, found).catch(reportAs('registry'));
     if (config !== undefined) await diagnose(config, Date.now(), found);
   }
   for (const file of rootProxies) {
@@ -296,7 +286,7 @@ async function runChecks(
 ): Promise<void> {
   const admin = adminFlags(command);
   if (command.getOptionValue('production') === true) return (await diagnoseProduction(admin)).forEach(found);
-  if (admin.adminDir !== undefined) return diagnoseServer(admin, found);
+  if (admin.adminDir !== undefined) return diagnoseRegistry(admin, found);
   const local = selectLocalServices(command);
   if (local !== undefined) return diagnoseLocalServices(local, features, found);
   const config = loadDoctorConfig(connectionFlags(command));
@@ -304,24 +294,29 @@ async function runChecks(
   const { adminDir } = adminEnvironment();
   if (adminDir === config.identityDir)
     return diagnoseLocalServices({ servers: [{ adminDir, config }], agents: [], rootProxies: [] }, features, found);
-  await diagnose(config, Date.now(), found);
+  const canAskRegistry = await diagnose(config, Date.now(), found);
   for (const { diagnoseClient } of features) for (const finding of (await diagnoseClient?.()) ?? []) found(finding);
-  await warnOfLocalServer(admin, found);
+  await addRegistryWarnings(admin, canAskRegistry, found);
 }
 
 /**
- * On a server of the login's deployment, adds what only the registry knows, such as how to get a machine back. These
- * are warnings, because the exit status describes the login.
+ * Adds what only the registry knows, such as how to get a machine back, for an administrator or on a server of the
+ * login's deployment. These are warnings, because the exit status describes the login.
  */
-async function warnOfLocalServer(flags: AdminFlags, found: (finding: Finding) => void): Promise<void> {
-  if (!hasValidLogin()) return;
+async function addRegistryWarnings(
+  flags: AdminFlags,
+  canUseLogin: boolean,
+  found: (finding: Finding) => void,
+): Promise<void> {
+  let adminDir: string | undefined;
   try {
-    const { adminDir } = preferLocalAdmin(flags);
-    if (adminDir === undefined) return;
-    await diagnoseServer({ adminDir }, (finding) => finding.state !== 'ok' && found({ ...finding, state: 'warn' }));
+    if (hasValidLogin()) ({ adminDir } = preferLocalAdmin(flags));
+    if (adminDir === undefined && !canUseLogin) return;
+    const route = adminDir === undefined ? { ...flags, prefersLogin: true } : { adminDir };
+    await diagnoseRegistry(route, (finding) => finding.state !== 'ok' && found({ ...finding, state: 'warn' }));
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
-    found({ state: 'warn', what: 'local registry', text: error.message });
+    found({ state: 'warn', what: adminDir === undefined ? 'administration' : 'local registry', text: error.message });
   }
 }
 
@@ -350,7 +345,7 @@ export function addDoctorCommand(program: Command, terminal: Terminal, features:
     .addOption(
       new Option(
         '--production',
-        'instead check second factors, wildcard rules, retention, backups and redundancy',
+        'check second factors, wildcard rules, retention, backups and redundancy; other problems only warn',
       ).conflicts('dir'),
     )
     .option(...JSON_OPTION)
@@ -359,7 +354,8 @@ export function addDoctorCommand(program: Command, terminal: Terminal, features:
       const findings: Finding[] = [];
       await runChecks(self, features, (finding) => {
         // On a server, both the registry and the root proxy report the registry's problems.
-        if (finding.state !== 'ok' && findings.some((each) => isDeepStrictEqual(each, finding))) return;
+        if (finding.state !== 'ok' && findings.some((each) => each.what === finding.what && each.text === finding.text))
+          return;
         findings.push(finding);
         if (json !== true) terminal.out(formatFinding(finding));
       });

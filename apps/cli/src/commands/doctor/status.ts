@@ -23,7 +23,7 @@ import { diagnoseAgent } from './agent.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
-import { findWriteFailures } from './writes.ts';
+import { findWriteFailures } from './deployment.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';

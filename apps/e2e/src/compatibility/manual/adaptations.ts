@@ -56,6 +56,7 @@ const PLACEHOLDERS: readonly (readonly [RegExp, string])[] = [
 const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'>> & { readonly add?: string }])[] = [
   // Prompts are answered with files.
   [/: xylem login(?! .*--api-key-file)/, { add: '--password-file /run/password' }],
+  [/: xylem notifications add/, { before: 'echo http://127.0.0.1:1/topic > /run/url', add: '< /run/url' }],
   [/: xylem users add (?!.*--replace --)/, { add: '--password-file /run/password' }],
   [/: xylem (?:backup|restore) /, { before: 'mkdir -p /srv/backups', add: '--passphrase-file /run/password' }],
   [/: xylem login (?:\.\.\.|.*--user root)/, { before: 'cp /var/lib/xylem/server/first-password /run/password' }],

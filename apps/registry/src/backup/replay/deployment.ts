@@ -1,4 +1,4 @@
-/** Handles the changes that the audit log cannot reproduce: addresses, pinned certificates and the CA. */
+/** Handles the changes that the audit log cannot reproduce: addresses, receivers, pinned certificates and the CA. */
 import { TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import {
@@ -9,6 +9,7 @@ import {
   retireRoot,
 } from '../../ca/retired-roots.ts';
 import { ADDRESSES_KEY, addRetiredAddress } from '../../membership/public-addresses.ts';
+import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../notifications/receiver-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -25,6 +26,10 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
         // A log cannot announce an address, but `xylem doctor` must know where machines may be waiting.
         if (!store.includes(event))
           store.put(ADDRESSES_KEY, addRetiredAddress(store.get(ADDRESSES_KEY, String), event.subject));
+        break;
+      case 'receiver.added':
+      case 'receiver.removed':
+        replayReceiver(store, event, events);
         break;
       case 'app.pinned':
         if (store.includes(event)) break;
@@ -47,6 +52,20 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
       }
     }
   }
+}
+
+/** A removed receiver must not learn of requests again. A new one is lost, because no log holds its URL. */
+function replayReceiver(store: RestoredStore, event: DeploymentEvent, all: readonly DeploymentEvent[]): void {
+  const name = event.subject;
+  const saved = store.get(RECEIVERS_PREFIX + name, decodeReceiver);
+  if (event.kind === 'receiver.removed' && saved !== undefined && saved.createdAtMs <= event.atMs) {
+    store.delete(RECEIVERS_PREFIX + name);
+    store.delete(ANNOUNCED_PREFIX + name);
+    store.withdrawn.add(`notification receiver ${name}: removed`);
+  }
+  const latest = all.findLast(({ kind, subject }) => kind.startsWith('receiver.') && subject === name);
+  if (event.kind === 'receiver.added' && saved === undefined && event === latest)
+    store.lost.push({ text: `notification receiver ${name} was added`, command: xylem('notifications', 'add', name) });
 }
 
 /** If one of the two roots of a rotation was distrusted, ends the rotation with the other. Returns the resulting CA. */

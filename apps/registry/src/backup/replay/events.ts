@@ -55,6 +55,8 @@ const TOPICS = {
   'policy.set': ['policy'],
   'address.added': ['deployment'],
   'address.removed': ['deployment'],
+  'receiver.added': ['deployment'],
+  'receiver.removed': ['deployment'],
   'app.pinned': ['deployment'],
   'authority.rotated': ['deployment'],
   'authority.distrusted': ['deployment'],

@@ -5,11 +5,6 @@ export function legacyDenialReason(detail: string): 'revoked' | 'role' {
   return detail.endsWith('was revoked') ? 'revoked' : 'role';
 }
 
-/** Returns `ControlPlane.reason` for a root proxy that leaves it empty. */
-export function legacyControlPlaneReason(detail: string): 'store-unavailable' | 'unreachable' {
-  return detail.includes('store-unavailable') ? 'store-unavailable' : 'unreachable';
-}
-
 /** Returns the reason of a root proxy's PERMISSION_DENIED status that has no `xylem-reason` trailer. */
 export function legacyRootProxyReason(detail: string): 'revoked' | 'role' {
   return detail.startsWith('only administrators') ? 'role' : 'revoked';

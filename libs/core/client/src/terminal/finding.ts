@@ -3,6 +3,8 @@ export interface Finding {
   readonly state: 'ok' | 'warn' | 'fail';
   readonly what: string;
   readonly text: string;
+  /** The ID in the table of problems, if this is a problem of the deployment. */
+  readonly problem?: string;
 }
 
 export function formatFinding({ state, what, text }: Finding): string {

@@ -17,4 +17,5 @@ export const ROOT_PROXY_ROUTES: readonly JsonRoute[] = [
   { route: 'GET /v1/audit-events', path: `${ACCESS}/SearchAudit` },
   { route: 'GET /v1/agent-upgrades', path: `${UPGRADE}/DescribeAgents` },
   { route: 'POST /v1/agent-upgrades', path: `${UPGRADE}/DeliverOrder` },
+  { route: 'GET /v1/live-problems', path: `${ACCESS}/CheckLiveState` },
 ];

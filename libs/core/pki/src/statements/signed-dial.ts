@@ -17,8 +17,6 @@ export interface SignedDialFields extends Target {
   readonly resumes?: ResumedDial | undefined;
 }
 
-/** How long a dial signature is valid. Verifiers also allow CLOCK_TOLERANCE_MS of skew in each direction. */
-export const DIAL_SIGNATURE_TTL_MS = 30_000;
 const NONCE_BYTES = 16;
 /** Nonces are generated in batches, because the cost of `randomBytes` is almost all per call. */
 const NONCES_PER_BATCH = 64;

@@ -29,6 +29,8 @@ export const MAX_ACCESS_LIFETIME_MS = 30 * 24 * 3_600_000;
  * have inaccurate clocks; larger skew is reported as an error. Replays within this window are detected separately.
  */
 export const CLOCK_TOLERANCE_MS = 60_000;
+/** How long a dial signature is valid. Verifiers also allow CLOCK_TOLERANCE_MS of skew in each direction. */
+export const DIAL_SIGNATURE_TTL_MS = 30_000;
 /** Maximum length of a statement, chosen to fit in one 128 KiB control message. */
 export const MAX_STATEMENT_CHARACTERS = 120 * 1_024;
 

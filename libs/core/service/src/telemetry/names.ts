@@ -681,6 +681,8 @@ export const EVENT = {
   accessHistoryFailed: 'access.history_failed',
   /** The registry gave up delivering an access request event to the webhook. */
   accessWebhookFailed: 'access.webhook_failed',
+  /** The registry could not check for problems, or could not deliver a message to a receiver. */
+  notificationFailed: 'notification.failed',
   /** The registry rejected a root proxy's session. */
   sessionRefused: 'session.refused',
   /** A session between a root proxy and a registry closed. */

@@ -293,6 +293,8 @@ export interface HealthProblem {
   component: string;
   /** One line with the cause and the remedy. */
   detail: string;
+  /** The name of what has the problem, unless that is the reporting service itself. */
+  subject?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -656,6 +658,27 @@ export interface SearchAuditResponse {
   sinceMs: bigint;
   /** Services that have no audit file or did not respond, each with the reason. */
   silent: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CheckLiveStateRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CheckLiveStateResponse {
+  problems: LiveProblem[];
+  /** The IDs of the problems whose list may be incomplete, because it is too long or a service did not respond. */
+  incomplete: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface LiveProblem {
+  /** The kind of problem, such as `machine-offline`. */
+  problem: string;
+  /** The name of what has the problem. */
+  subject: string;
+  /** The cause and the remedy. Empty in the later entries of a long list. */
+  text: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3195,7 +3218,7 @@ export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
 };
 
 function createBaseHealthProblem(): HealthProblem {
-  return { component: "", detail: "", _unknownFields: {} };
+  return { component: "", detail: "", subject: undefined, _unknownFields: {} };
 }
 
 export const HealthProblem: MessageFns<HealthProblem> = {
@@ -3205,6 +3228,9 @@ export const HealthProblem: MessageFns<HealthProblem> = {
     }
     if (message.detail !== "") {
       writer.uint32(18).string(message.detail);
+    }
+    if (message.subject !== undefined) {
+      writer.uint32(26).string(message.subject);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3246,6 +3272,14 @@ export const HealthProblem: MessageFns<HealthProblem> = {
             message.detail = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3273,6 +3307,7 @@ export const HealthProblem: MessageFns<HealthProblem> = {
     const message = createBaseHealthProblem();
     message.component = object.component ?? "";
     message.detail = object.detail ?? "";
+    message.subject = object.subject ?? undefined;
     return message;
   },
 };
@@ -6498,6 +6533,243 @@ export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
   },
 };
 
+function createBaseCheckLiveStateRequest(): CheckLiveStateRequest {
+  return { _unknownFields: {} };
+}
+
+export const CheckLiveStateRequest: MessageFns<CheckLiveStateRequest> = {
+  encode(message: CheckLiveStateRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckLiveStateRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckLiveStateRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CheckLiveStateRequest>, I>>(base?: I): CheckLiveStateRequest {
+    return CheckLiveStateRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CheckLiveStateRequest>, I>>(_: I): CheckLiveStateRequest {
+    const message = createBaseCheckLiveStateRequest();
+    return message;
+  },
+};
+
+function createBaseCheckLiveStateResponse(): CheckLiveStateResponse {
+  return { problems: [], incomplete: [], _unknownFields: {} };
+}
+
+export const CheckLiveStateResponse: MessageFns<CheckLiveStateResponse> = {
+  encode(message: CheckLiveStateResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.problems) {
+      LiveProblem.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.incomplete) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckLiveStateResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckLiveStateResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.problems.push(LiveProblem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.incomplete.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CheckLiveStateResponse>, I>>(base?: I): CheckLiveStateResponse {
+    return CheckLiveStateResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CheckLiveStateResponse>, I>>(object: I): CheckLiveStateResponse {
+    const message = createBaseCheckLiveStateResponse();
+    message.problems = object.problems?.map((e) => LiveProblem.fromPartial(e)) || [];
+    message.incomplete = object.incomplete?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseLiveProblem(): LiveProblem {
+  return { problem: "", subject: "", text: "", _unknownFields: {} };
+}
+
+export const LiveProblem: MessageFns<LiveProblem> = {
+  encode(message: LiveProblem, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.problem !== "") {
+      writer.uint32(10).string(message.problem);
+    }
+    if (message.subject !== "") {
+      writer.uint32(18).string(message.subject);
+    }
+    if (message.text !== "") {
+      writer.uint32(26).string(message.text);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LiveProblem {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLiveProblem();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<LiveProblem>, I>>(base?: I): LiveProblem {
+    return LiveProblem.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<LiveProblem>, I>>(object: I): LiveProblem {
+    const message = createBaseLiveProblem();
+    message.problem = object.problem ?? "";
+    message.subject = object.subject ?? "";
+    message.text = object.text ?? "";
+    return message;
+  },
+};
+
 /** Served by root proxies to users and their tools. */
 export type AccessServiceService = typeof AccessServiceService;
 export const AccessServiceService = {
@@ -6543,6 +6815,18 @@ export const AccessServiceService = {
     requestDeserialize: (value: Buffer): GetStatusRequest => GetStatusRequest.decode(value),
     responseSerialize: (value: GetStatusResponse): Buffer => Buffer.from(GetStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetStatusResponse => GetStatusResponse.decode(value),
+  },
+  /** Runs the checks of live state for which notifications are sent, such as offline machines and failed upgrades. */
+  checkLiveState: {
+    path: "/xylem.access.v1.AccessService/CheckLiveState" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CheckLiveStateRequest): Buffer =>
+      Buffer.from(CheckLiveStateRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CheckLiveStateRequest => CheckLiveStateRequest.decode(value),
+    responseSerialize: (value: CheckLiveStateResponse): Buffer =>
+      Buffer.from(CheckLiveStateResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CheckLiveStateResponse => CheckLiveStateResponse.decode(value),
   },
   /**
    * Lists the machines that run agents, online or not, with the nodes that the caller may dial. Unlike GetStatus, the response
@@ -6627,6 +6911,8 @@ export interface AccessServiceServer extends UntypedServiceImplementation {
   findPath: handleUnaryCall<FindPathRequest, FindPathResponse>;
   /** Returns the state of the deployment, as seen by this root proxy and its peers. */
   getStatus: handleUnaryCall<GetStatusRequest, GetStatusResponse>;
+  /** Runs the checks of live state for which notifications are sent, such as offline machines and failed upgrades. */
+  checkLiveState: handleUnaryCall<CheckLiveStateRequest, CheckLiveStateResponse>;
   /**
    * Lists the machines that run agents, online or not, with the nodes that the caller may dial. Unlike GetStatus, the response
    * does not grow with the number of root proxies.

@@ -1273,6 +1273,78 @@ export interface GetHealthResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface Receiver {
+  name: string;
+  /** One of `slack`, `teams`, `discord`, `google-chat` or `ntfy`. */
+  format: string;
+  /** `problems`, `requests`, or empty for both. */
+  only: string;
+  createdBy: string;
+  createdAtMs: bigint;
+  /** Why the latest message was not delivered. Empty if it was. */
+  failure: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddReceiverRequest {
+  name: string;
+  /** An HTTPS URL, or an HTTP URL on the registry's loopback interface. */
+  url: string;
+  /** As in Receiver. If it is empty, the URL's host decides, and the default is `slack`. */
+  format: string;
+  /** As in Receiver. */
+  only: string;
+  /** The key that signs each payload or, for `ntfy`, an access token. May be empty. */
+  secret: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddReceiverResponse {
+  receiver?: Receiver | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListReceiversRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListReceiversResponse {
+  receivers: Receiver[];
+  /** The token for the next page; empty on the last page. */
+  nextPageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveReceiverRequest {
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveReceiverResponse {
+  /** False if there was no such receiver. */
+  removed: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface TestReceiverRequest {
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface TestReceiverResponse {
+  /** False if there is no such receiver. */
+  found: boolean;
+  /** Why the message was not delivered. Empty if it was. */
+  failure: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 function createBaseAddTokenRequest(): AddTokenRequest {
   return {
     role: 0,
@@ -13122,6 +13194,796 @@ export const GetHealthResponse: MessageFns<GetHealthResponse> = {
   },
 };
 
+function createBaseReceiver(): Receiver {
+  return { name: "", format: "", only: "", createdBy: "", createdAtMs: 0n, failure: "", _unknownFields: {} };
+}
+
+export const Receiver: MessageFns<Receiver> = {
+  encode(message: Receiver, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.format !== "") {
+      writer.uint32(18).string(message.format);
+    }
+    if (message.only !== "") {
+      writer.uint32(26).string(message.only);
+    }
+    if (message.createdBy !== "") {
+      writer.uint32(34).string(message.createdBy);
+    }
+    if (message.createdAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.createdAtMs) !== message.createdAtMs) {
+        throw new globalThis.Error("value provided for field message.createdAtMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.createdAtMs);
+    }
+    if (message.failure !== "") {
+      writer.uint32(50).string(message.failure);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Receiver {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReceiver();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.format = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.only = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.createdBy = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.createdAtMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.failure = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Receiver>, I>>(base?: I): Receiver {
+    return Receiver.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Receiver>, I>>(object: I): Receiver {
+    const message = createBaseReceiver();
+    message.name = object.name ?? "";
+    message.format = object.format ?? "";
+    message.only = object.only ?? "";
+    message.createdBy = object.createdBy ?? "";
+    message.createdAtMs = (object.createdAtMs !== undefined && object.createdAtMs !== null)
+      ? BigInt(object.createdAtMs)
+      : 0n;
+    message.failure = object.failure ?? "";
+    return message;
+  },
+};
+
+function createBaseAddReceiverRequest(): AddReceiverRequest {
+  return { name: "", url: "", format: "", only: "", secret: "", _unknownFields: {} };
+}
+
+export const AddReceiverRequest: MessageFns<AddReceiverRequest> = {
+  encode(message: AddReceiverRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.url !== "") {
+      writer.uint32(18).string(message.url);
+    }
+    if (message.format !== "") {
+      writer.uint32(26).string(message.format);
+    }
+    if (message.only !== "") {
+      writer.uint32(34).string(message.only);
+    }
+    if (message.secret !== "") {
+      writer.uint32(42).string(message.secret);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddReceiverRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddReceiverRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.format = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.only = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddReceiverRequest>, I>>(base?: I): AddReceiverRequest {
+    return AddReceiverRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddReceiverRequest>, I>>(object: I): AddReceiverRequest {
+    const message = createBaseAddReceiverRequest();
+    message.name = object.name ?? "";
+    message.url = object.url ?? "";
+    message.format = object.format ?? "";
+    message.only = object.only ?? "";
+    message.secret = object.secret ?? "";
+    return message;
+  },
+};
+
+function createBaseAddReceiverResponse(): AddReceiverResponse {
+  return { receiver: undefined, _unknownFields: {} };
+}
+
+export const AddReceiverResponse: MessageFns<AddReceiverResponse> = {
+  encode(message: AddReceiverResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.receiver !== undefined) {
+      Receiver.encode(message.receiver, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddReceiverResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddReceiverResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.receiver = Receiver.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddReceiverResponse>, I>>(base?: I): AddReceiverResponse {
+    return AddReceiverResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddReceiverResponse>, I>>(object: I): AddReceiverResponse {
+    const message = createBaseAddReceiverResponse();
+    message.receiver = (object.receiver !== undefined && object.receiver !== null)
+      ? Receiver.fromPartial(object.receiver)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseListReceiversRequest(): ListReceiversRequest {
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
+}
+
+export const ListReceiversRequest: MessageFns<ListReceiversRequest> = {
+  encode(message: ListReceiversRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReceiversRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReceiversRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListReceiversRequest>, I>>(base?: I): ListReceiversRequest {
+    return ListReceiversRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListReceiversRequest>, I>>(object: I): ListReceiversRequest {
+    const message = createBaseListReceiversRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
+    return message;
+  },
+};
+
+function createBaseListReceiversResponse(): ListReceiversResponse {
+  return { receivers: [], nextPageToken: "", _unknownFields: {} };
+}
+
+export const ListReceiversResponse: MessageFns<ListReceiversResponse> = {
+  encode(message: ListReceiversResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.receivers) {
+      Receiver.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListReceiversResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListReceiversResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.receivers.push(Receiver.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListReceiversResponse>, I>>(base?: I): ListReceiversResponse {
+    return ListReceiversResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListReceiversResponse>, I>>(object: I): ListReceiversResponse {
+    const message = createBaseListReceiversResponse();
+    message.receivers = object.receivers?.map((e) => Receiver.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveReceiverRequest(): RemoveReceiverRequest {
+  return { name: "", _unknownFields: {} };
+}
+
+export const RemoveReceiverRequest: MessageFns<RemoveReceiverRequest> = {
+  encode(message: RemoveReceiverRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveReceiverRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveReceiverRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveReceiverRequest>, I>>(base?: I): RemoveReceiverRequest {
+    return RemoveReceiverRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveReceiverRequest>, I>>(object: I): RemoveReceiverRequest {
+    const message = createBaseRemoveReceiverRequest();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveReceiverResponse(): RemoveReceiverResponse {
+  return { removed: false, _unknownFields: {} };
+}
+
+export const RemoveReceiverResponse: MessageFns<RemoveReceiverResponse> = {
+  encode(message: RemoveReceiverResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.removed !== false) {
+      writer.uint32(8).bool(message.removed);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveReceiverResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveReceiverResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.removed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveReceiverResponse>, I>>(base?: I): RemoveReceiverResponse {
+    return RemoveReceiverResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveReceiverResponse>, I>>(object: I): RemoveReceiverResponse {
+    const message = createBaseRemoveReceiverResponse();
+    message.removed = object.removed ?? false;
+    return message;
+  },
+};
+
+function createBaseTestReceiverRequest(): TestReceiverRequest {
+  return { name: "", _unknownFields: {} };
+}
+
+export const TestReceiverRequest: MessageFns<TestReceiverRequest> = {
+  encode(message: TestReceiverRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TestReceiverRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTestReceiverRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<TestReceiverRequest>, I>>(base?: I): TestReceiverRequest {
+    return TestReceiverRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<TestReceiverRequest>, I>>(object: I): TestReceiverRequest {
+    const message = createBaseTestReceiverRequest();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseTestReceiverResponse(): TestReceiverResponse {
+  return { found: false, failure: "", _unknownFields: {} };
+}
+
+export const TestReceiverResponse: MessageFns<TestReceiverResponse> = {
+  encode(message: TestReceiverResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.found !== false) {
+      writer.uint32(8).bool(message.found);
+    }
+    if (message.failure !== "") {
+      writer.uint32(18).string(message.failure);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TestReceiverResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTestReceiverResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.found = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.failure = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<TestReceiverResponse>, I>>(base?: I): TestReceiverResponse {
+    return TestReceiverResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<TestReceiverResponse>, I>>(object: I): TestReceiverResponse {
+    const message = createBaseTestReceiverResponse();
+    message.found = object.found ?? false;
+    message.failure = object.failure ?? "";
+    return message;
+  },
+};
+
 /**
  * Served by registries to administrators: the registry's local administrator, whose credentials are in its data directory and
  * readable only by its system user, and the users that the policy lists under `admins`.
@@ -13487,6 +14349,50 @@ export const AdminServiceService = {
       Buffer.from(RemoveAddressResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveAddressResponse => RemoveAddressResponse.decode(value),
   },
+  /** Adds a webhook that receives notifications. Its URL and secret are never returned. */
+  addReceiver: {
+    path: "/xylem.admin.v1.AdminService/AddReceiver" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AddReceiverRequest): Buffer => Buffer.from(AddReceiverRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AddReceiverRequest => AddReceiverRequest.decode(value),
+    responseSerialize: (value: AddReceiverResponse): Buffer => Buffer.from(AddReceiverResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AddReceiverResponse => AddReceiverResponse.decode(value),
+  },
+  /** Lists the receivers of notifications by name. */
+  listReceivers: {
+    path: "/xylem.admin.v1.AdminService/ListReceivers" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListReceiversRequest): Buffer => Buffer.from(ListReceiversRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListReceiversRequest => ListReceiversRequest.decode(value),
+    responseSerialize: (value: ListReceiversResponse): Buffer =>
+      Buffer.from(ListReceiversResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListReceiversResponse => ListReceiversResponse.decode(value),
+  },
+  /** Removes a receiver of notifications. */
+  removeReceiver: {
+    path: "/xylem.admin.v1.AdminService/RemoveReceiver" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveReceiverRequest): Buffer =>
+      Buffer.from(RemoveReceiverRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveReceiverRequest => RemoveReceiverRequest.decode(value),
+    responseSerialize: (value: RemoveReceiverResponse): Buffer =>
+      Buffer.from(RemoveReceiverResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveReceiverResponse => RemoveReceiverResponse.decode(value),
+  },
+  /** Sends a test message to a receiver, and waits up to 5 seconds for its answer. */
+  testReceiver: {
+    path: "/xylem.admin.v1.AdminService/TestReceiver" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: TestReceiverRequest): Buffer => Buffer.from(TestReceiverRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): TestReceiverRequest => TestReceiverRequest.decode(value),
+    responseSerialize: (value: TestReceiverResponse): Buffer =>
+      Buffer.from(TestReceiverResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): TestReceiverResponse => TestReceiverResponse.decode(value),
+  },
   /** Lists the agents that have joined and are not revoked, sorted by leaf cluster. */
   listAgents: {
     path: "/xylem.admin.v1.AdminService/ListAgents" as const,
@@ -13674,6 +14580,14 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   addAddress: handleUnaryCall<AddAddressRequest, AddAddressResponse>;
   /** Stops announcing an address. Agents that use it keep it until another one has worked. */
   removeAddress: handleUnaryCall<RemoveAddressRequest, RemoveAddressResponse>;
+  /** Adds a webhook that receives notifications. Its URL and secret are never returned. */
+  addReceiver: handleUnaryCall<AddReceiverRequest, AddReceiverResponse>;
+  /** Lists the receivers of notifications by name. */
+  listReceivers: handleUnaryCall<ListReceiversRequest, ListReceiversResponse>;
+  /** Removes a receiver of notifications. */
+  removeReceiver: handleUnaryCall<RemoveReceiverRequest, RemoveReceiverResponse>;
+  /** Sends a test message to a receiver, and waits up to 5 seconds for its answer. */
+  testReceiver: handleUnaryCall<TestReceiverRequest, TestReceiverResponse>;
   /** Lists the agents that have joined and are not revoked, sorted by leaf cluster. */
   listAgents: handleUnaryCall<ListAgentsRequest, ListAgentsResponse>;
   /**

@@ -25,5 +25,5 @@ test('reports a missing certificate and the time of the next attempt', () => {
   const failures = [{ name: '', detail: 'no route', retryAtMs: BigInt(NOW + 900_000) }];
   const [missing, failure] = checkWebCertificate({ notBeforeMs: 0n, notAfterMs: 0n, failures }, NOW);
   assert.match(missing?.text ?? '', /^not issued yet/);
-  assert.equal(failure?.text, 'the ACME order failed: no route; next attempt in 15 min');
+  assert.match(failure.text, /^the ACME order failed: no route; next attempt in 15 min; check /);
 });

@@ -1,6 +1,16 @@
-import { readableFile } from '@xylem/service';
+import { durationMs, readableFile } from '@xylem/service';
 import * as z from 'zod';
 import { isSafeUrl } from './oidc-settings.ts';
+
+export const WEBHOOK_FORMATS = ['slack', 'teams', 'discord', 'google-chat', 'ntfy'] as const;
+
+export type WebhookFormat = (typeof WEBHOOK_FORMATS)[number];
+
+const webUrl = z
+  .string()
+  .refine(isSafeUrl, 'use a URL such as https://xylem.example.com, or http:// for localhost')
+  .optional()
+  .describe('address of the web UI, for links; default: https://<root>');
 
 const webhook = z
   .strictObject({
@@ -11,14 +21,10 @@ const webhook = z
         'file with the key that signs each payload (HMAC-SHA256), mode 0600; without it, payloads are not signed',
       ),
     format: z
-      .enum(['slack', 'teams', 'discord', 'google-chat'])
+      .enum(WEBHOOK_FORMATS)
       .optional()
       .describe('payload format; default: slack, which also has the fields for your own receiver'),
-    webUrl: z
-      .string()
-      .refine(isSafeUrl, 'use a URL such as https://xylem.example.com, or http:// for localhost')
-      .optional()
-      .describe('address of the web UI, for links to requests; default: https://<root>'),
+    webUrl,
   })
   .describe('Webhook that announces access requests, decisions and expiries');
 
@@ -26,3 +32,11 @@ const webhook = z
 export const accessRequestKeys = z.strictObject({ webhook: webhook.optional() });
 
 export type AccessWebhookSettings = z.output<typeof webhook>;
+
+/** The `notifications` section of a registry's configuration. */
+export const notificationKeys = z.strictObject({
+  intervalMs: durationMs({ min: 100, max: 3_600_000 })
+    .optional()
+    .describe('time between checks for problems, to which all delays of notifications are proportional; default: 30 s'),
+  webUrl,
+});

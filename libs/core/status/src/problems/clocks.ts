@@ -1,7 +1,8 @@
-import { escapeUnprintable } from '@xylem/base';
-import { formatApproximateDuration } from '@xylem/status';
-import { CLOCK_TOLERANCE_MS, DIAL_SIGNATURE_TTL_MS } from '@xylem/pki/statements';
+import { CLOCK_TOLERANCE_MS, DIAL_SIGNATURE_TTL_MS } from '@xylem/pki/statement-types';
 import type { access } from '@xylem/wire/access';
+import { formatApproximateDuration } from '../format.ts';
+import { formatNames, found, passed } from './finding.ts';
+import type { Finding } from './finding.ts';
 
 type Role = 'client' | 'registry' | 'proxy' | 'agent';
 
@@ -12,12 +13,6 @@ interface Clock {
   readonly aheadMs: number;
   /** Time since the offset was measured. */
   readonly ageMs: number;
-}
-
-interface ClockFinding {
-  readonly state: 'ok' | 'warn' | 'fail';
-  readonly what: string;
-  readonly text: string;
 }
 
 /** The maximum clock skew between the signer of a timestamp and its verifier. */
@@ -55,22 +50,26 @@ const WARNING_MS = 10_000;
  */
 const FRESH_MS = 120_000;
 const MAX_LINES = 10;
-const REMEDY = 'synchronize the clocks with NTP';
 
 /**
  * Compares the clocks pairwise against the tolerances that the services enforce.
  *
  * @param clientAheadMs This machine's clock relative to the root proxy that answered.
  */
-export function checkClocks(status: access.GetStatusResponse, clientAheadMs: number): readonly ClockFinding[] {
+export function checkClocks(status: access.GetStatusResponse, clientAheadMs?: number): readonly Finding[] {
   if (status.clockMs === 0n) return [];
   const clocks = clocksOf(status, clientAheadMs);
   const failures = violations(clocks);
   const findings = failures.length > 0 ? failures : drifts(clocks, status.answeredBy);
   if (findings.length > MAX_LINES) {
-    const state = failures.length > 0 ? 'fail' : 'warn';
-    const text = `${findings.length - MAX_LINES} more differences are not listed`;
-    return [...findings.slice(0, MAX_LINES), { state, what: 'clocks', text }];
+    const cause = `${findings.length - MAX_LINES} more differences are not listed`;
+    const rest = found(failures.length > 0 ? 'clock-wrong' : 'clock-drift', {
+      what: 'clocks',
+      cause,
+      remedy: '',
+      subjects: [],
+    });
+    return [...findings.slice(0, MAX_LINES), rest];
   }
   if (findings.length > 0) return findings;
   const fresh = clocks.filter(({ ageMs }) => ageMs <= FRESH_MS);
@@ -80,17 +79,16 @@ export function checkClocks(status: access.GetStatusResponse, clientAheadMs: num
     ...status.absent.map(({ leaf, agent }) => `agent ${leaf}/${agent} (not connected)`),
     ...clocks.filter(({ ageMs }) => ageMs > FRESH_MS).map(nameOf),
   ];
-  const more = unchecked.length > MAX_LINES ? ` and ${unchecked.length - MAX_LINES} more` : '';
-  const rest = unchecked.length === 0 ? '' : `; not checked: ${unchecked.slice(0, MAX_LINES).join(', ')}${more}`;
-  return [{ state: 'ok', what: 'clocks', text: escapeUnprintable(`${fresh.length} agree within 10 s${rest}`) }];
+  const rest = unchecked.length === 0 ? '' : `; not checked: ${formatNames(unchecked, MAX_LINES)}`;
+  return [passed('clocks', `${fresh.length} agree within 10 s${rest}`)];
 }
 
-function clocksOf({ answeredBy, proxies, control, clockMs }: access.GetStatusResponse, clientMs: number): Clock[] {
+function clocksOf({ answeredBy, proxies, control, clockMs }: access.GetStatusResponse, clientMs?: number): Clock[] {
   const clocks = new Map<string, Clock>();
   const add = (name: string, role: Role, aheadMs: number, ageMs = 0): void => {
     if (ageMs < (clocks.get(name)?.ageMs ?? Infinity)) clocks.set(name, { name, role, aheadMs, ageMs });
   };
-  add('this machine', 'client', clientMs);
+  if (clientMs !== undefined) add('this machine', 'client', clientMs);
   add(`root proxy ${answeredBy}`, 'proxy', 0);
   if (control !== undefined && control.registry !== '') {
     add(`registry ${control.registry}`, 'registry', Number(control.clockAheadMs));
@@ -107,18 +105,18 @@ function clocksOf({ answeredBy, proxies, control, clockMs }: access.GetStatusRes
   return [...clocks.values()];
 }
 
-function violations(clocks: readonly Clock[]): readonly ClockFinding[] {
+function violations(clocks: readonly Clock[]): readonly Finding[] {
   const withRole = (wanted: Role): readonly Clock[] => clocks.filter(({ role }) => role === wanted);
   return TOLERANCES.flatMap(({ signer, verifier, aheadMs, behindMs, effect }) => {
     // A root proxy signs only the dials that it forwards to another root proxy.
     if (signer === 'proxy' && withRole('proxy').length === 1) return [];
     return withRole(signer).flatMap((one) =>
-      withRole(verifier).flatMap((other): readonly ClockFinding[] => {
+      withRole(verifier).flatMap((other): readonly Finding[] => {
         const differenceMs = one.aheadMs - other.aheadMs;
         const limitMs = differenceMs > 0 ? aheadMs : behindMs;
         if (Math.abs(differenceMs) <= limitMs) return [];
-        const text = `${difference(one, other)} (limit: ${limitMs / 1_000} s), so ${effect}; ${REMEDY}`;
-        return [{ state: 'fail', what: 'clock', text }];
+        const cause = `${difference(one, other)} (limit: ${limitMs / 1_000} s), so ${effect}`;
+        return [found('clock-wrong', { what: 'clock', cause, subjects: [other.name] })];
       }),
     );
   });
@@ -128,7 +126,7 @@ function violations(clocks: readonly Clock[]): readonly ClockFinding[] {
  * Returns the clocks that differ from the responding root proxy's, or from the majority if that root proxy is not part of
  * it. If there are none, returns the two that are furthest apart.
  */
-function drifts(clocks: readonly Clock[], answeredBy: string): readonly ClockFinding[] {
+function drifts(clocks: readonly Clock[], answeredBy: string): readonly Finding[] {
   const own: Clock = { name: `root proxy ${answeredBy}`, role: 'proxy', aheadMs: 0, ageMs: 0 };
   const sorted = clocks.toSorted((a, b) => a.aheadMs - b.aheadMs);
   const listDiffering = (from: Clock): Clock[] =>
@@ -136,16 +134,15 @@ function drifts(clocks: readonly Clock[], answeredBy: string): readonly ClockFin
   const median = sorted[Math.floor(sorted.length / 2)] ?? own;
   const reference = [own, median].find((each) => listDiffering(each).length < clocks.length / 2) ?? own;
   const [earliest = reference, latest = reference] = [sorted[0], sorted.at(-1)];
-  const texts = listDiffering(reference).map((one) => difference(one, reference));
-  if (texts.length === 0 && latest.aheadMs - earliest.aheadMs > WARNING_MS) texts.push(difference(latest, earliest));
-  return texts.map((text) => ({ state: 'warn', what: 'clock', text: `${text}; ${REMEDY}` }));
+  const warn = (one: Clock, other: Clock): Finding =>
+    found('clock-drift', { what: 'clock', cause: difference(one, other), subjects: [one.name] });
+  const findings = listDiffering(reference).map((one) => warn(one, reference));
+  return findings.length === 0 && latest.aheadMs - earliest.aheadMs > WARNING_MS ? [warn(latest, earliest)] : findings;
 }
 
 function difference(one: Clock, other: Clock): string {
   const ms = one.aheadMs - other.aheadMs;
-  return escapeUnprintable(
-    `${nameOf(one)} is ${formatApproximateDuration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${nameOf(other)}`,
-  );
+  return `${nameOf(one)} is ${formatApproximateDuration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${nameOf(other)}`;
 }
 
 function nameOf({ name, ageMs }: Clock): string {

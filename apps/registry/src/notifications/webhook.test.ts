@@ -10,7 +10,9 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createTempDir } from '../testing/world.ts';
-import { AccessWebhook } from './request-webhook.ts';
+import { describeProblems, describeRequestEvent } from './messages.ts';
+import { encodeMessage } from './formats.ts';
+import { Webhook, readSecretFiles } from './webhook.ts';
 
 const REQUEST = {
   id: '3f9c2a71d0',
@@ -41,10 +43,13 @@ async function openWebhook(t: TestContext, listener: RequestListener, timeoutMs 
   writeFileSync(urlFile, `http://127.0.0.1:${(server.address() as AddressInfo).port}/s3cret\n`, { mode: 0o600 });
   writeFileSync(secretFile, 'signing key\n', { mode: 0o600 });
   const failures = new EventEmitter();
-  const onFailure = ({ detail }: { detail: string }): void => void failures.emit('failure', detail);
-  const webhook = new AccessWebhook({ urlFile, secretFile, onFailure, timeoutMs, retryDelaysMs: [1, 1], ...settings });
+  const readSecrets = () => readSecretFiles({ urlFile, secretFile, ...settings });
+  const sender = new Webhook({ format: 'slack', readSecrets, timeoutMs, retryDelaysMs: [1, 1], ...settings });
+  const send = (kind: string, request: object): void =>
+    void sender.send(describeRequestEvent(kind, request)).then((detail) => detail && failures.emit('failure', detail));
+  const webhook = { send, check: readSecrets };
   t.after(() => {
-    webhook.close();
+    sender.close();
     server.close().closeAllConnections();
   });
   return { webhook, server, urlFile, nextFailure: async () => (await once(failures, 'failure'))[0] };
@@ -137,4 +142,33 @@ test('errors do not reveal the URL', async (t) => {
   assert.match(await nextFailure(), /^cannot connect to the webhook(?: \([A-Z_]+\))?$/);
   writeFileSync(urlFile, 'http://hooks.example/s3cret');
   await assert.rejects(webhook.check(), ({ message }: Error) => /https:/.test(message) && !message.includes('s3cret'));
+});
+
+test('ntfy gets plain text, with the link and the token in headers', async (t) => {
+  const settings = { format: 'ntfy', webUrl: 'https://xylem.example' };
+  const { webhook, server } = await openWebhook(t, () => undefined, undefined, settings);
+  webhook.send('access.requested', REQUEST);
+  const [request] = await once(server, 'request');
+  const { authorization, 'x-click': click, 'content-type': type } = request.headers;
+  assert.deepEqual(
+    [authorization, click, type],
+    ['Bearer signing key', 'https://xylem.example/access/requests/3f9c2a71d0', 'text/plain; charset=utf-8'],
+  );
+  assert.match(await text(request), /^“alice” requests “db\.berlin” for 1h\. .*https:\u200b\/\/example/);
+});
+
+test("an agent's text stays text in a message about problems, which fits every service", () => {
+  const hostile = `\`\n@everyone <!channel> ${'語'.repeat(450)}`;
+  const kinds = ['upgrade-failed', 'machine-offline', 'backup-failed', 'acme-failed', 'unchecked', 'clock-wrong'];
+  const message = describeProblems(
+    kinds.map((problem) => ({ problem, subject: '`@here', text: hostile })),
+    [],
+  );
+  const encode = (format: string) => encodeMessage(format, message, 'https://xylem.example').body;
+  for (const format of ['slack', 'discord', 'google-chat']) {
+    const { text: shown, content } = JSON.parse(encode(format));
+    assert.doesNotMatch((shown ?? content).replaceAll(/`[^`\n]*`/g, ''), /[`@語]|channel/, format);
+  }
+  assert.ok(JSON.parse(encode('discord')).content.length <= 2_000);
+  assert.ok(Buffer.byteLength(encode('ntfy')) < 4_096);
 });

@@ -1,13 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { access } from '@xylem/wire/access';
-import type { Finding } from '@xylem/client/terminal/finding';
-import { diagnoseMesh } from './mesh.ts';
+import { checkMesh } from './mesh.ts';
 
 /** Returns the component that is blamed when the root proxy has no registry session. */
 function blamed(control: Partial<access.ControlPlane>): string | undefined {
-  const findings: Finding[] = [];
-  diagnoseMesh(access.GetStatusResponse.fromPartial({ answeredBy: 'p1', control }), 0, (each) => findings.push(each));
+  const findings = checkMesh(access.GetStatusResponse.fromPartial({ answeredBy: 'p1', control }), 0);
   return findings[0]?.what;
 }
 
@@ -23,13 +21,10 @@ test('an outage that an older root proxy reports is attributed by its text', () 
 
 test('two machines with one name fail the check even if they use different root proxies', () => {
   const failures = (...machines: readonly string[]): readonly string[] => {
-    const findings: Finding[] = [];
     const proxies = machines.map((machine) => ({
       tunnels: [{ leaf: 'berlin', agent: 'a1', state: 'claimed', nodes: [{ name: 'web', machine }] }],
     }));
-    diagnoseMesh(access.GetStatusResponse.fromPartial({ registryConnected: true, proxies }), 0, (each) =>
-      findings.push(each),
-    );
+    const findings = checkMesh(access.GetStatusResponse.fromPartial({ registryConnected: true, proxies }), 0);
     return findings.filter(({ state }) => state === 'fail').map(({ what }) => what);
   };
   assert.deepEqual(failures('one', 'one'), []);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { upgrade } from '@xylem/wire/upgrade';
-import { summarizeUpgrades } from './progress.ts';
+import { summarizeUpgrades } from './upgrades.ts';
 
 test('counts versions, newest first, and lists failed machines before the others', () => {
   const { agents } = upgrade.DescribeAgentsResponse.fromPartial({

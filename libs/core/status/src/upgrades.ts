@@ -1,5 +1,5 @@
 /** Summarizes the versions and upgrade states that agents report. */
-import { ACTIVE_UPGRADE_PHASES } from '@xylem/wire/upgrade';
+import { ACTIVE_UPGRADE_PHASES, MAX_DESCRIBED_AGENTS } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
 
 /** In the order in which machines are listed. */
@@ -29,6 +29,19 @@ function compareVersions(a: string, b: string): number {
   const [[coreOfA = ''], [coreOfB = '']] = [a.split('-'), b.split('-')];
   const isRelease = (version: string): number => Number(!version.includes('-'));
   return ORDER.compare(coreOfA, coreOfB) || isRelease(a) - isRelease(b) || ORDER.compare(a, b);
+}
+
+export type DescribeAgents = (request: upgrade.DescribeAgentsRequest) => Promise<upgrade.DescribeAgentsResponse>;
+
+export async function describeUpgrades(
+  connected: readonly Pick<MachineUpgrade, 'leaf' | 'agent'>[],
+  describe: DescribeAgents,
+): Promise<UpgradeProgress> {
+  const names = [...new Set(connected.map(({ leaf, agent }) => `${leaf}/${agent}`))];
+  const described: upgrade.ConnectedAgent[] = [];
+  for (let first = 0; first < names.length; first += MAX_DESCRIBED_AGENTS)
+    described.push(...(await describe({ agents: names.slice(first, first + MAX_DESCRIBED_AGENTS) })).agents);
+  return summarizeUpgrades(described);
 }
 
 export function summarizeUpgrades(agents: readonly upgrade.ConnectedAgent[]): UpgradeProgress {

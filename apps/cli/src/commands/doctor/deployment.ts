@@ -1,0 +1,82 @@
+/** Runs the checks of the deployment, which `@xylem/status/problems` defines, with the CLI's credentials. */
+import { escapeUnprintable } from '@xylem/base';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import type { Finding } from '@xylem/client/terminal/finding';
+import type { GrpcChannel } from '@xylem/grpc';
+import { PROBLEMS, checkRegistryHealth, checkRootProxyHealth, runChecks } from '@xylem/status/problems';
+import type { Finding as CheckResult, Sources } from '@xylem/status/problems';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import { UpgradeService } from '@xylem/wire/upgrade';
+import { resolveAccess } from '../admin/agents.ts';
+import { diagnoseAddresses } from './addresses.ts';
+
+const SEARCH_TIMEOUT_MS = 20_000;
+/** If one of these checks cannot run, the command fails with that error's exit status. */
+const ESSENTIAL_CHECKS: ReadonlySet<string> = new Set(['health', 'authority', 'identities', 'approvals']);
+
+/** Only administrators and auditors are told the retention settings. */
+export function mayAudit({ proxies }: access.GetStatusResponse): boolean {
+  return proxies.some(({ retention }) => retention !== undefined);
+}
+
+export async function diagnoseMesh(
+  channel: GrpcChannel,
+  config: ClientConfig,
+  status: access.GetStatusResponse,
+): Promise<readonly Finding[]> {
+  const clientAheadMs = Date.now() - Number(status.clockMs);
+  const sources = { status, clientAheadMs, ...(mayAudit(status) && rootProxySources(channel, config)) };
+  return (await runChecks('doctor', sources)).map(toPrintable);
+}
+
+/** Rejects with a CommandError. */
+export function diagnoseRegistry(flags: AdminFlags, found: (finding: Finding) => void): Promise<void> {
+  const { adminDir } = flags;
+  return withRegistry(flags, async (registry) => {
+    for (const result of await runChecks('doctor', registrySources(registry), adminDir ? [] : ['identities'])) {
+      if (result.error instanceof Error && ESSENTIAL_CHECKS.has(result.what)) throw result.error;
+      found(toPrintable(result));
+    }
+    if (adminDir !== undefined) (await diagnoseAddresses(registry, adminDir)).forEach(found);
+  });
+}
+
+/** Needs an administrator or an auditor. Rejects with a CommandError. */
+export function diagnoseProduction(flags: AdminFlags): Promise<readonly Finding[]> {
+  const { admin, root } = resolveAccess(flags);
+  const required = Object.values(PROBLEMS).filter(({ failsProduction }) => failsProduction);
+  return withRegistry(admin, async (registry) => {
+    const results = await withRootProxy(root, async (channel) => {
+      const status = await channel.unary(AccessService.getStatus, {}, root.timeoutMs);
+      return runChecks('production', { status, ...rootProxySources(channel, root), ...registrySources(registry) });
+    });
+    for (const { what, error } of results)
+      if (error instanceof Error && required.some(({ check }) => check === what)) throw error;
+    return results.map(toPrintable);
+  });
+}
+
+/** Returns the problems that the services report about themselves. */
+export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
+  return [...(control ? checkRegistryHealth(control) : []), ...checkRootProxyHealth(proxies)].map(toPrintable);
+}
+
+function registrySources({ channel, deadlineMs }: Registry): Sources {
+  return { registry: (method, request) => channel.unary(method, request, deadlineMs), isUnsupported: isUnimplemented };
+}
+
+function rootProxySources(channel: GrpcChannel, { timeoutMs }: ClientConfig): Sources {
+  return {
+    describeAgents: (request) => channel.unary(UpgradeService.describeAgents, request, timeoutMs),
+    searchAudit: (request) => channel.unary(AccessService.searchAudit, request, SEARCH_TIMEOUT_MS),
+  };
+}
+
+function toPrintable({ state, what, text, problem }: CheckResult): Finding {
+  return { state, what: escapeUnprintable(what), text: escapeUnprintable(text), ...(problem && { problem }) };
+}

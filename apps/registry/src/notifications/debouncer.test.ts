@@ -1,0 +1,67 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ProblemDebouncer } from './debouncer.ts';
+
+const offline = (count: number, first = 0) =>
+  Array.from({ length: count }, (_, index) => ({ problem: 'machine-offline', subject: `m${first + index}`, text: '' }));
+
+/** Runs 400 checks, and returns `check:count` for each change in the number of active problems. */
+function listChanges(find: (check: number) => unknown[], { announced = [], incomplete = [] } = {}): string[] {
+  const debouncer = new ProblemDebouncer(announced);
+  const counts = Array.from({ length: 400 }, (_, check) => debouncer.update(find(check), new Set(incomplete)).length);
+  return counts.flatMap((count, check) =>
+    count === (counts[check - 1] ?? announced.length) ? [] : `${check}:${count}`,
+  );
+}
+
+test('a short outage is not reported, even if it recurs after a while', () => {
+  assert.deepEqual(
+    listChanges((check) => offline(check % 20 < 4 ? 1 : 0)),
+    [],
+  );
+});
+
+test('a thousand machines that leave and return over several checks change together', () => {
+  const count = (check: number) => Math.max(0, Math.min(1_000, 125 * (check + 1), 125 * (50 - check)));
+  assert.deepEqual(
+    listChanges((check) => offline(count(check))),
+    ['11:1000', '59:0'],
+  );
+});
+
+test('a flapping machine is reported once, until it is stable', () => {
+  assert.deepEqual(
+    listChanges((check) => offline(check < 300 ? check % 2 : 0)),
+    ['9:1', '309:0'],
+  );
+});
+
+test('a problem that returns soon after it was resolved must stay away for an hour', () => {
+  assert.deepEqual(
+    listChanges((check) => offline(check < 200 && check % 30 < 6 ? 1 : 0)),
+    ['4:1', '15:0', '34:1', '305:0'],
+  );
+});
+
+test('machines that keep leaving briefly delay the report of another only for a limited time', () => {
+  assert.deepEqual(
+    listChanges((check) => [...offline(1), ...offline(1, check + 1)]),
+    ['14:1'],
+  );
+});
+
+test('what another registry announced is not repeated, and is not resolved by an incomplete check', () => {
+  const announced = offline(2);
+  assert.deepEqual(
+    listChanges(() => offline(2), { announced }),
+    [],
+  );
+  assert.deepEqual(
+    listChanges(() => [], { announced }),
+    ['9:0'],
+  );
+  assert.deepEqual(
+    listChanges(() => [], { announced, incomplete: ['machine-offline'] }),
+    [],
+  );
+});

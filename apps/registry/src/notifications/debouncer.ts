@@ -1,0 +1,76 @@
+import type { Occurrence } from '@xylem/status/problems';
+
+/** Durations in checks, which are 30 s apart by default. */
+const START_CHECKS = 5;
+const RESOLVE_CHECKS = 10;
+/** How much longer a change waits for others of its kind that are not due yet. */
+const GROUP_CHECKS = 10;
+/** A problem that returns within this time is flapping, and must stay away for as long before it counts as resolved. */
+const FLAP_CHECKS = 120;
+/** Keeps the record of what a receiver has been told below etcd's request limit. */
+const MAX_TRACKED = 8_000;
+
+interface Tracked {
+  occurrence: Occurrence;
+  isActive: boolean;
+  isFlapping: boolean;
+  /** The number of checks that have found it, not necessarily in a row. */
+  present: number;
+  /** The number of checks since the last one that found it. */
+  absent: number;
+}
+
+export function keyOf({ problem, subject }: Occurrence): string {
+  return `${problem} ${subject}`;
+}
+
+/** Decides which problems are worth a message. It ignores short ones, and lets those of one kind start and end together. */
+export class ProblemDebouncer {
+  readonly #tracked = new Map<string, Tracked>();
+
+  /** @param announced The problems that receivers already know of. */
+  constructor(announced: readonly Occurrence[]) {
+    for (const occurrence of announced) this.#track(occurrence, true);
+  }
+
+  /**
+   * Records one check, and returns the active problems.
+   *
+   * @param incomplete The IDs of problems that the check could have missed. They do not get closer to being resolved.
+   */
+  update(found: readonly Occurrence[], incomplete: ReadonlySet<string>): Occurrence[] {
+    const current = new Map(found.map((occurrence) => [keyOf(occurrence), occurrence]));
+    for (const [key, occurrence] of current) if (!this.#tracked.has(key)) this.#track(occurrence, false);
+    for (const [key, entry] of this.#tracked) {
+      const occurrence = current.get(key);
+      if (occurrence !== undefined) Object.assign(entry, { occurrence, present: entry.present + 1, absent: 0 });
+      else if (!entry.isActive || !incomplete.has(entry.occurrence.problem)) entry.absent += 1;
+      if (entry.absent >= RESOLVE_CHECKS) entry.present = 0;
+      if (!entry.isActive && entry.absent >= (entry.isFlapping ? FLAP_CHECKS : RESOLVE_CHECKS))
+        this.#tracked.delete(key);
+    }
+    for (const group of Map.groupBy(this.#tracked.values(), ({ occurrence }) => occurrence.problem).values()) {
+      const starting = group.filter(({ isActive, absent }) => !isActive && absent === 0);
+      for (const entry of selectDue(starting, ({ present }) => present - START_CHECKS)) entry.isActive = true;
+      const ending = group.filter(({ isActive, absent }) => isActive && absent > 0);
+      const overdue = ({ absent, isFlapping }: Tracked): number => absent - (isFlapping ? FLAP_CHECKS : RESOLVE_CHECKS);
+      for (const entry of selectDue(ending, overdue)) Object.assign(entry, { isActive: false, isFlapping: true });
+    }
+    return [...this.#tracked.values()].filter(({ isActive }) => isActive).map(({ occurrence }) => occurrence);
+  }
+
+  #track(occurrence: Occurrence, isActive: boolean): void {
+    if (this.#tracked.size < MAX_TRACKED)
+      this.#tracked.set(keyOf(occurrence), { occurrence, isActive, isFlapping: false, present: 0, absent: 0 });
+  }
+}
+
+/**
+ * Returns the entries that are due, once all are or one has waited long enough for the others.
+ *
+ * @param overdue The number of checks since an entry became due, which is negative until then.
+ */
+function selectDue(entries: readonly Tracked[], overdue: (entry: Tracked) => number): readonly Tracked[] {
+  const due = entries.filter((entry) => overdue(entry) >= 0);
+  return due.length === entries.length || due.some((entry) => overdue(entry) >= GROUP_CHECKS) ? due : [];
+}

@@ -1,0 +1,171 @@
+/**
+ * Checks for problems and tells the receivers what has changed. Each registry keeps a short-lived report of its own health
+ * in the store. The registry with the oldest report runs the other checks and sends, so several registries send one message.
+ */
+import { errorMessage, findJsonExcess } from '@xylem/base';
+import type { JsonResponse } from '@xylem/grpc/json';
+import { EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import {
+  PROBLEMS,
+  checkRegistryHealth,
+  couldNotCheck,
+  isProblemId,
+  listOccurrences,
+  runChecks,
+} from '@xylem/status/problems';
+import type { Call, Occurrence, Sources } from '@xylem/status/problems';
+import { AdminService } from '@xylem/wire/admin';
+import * as z from 'zod';
+import type { RegistrySettings } from '../config.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { ProblemDebouncer, keyOf } from './debouncer.ts';
+import { describeProblems } from './messages.ts';
+import { ANNOUNCED_PREFIX } from './receiver-record.ts';
+import type { ReceiverRecord } from './receiver-record.ts';
+import type { Receivers } from './receivers.ts';
+
+interface ProblemNotifierDeps {
+  readonly settings: RegistrySettings;
+  readonly telemetry: Telemetry;
+  readonly store: RegistryStore;
+  readonly receivers: Receivers;
+  readonly sources: Sources & { readonly registry: Call };
+  /** Whether the store was rolled back, and may therefore hold receivers that were removed. */
+  readonly isRolledBack: () => boolean;
+  readonly hasRootProxy: () => boolean;
+  /** Calls CheckLiveState at a root proxy. */
+  readonly askRootProxy: () => Promise<JsonResponse>;
+}
+
+const REPORTS_PREFIX = '/xylem/notifications/reports/';
+const DEFAULT_INTERVAL_MS = 30_000;
+const MIN_REPORT_TTL_MS = 5_000;
+/** A root proxy's answer is not trusted. */
+const MAX_ANSWER = { length: 2 * 1024 * 1024, values: 50_000 } as const;
+
+/** Problems that only a later release knows are left to the registries of that release. */
+const occurrences = z
+  .array(z.object({ problem: z.string(), subject: z.string(), text: z.string().default('') }))
+  .transform((all) => all.flatMap(({ problem, ...rest }) => (isProblemId(problem) ? bound({ problem, ...rest }) : [])));
+const report = z.object({
+  registry: z.string(),
+  sinceMs: z.number(),
+  hasRootProxy: z.boolean(),
+  problems: occurrences,
+});
+const decodeLiveState = jsonDecoder(z.object({ problems: occurrences, incomplete: z.array(z.string()) }));
+
+/** Limits what is stored, and keeps a subject's name the same wherever it comes from. */
+function bound({ problem, subject, text }: Occurrence): Occurrence {
+  return { problem, subject: subject.slice(0, 127).replaceAll(/[^ -~]|["\\]/g, '?'), text: text.slice(0, 500) };
+}
+
+export class ProblemNotifier {
+  readonly #deps: ProblemNotifierDeps;
+  readonly #intervalMs: number;
+  readonly #reports: Collection<z.output<typeof report>>;
+  readonly #announced: Collection<Occurrence[]>;
+  /** The names of the receivers with a delivery in progress. */
+  readonly #busy = new Set<string>();
+  /** Present while this registry is the one that sends. */
+  #debouncer: ProblemDebouncer | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(deps: ProblemNotifierDeps) {
+    this.#deps = deps;
+    this.#intervalMs = deps.settings.notifications?.intervalMs ?? DEFAULT_INTERVAL_MS;
+    this.#reports = new Collection(deps.store, REPORTS_PREFIX, jsonDecoder(report));
+    this.#announced = new Collection(deps.store, ANNOUNCED_PREFIX, jsonDecoder(occurrences));
+    const run = async (): Promise<void> => {
+      await this.#check().catch(this.#logFailure);
+      this.#timer?.refresh();
+    };
+    this.#timer = setTimeout(() => void run(), this.#intervalMs).unref();
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  async #check(): Promise<void> {
+    const { settings, receivers, sources, isRolledBack } = this.#deps;
+    const subscribers = receivers.subscribedTo('problems');
+    const reports = subscribers.length === 0 || isRolledBack() ? [] : await this.#exchangeReports();
+    const sender = reports.find(({ hasRootProxy }) => hasRootProxy) ?? reports[0];
+    if (sender?.registry !== settings.id) {
+      this.#debouncer = undefined;
+      return;
+    }
+    this.#debouncer ??= new ProblemDebouncer((await this.#announced.list()).flat());
+    const findings = [...(await runChecks('notifications', sources, ['health']))];
+    const live = await this.#fetchLiveState().catch((error: unknown) => {
+      findings.push(couldNotCheck('mesh', error), couldNotCheck('upgrades', error));
+      return { problems: [], incomplete: [] };
+    });
+    const found = [
+      ...reports.flatMap(({ problems }) => problems),
+      ...listOccurrences(findings).map(bound),
+      ...live.problems,
+    ];
+    const incomplete = new Set<string>(live.incomplete);
+    for (const { subject } of found.filter(({ problem }) => problem === 'unchecked'))
+      for (const [id, { check }] of Object.entries(PROBLEMS)) if (check === subject) incomplete.add(id);
+    const active = this.#debouncer.update(found, incomplete);
+    for (const receiver of subscribers.filter(({ name }) => !this.#busy.has(name))) {
+      this.#busy.add(receiver.name);
+      void this.#notify(receiver, active)
+        .catch(this.#logFailure)
+        .finally(() => this.#busy.delete(receiver.name));
+    }
+  }
+
+  /** Stores this registry's report, and returns those of all running registries, oldest first. */
+  async #exchangeReports(): Promise<z.output<typeof report>[]> {
+    const { settings, sources, hasRootProxy } = this.#deps;
+    const problems = listOccurrences(checkRegistryHealth(await sources.registry(AdminService.getHealth, {})));
+    const sinceMs = (await this.#reports.find(settings.id))?.record.sinceMs ?? Date.now();
+    const own = { registry: settings.id, sinceMs, hasRootProxy: hasRootProxy(), problems };
+    await this.#reports.put(settings.id, own, Math.max(MIN_REPORT_TTL_MS, 3 * this.#intervalMs));
+    return (await this.#reports.list()).sort((a, b) => a.sinceMs - b.sinceMs);
+  }
+
+  async #fetchLiveState(): Promise<NonNullable<ReturnType<typeof decodeLiveState>>> {
+    const { hasRootProxy, askRootProxy } = this.#deps;
+    if (!hasRootProxy()) throw new Error('no root proxy is connected to a registry; start one, or upgrade it');
+    const { status, text } = await askRootProxy();
+    const isSmall = text.length <= MAX_ANSWER.length && findJsonExcess(text, MAX_ANSWER.values) === undefined;
+    const live = isSmall ? decodeLiveState(text) : undefined;
+    if (live !== undefined) return live;
+    throw new Error(
+      `a root proxy did not list its problems (HTTP ${status}); upgrade the root proxies, or see their logs`,
+    );
+  }
+
+  /** Records what the receiver knows only after it has accepted the message, so the next check repeats a failed one. */
+  async #notify(receiver: ReceiverRecord, all: readonly Occurrence[]): Promise<void> {
+    const { receivers } = this.#deps;
+    const active = all.filter(({ problem, subject }) => problem !== 'notification-failed' || subject !== receiver.name);
+    const { record: announced = [] } = await this.#announced.read(receiver.name);
+    const [started, resolved] = [subtract(active, announced), subtract(announced, active)];
+    if (started.length + resolved.length === 0) return;
+    const isDelivered = await receivers.send(receiver, describeProblems(started, resolved));
+    if (isDelivered && receivers.records.peek(receiver.name)?.createdAtMs === receiver.createdAtMs)
+      await this.#announced.put(
+        receiver.name,
+        active.map(({ problem, subject }) => ({ problem, subject, text: '' })),
+      );
+  }
+
+  readonly #logFailure = (error: unknown): void => {
+    if (this.#timer !== undefined)
+      this.#deps.telemetry.log.warn(EVENT.notificationFailed, { detail: errorMessage(error) });
+  };
+}
+
+function subtract(all: readonly Occurrence[], others: readonly Occurrence[]): readonly Occurrence[] {
+  const keys = new Set(others.map(keyOf));
+  return all.filter((occurrence) => !keys.has(keyOf(occurrence)));
+}

@@ -1,0 +1,25 @@
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import * as z from 'zod';
+import { WEBHOOK_FORMATS } from '../config/notification-settings.ts';
+import { jsonDecoder } from '../store/collection.ts';
+
+export const RECEIVERS_PREFIX = `${AUTHORITY_PREFIX}receivers/`;
+/** What each receiver has been told. It lies outside the mirrored records, because one registry at a time needs it. */
+export const ANNOUNCED_PREFIX = '/xylem/authority/notifications/announced/';
+
+const receiver = z.looseObject({
+  name: z.string(),
+  url: z.string().refine((url) => URL.canParse(url)),
+  secret: z.string(),
+  format: z.enum(WEBHOOK_FORMATS),
+  /** `problems`, `requests`, or empty for both. */
+  only: z.string(),
+  createdBy: z.string(),
+  createdAtMs: z.int(),
+  /** Why the latest message was not delivered, or empty. */
+  failure: z.string(),
+});
+
+export type ReceiverRecord = z.output<typeof receiver>;
+
+export const decodeReceiver = jsonDecoder(receiver);

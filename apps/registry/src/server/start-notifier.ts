@@ -1,0 +1,40 @@
+import { status as Status } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
+import { BACKDATE_MS, identityUri } from '@xylem/pki';
+import type { Call } from '@xylem/status/problems';
+import type { Dispatcher } from '../api/dispatcher.ts';
+import type { RegistryServices } from '../api/services.ts';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import { ProblemNotifier } from '../notifications/problem-notifier.ts';
+
+const OWN_ADDRESS = '127.0.0.1:0';
+
+/** Lets the notifier use the API as the local administrator, so that it sees what `xylem doctor` sees. */
+export function startNotifier(services: RegistryServices, dispatcher: Dispatcher): ProblemNotifier {
+  const { settings, domain, access, apiCalls, rollbacks } = services;
+  const user = `${ADMIN_PREFIX}${settings.id}`;
+  const uris = [identityUri({ kind: 'user', user }, domain)];
+  const peer = {
+    address: OWN_ADDRESS,
+    uris,
+    notAfterMs: undefined,
+    certificate: undefined,
+    onEnding: () => () => undefined,
+  };
+  const registry: Call = async (method, request) => {
+    const call = dispatcher.open(method.path, { ...peer, notBeforeMs: Date.now() - BACKDATE_MS });
+    return method.responseDeserialize(await call(method.requestSerialize(request)));
+  };
+  const liveCall = { user, source: OWN_ADDRESS, method: 'GET', url: '/v1/live-problems', body: Buffer.alloc(0) };
+  return new ProblemNotifier({
+    ...services,
+    receivers: access.receivers,
+    sources: {
+      registry,
+      isUnsupported: (error) => error instanceof StatusError && error.code === Status.UNIMPLEMENTED,
+    },
+    isRolledBack: () => rollbacks.refusal !== undefined,
+    hasRootProxy: () => apiCalls.hasRootProxy,
+    askRootProxy: () => apiCalls.send(liveCall, undefined),
+  });
+}

@@ -1,0 +1,68 @@
+/** Checks that a deployment survives the loss of a server. */
+import { parseAuditLine } from '@xylem/audit/view';
+import type { access } from '@xylem/wire/access';
+import { formatApproximateDuration, formatSize } from '../format.ts';
+import { found, passed } from './finding.ts';
+import type { Finding } from './finding.ts';
+import type { Sources } from './sources.ts';
+
+type SearchAudit = NonNullable<Sources['searchAudit']>;
+
+/** A daily backup may be missed once. */
+const MAX_BACKUP_AGE_MS = 48 * 3_600_000;
+const MAX_SEARCH_PAGES = 100;
+
+export async function checkDurability(
+  { proxies }: access.GetStatusResponse,
+  search: SearchAudit,
+): Promise<readonly Finding[]> {
+  const answered = proxies.filter((each) => each.answered);
+  return [...answered.map(checkRetention), await checkBackup(search), checkRedundancy(answered.length)];
+}
+
+function checkRetention({ proxy, retention, problems }: access.ProxyStatus): Finding {
+  const what = `retention at ${proxy?.id}`;
+  if (retention === undefined)
+    return found('unchecked', { what, cause: 'this release does not report it', remedy: 'upgrade it' });
+  if (!retention.hasAuditFile)
+    return found('evidence-at-risk', { what, cause: 'it writes no audit log', remedy: 'set audit.file' });
+  if (!retention.hasBucket) {
+    const limit = `recordings beyond ${formatSize(Number(retention.recordingsMaxBytes))} are deleted`;
+    return found('evidence-at-risk', {
+      what,
+      cause: `its audit log and recordings are only on its disk, and ${limit}`,
+    });
+  }
+  const problem = problems.find(({ component }) => ['audit', 'recordings', 'storage'].includes(component));
+  if (problem !== undefined) return found('evidence-at-risk', { what, cause: problem.detail, remedy: '' });
+  return passed(what, 'its audit log and recordings are copied to a bucket');
+}
+
+/** The audit log knows of both scheduled and manual backups, at every registry. */
+async function checkBackup(search: SearchAudit): Promise<Finding> {
+  const what = 'backup';
+  const afterMs = BigInt(Date.now() - MAX_BACKUP_AGE_MS);
+  const query = { words: ['backup.created'], user: '', enough: 1, afterMs, beforeMs: 0n };
+  const gaps = new Set<string>();
+  for (let page = 0; page < MAX_SEARCH_PAGES; page += 1) {
+    const { lines, sinceMs, silent } = await search(query);
+    const latest = lines.map(parseAuditLine).find((line) => line.kind === 'backup.created' && line.outcome === 'done');
+    if (latest !== undefined) {
+      const age = formatApproximateDuration(Math.max(0, Date.now() - Date.parse(latest.time)));
+      return passed(what, `the latest was taken ${age} ago`);
+    }
+    for (const gap of silent) gaps.add(gap);
+    if (sinceMs <= afterMs) break;
+    query.beforeMs = sinceMs;
+  }
+  return found('backup-missing', {
+    what,
+    cause: ['the audit log shows none in the last 48 hours', ...gaps].join('; '),
+  });
+}
+
+function checkRedundancy(count: number): Finding {
+  const what = 'root proxies';
+  if (count > 1) return passed(what, `${count} are reachable`);
+  return found('single-root-proxy', { what, cause: 'only one is reachable, so nobody can connect while it is down' });
+}

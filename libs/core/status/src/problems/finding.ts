@@ -1,0 +1,57 @@
+import { PROBLEMS } from './table.ts';
+import type { Problem, ProblemId } from './table.ts';
+
+/** One result of a check. Its texts may come from an agent, so escape them before they are shown. */
+export interface Finding {
+  readonly state: 'ok' | 'warn' | 'fail';
+  readonly what: string;
+  /** For a problem, the cause and the remedy. */
+  readonly text: string;
+  readonly problem?: ProblemId;
+  /** The names of what has the problem. They stay the same while it lasts. */
+  readonly subjects: readonly string[];
+  /** Why the check could not run. */
+  readonly error?: unknown;
+}
+
+/** One problem of one subject. */
+export interface Occurrence {
+  readonly problem: ProblemId;
+  readonly subject: string;
+  readonly text: string;
+}
+
+interface Observation {
+  readonly what: string;
+  readonly cause: string;
+  /** Replaces the table's remedy. Empty if `cause` includes one. */
+  readonly remedy?: string | undefined;
+  /** By default, `what`. */
+  readonly subjects?: readonly string[];
+}
+
+export function passed(what: string, text: string): Finding {
+  return { state: 'ok', what, text, subjects: [] };
+}
+
+export function found(problem: ProblemId, observation: Observation): Finding {
+  const { what, cause, remedy = PROBLEMS[problem].remedy, subjects = [what] } = observation;
+  const state = PROBLEMS[problem].severity === 'fail' ? 'fail' : 'warn';
+  return { state, what, text: remedy === '' ? cause : `${cause}; ${remedy}`, problem, subjects };
+}
+
+export function listOccurrences(findings: readonly Finding[]): Occurrence[] {
+  return findings.flatMap(({ problem, subjects, text }) =>
+    problem === undefined ? [] : subjects.map((subject) => ({ problem, subject, text })),
+  );
+}
+
+export function formatTitle(title: Problem['title'], count: number): string {
+  return typeof title === 'string' ? title : `${count.toLocaleString('en')} ${title[count === 1 ? 0 : 1]}`;
+}
+
+/** Lists the first few names, and counts the others. */
+export function formatNames(names: readonly string[], limit = 5): string {
+  const others = names.length > limit ? ` and ${(names.length - limit).toLocaleString('en')} more` : '';
+  return names.slice(0, limit).join(', ') + others;
+}

@@ -1,0 +1,59 @@
+/** The problems that services report about themselves. Each report includes its remedy. */
+import type { access } from '@xylem/wire/access';
+import { found } from './finding.ts';
+import type { Finding } from './finding.ts';
+import type { ProblemId } from './table.ts';
+
+/** By component. Any other component prevents the registry from writing. */
+const REGISTRY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
+  ['backup', 'backup-failed'],
+  ['confirmation', 'change-unconfirmed'],
+  ['notifications', 'notification-failed'],
+  ['descriptors', 'registry-warning'],
+  ['membership', 'registry-warning'],
+  ['storage', 'registry-failure'],
+  ['rollback', 'registry-failure'],
+]);
+const ROOT_PROXY_WARNINGS = ['descriptors', 'capacity', 'clock', 'membership'];
+const CONSEQUENCE = '; logins, joins, renewals and revocations fail until this is fixed';
+
+export function checkRegistryHealth({
+  registry,
+  problems,
+  warnings,
+}: Pick<access.ControlPlane, 'registry' | 'problems' | 'warnings'>): readonly Finding[] {
+  return [...problems, ...(warnings?.entries ?? [])].map(({ component, detail, subject }) =>
+    found(REGISTRY_PROBLEMS.get(component) ?? 'registry-failure', {
+      what: component,
+      cause: `registry ${registry}: ${detail}${REGISTRY_PROBLEMS.has(component) ? '' : CONSEQUENCE}`,
+      remedy: component === 'backup' ? undefined : '',
+      subjects: [subject ?? `${registry} (${component})`],
+    }),
+  );
+}
+
+/** Also finds the revocations that a database has not confirmed. */
+export function checkRootProxyHealth(proxies: readonly access.ProxyStatus[]): readonly Finding[] {
+  const findings = proxies.flatMap(({ proxy, problems, warnings }) =>
+    [...problems, ...(warnings?.entries ?? [])].map(({ component, detail }) =>
+      found(ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure', {
+        what: component,
+        cause: `root proxy ${proxy?.id}: ${detail}`,
+        remedy: '',
+        subjects: [`${proxy?.id} (${component})`],
+      }),
+    ),
+  );
+  const databases = new Map<string, string>();
+  for (const { leaf, agent, nodes } of proxies.flatMap(({ tunnels }) => tunnels))
+    for (const { name, hasUnconfirmedRevocation } of nodes)
+      if (hasUnconfirmedRevocation === true) databases.set(`${name}.${leaf}`, agent);
+  const cause = 'its server has not confirmed a revocation, so an account may still have access';
+  for (const [database, agent] of databases) {
+    const remedy = `for the cause, run xylem doctor on machine ${agent}`;
+    findings.push(
+      found('revocation-unconfirmed', { what: `database ${database}`, cause, remedy, subjects: [database] }),
+    );
+  }
+  return findings;
+}

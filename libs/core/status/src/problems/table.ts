@@ -1,0 +1,351 @@
+/**
+ * Every problem that a deployment can have. `xylem doctor`, `xylem doctor --production`, the web UI's Overview and
+ * notifications all derive from this table. The checks of one machine, such as its login or its ports, are in the CLI.
+ */
+
+export type Surface = 'doctor' | 'production' | 'overview' | 'notifications';
+
+/** `run-checks.ts` has the function for each name. */
+export type CheckName =
+  | 'administrators'
+  | 'rules'
+  | 'durability'
+  | 'health'
+  | 'mesh'
+  | 'authority'
+  | 'identities'
+  | 'approvals'
+  | 'upgrades'
+  | 'API keys'
+  | 'tokens'
+  | 'users'
+  | 'approvers';
+
+export interface Problem {
+  /** The check that finds it. */
+  readonly check?: CheckName;
+  /** `fail` is broken now and fails `xylem doctor`. `warn` waits for someone or will break. */
+  readonly severity: 'fail' | 'warn' | 'advice';
+  /** Whether it fails `xylem doctor --production`, which reports every other problem as a warning. */
+  readonly failsProduction?: true;
+  /** A sentence, or the words that follow a count of one and of several. */
+  readonly title: string | readonly [one: string, several: string];
+  /** Replaces `title` in the notification that the problem has ended. */
+  readonly resolvedTitle?: Problem['title'];
+  /** A finding may give a more specific one. */
+  readonly remedy: string;
+  /** The screen of the web UI on which to act. */
+  readonly link?: string;
+  /** The surfaces that leave it out, each with the reason. */
+  readonly omittedFrom?: Readonly<Partial<Record<Surface, string>>>;
+}
+
+const NOT_URGENT = { notifications: 'nothing breaks if it waits' } as const;
+const NEEDS_REGISTRY = { notifications: 'a registry and its store are needed to send one' } as const;
+const PRODUCTION_ONLY = onlyIn('production', 'an auditor requires it, but a small deployment can do without');
+const MACHINES = '/administration/members';
+
+function onlyIn(surface: Surface, reason: string): Partial<Record<Surface, string>> {
+  return { doctor: reason, production: reason, overview: reason, notifications: reason, [surface]: undefined };
+}
+
+const TABLE = {
+  'registry-unreachable': {
+    check: 'mesh',
+    severity: 'fail',
+    title: 'No registry is reachable',
+    remedy:
+      'start the registry, or see its log for why it does not start; xylem server restarts its own, and logs to journalctl -u xylem-server or its terminal',
+    omittedFrom: NEEDS_REGISTRY,
+  },
+  'store-unreachable': {
+    check: 'mesh',
+    severity: 'fail',
+    title: 'The store is unreachable',
+    remedy: "start etcd, or see the registry's log",
+    omittedFrom: NEEDS_REGISTRY,
+  },
+  'registry-failure': {
+    check: 'health',
+    severity: 'fail',
+    title: ['failure at a registry', 'failures at registries'],
+    remedy: 'for the cause and remedy of each, run: xylem doctor',
+  },
+  'registry-warning': {
+    check: 'health',
+    severity: 'warn',
+    title: ['warning from a registry', 'warnings from registries'],
+    remedy: 'for the cause and remedy of each, run: xylem doctor',
+  },
+  'backup-failed': {
+    check: 'health',
+    severity: 'warn',
+    title: ['registry cannot take its backup', 'registries cannot take their backups'],
+    remedy: 'fix the cause that the registry logs as backup.failed; it tries again every minute',
+  },
+  'change-unconfirmed': {
+    check: 'health',
+    severity: 'warn',
+    title: ['root proxy has not confirmed a revocation', 'root proxies have not confirmed a revocation'],
+    remedy: 'restart or reconnect each, or if it is gone for good, run: xylem identities revoke proxy/NAME',
+  },
+  'notification-failed': {
+    check: 'health',
+    severity: 'warn',
+    title: ['receiver gets no notifications', 'receivers get no notifications'],
+    remedy: 'for the causes, run: xylem notifications ls',
+  },
+  'root-proxy-failure': {
+    check: 'mesh',
+    severity: 'fail',
+    title: ['failure at a root proxy', 'failures at root proxies'],
+    remedy: 'for the cause and remedy of each, run: xylem doctor',
+  },
+  'root-proxy-warning': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['warning from a root proxy', 'warnings from root proxies'],
+    remedy: 'for the cause and remedy of each, run: xylem doctor',
+  },
+  'root-proxy-silent': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['root proxy does not respond', 'root proxies do not respond'],
+    remedy: 'check that it runs, and that other root proxies reach its peer port',
+    link: '/mesh',
+  },
+  'revocation-unconfirmed': {
+    check: 'mesh',
+    severity: 'fail',
+    title: ['database has not confirmed a revocation', 'databases have not confirmed a revocation'],
+    remedy: 'for the cause, run xylem doctor on the machine that offers the database',
+  },
+  'machine-offline': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['machine is offline', 'machines are offline'],
+    remedy: 'check their power, network and logs; remove a decommissioned machine with: xylem machines rm',
+    resolvedTitle: ['machine is no longer offline', 'machines are no longer offline'],
+    link: MACHINES,
+  },
+  'tunnel-missing': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['site lacks a tunnel', 'sites lack a tunnel'],
+    remedy: "check the agent's log and the load balancer's backends",
+    link: '/mesh',
+    omittedFrom: { notifications: 'other root proxies still reach the site' },
+  },
+  'no-sites': {
+    check: 'mesh',
+    severity: 'advice',
+    title: 'No site is available',
+    remedy: 'an administrator can add agents with xylem tokens add and grant access with xylem policy set',
+    link: '/',
+    omittedFrom: NOT_URGENT,
+  },
+  'name-contested': {
+    check: 'mesh',
+    severity: 'fail',
+    title: ['name is used by two machines', 'names are each used by two machines'],
+    remedy: 'stop one, or join the right machine again with a token from: xylem machines replace',
+    link: MACHINES,
+  },
+  'node-conflict': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['node differs between the machines of its site', 'nodes differ between the machines of their sites'],
+    remedy:
+      'a connection may be routed to any of these agents; make the node lists identical, or give each node a unique name',
+    omittedFrom: NOT_URGENT,
+  },
+  'clock-wrong': {
+    check: 'mesh',
+    severity: 'fail',
+    title: 'Clocks differ too much for connections',
+    remedy: 'synchronize the clocks with NTP',
+  },
+  'clock-drift': {
+    check: 'mesh',
+    severity: 'warn',
+    title: 'Clocks differ',
+    remedy: 'synchronize the clocks with NTP',
+    omittedFrom: NOT_URGENT,
+  },
+  'certificate-expiring': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['service has not renewed its certificate', 'services have not renewed their certificates'],
+    remedy: "check that service's log",
+  },
+  'web-certificate-expired': {
+    check: 'mesh',
+    severity: 'fail',
+    title: 'A web certificate has expired',
+    remedy: "see page_certificate.failed in the registry's log",
+  },
+  'web-certificate-due': {
+    check: 'mesh',
+    severity: 'warn',
+    title: 'A web certificate is missing or expires soon',
+    remedy: "see page_certificate.failed in the registry's log",
+  },
+  'acme-failed': {
+    check: 'mesh',
+    severity: 'warn',
+    title: ['name cannot get a web certificate', 'names cannot get a web certificate'],
+    remedy: "check the name's DNS record and its route to this server",
+  },
+  'ca-rotating': {
+    check: 'authority',
+    severity: 'warn',
+    title: 'A CA rotation is in progress',
+    remedy: 'continue with xylem ca rotate, or undo it with xylem ca rollback',
+    link: '/administration/authority',
+    omittedFrom: NOT_URGENT,
+  },
+  'ca-expiring': {
+    check: 'authority',
+    severity: 'warn',
+    title: 'The root CA expires soon',
+    remedy: 'replace it with: xylem ca rotate',
+    link: '/administration/authority',
+  },
+  'identity-unusable': {
+    check: 'identities',
+    severity: 'advice',
+    title: ['identity is revoked, expired or overdue', 'identities are revoked, expired or overdue'],
+    remedy: 'see: xylem identities ls',
+    omittedFrom: onlyIn('doctor', 'it explains a refusal, but revocations and expired logins are normal'),
+  },
+  'approval-pending': {
+    check: 'approvals',
+    severity: 'warn',
+    title: ['machine waits for approval', 'machines wait for approval'],
+    remedy: 'see: xylem machines ls --pending',
+    resolvedTitle: ['machine no longer waits for approval', 'machines no longer wait for approval'],
+    link: MACHINES,
+  },
+  'upgrade-failed': {
+    check: 'upgrades',
+    severity: 'warn',
+    title: ['upgrade has failed', 'upgrades have failed'],
+    remedy: 'fix the cause, and run again: xylem machines upgrade',
+    link: '/administration/upgrades',
+  },
+  'version-outdated': {
+    check: 'upgrades',
+    severity: 'advice',
+    title: ['machine runs an older version', 'machines run an older version'],
+    remedy: 'upgrade with: xylem machines upgrade',
+    link: '/administration/upgrades',
+    omittedFrom: NOT_URGENT,
+  },
+  'api-key-expiring': {
+    check: 'API keys',
+    severity: 'warn',
+    title: ['service account needs a new API key', 'service accounts need a new API key'],
+    remedy: 'replace the key with: xylem api-keys rotate',
+    link: '/administration/workloads',
+  },
+  'token-used-up': {
+    check: 'tokens',
+    severity: 'advice',
+    title: ['fleet token is nearly used up', 'fleet tokens are nearly used up'],
+    remedy: 'if more machines will join, create another with: xylem tokens add',
+    link: '/administration/tokens',
+    omittedFrom: NOT_URGENT,
+  },
+  'user-warning': {
+    check: 'users',
+    severity: 'advice',
+    title: ['user has a warning', 'users have warnings'],
+    remedy: 'see: xylem users show NAME',
+    link: '/administration/users',
+    omittedFrom: onlyIn('overview', 'in a terminal, the commands that change or show the user print it'),
+  },
+  'approver-missing': {
+    check: 'approvers',
+    severity: 'warn',
+    title: ['rule lacks an approver', 'rules lack an approver'],
+    remedy: "add another person to the rule's approvers",
+    link: '/administration/policy',
+    omittedFrom: NOT_URGENT,
+  },
+  'factor-missing': {
+    check: 'administrators',
+    severity: 'advice',
+    title: ['administrator has no second factor', 'administrators have no second factor'],
+    remedy: 'each can add one with: xylem mfa add',
+    failsProduction: true,
+    link: '/administration/users',
+    omittedFrom: { ...NOT_URGENT, doctor: 'the deployment works without it' },
+  },
+  'factor-optional': {
+    check: 'administrators',
+    severity: 'advice',
+    title: 'Administrators need no second factor',
+    remedy: 'add requireMfa: [everyone] to the policy',
+    failsProduction: true,
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'policy-unreadable': {
+    check: 'rules',
+    severity: 'advice',
+    title: 'The policy cannot be checked',
+    remedy: "use the registry's release",
+    failsProduction: true,
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'wildcard-rule': {
+    check: 'rules',
+    severity: 'advice',
+    title: 'A rule allows every node',
+    remedy: 'add sites, labels or requestable',
+    failsProduction: true,
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'nothing-recorded': {
+    check: 'rules',
+    severity: 'advice',
+    title: 'No session is recorded',
+    remedy: 'add a record rule, or give a site the labels of one',
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'evidence-at-risk': {
+    check: 'durability',
+    severity: 'advice',
+    title: 'Audit logs or recordings can be lost',
+    remedy: 'set storage.bucket',
+    failsProduction: true,
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'backup-missing': {
+    check: 'durability',
+    severity: 'advice',
+    title: 'There is no recent backup',
+    remedy: 'set backup.dir at a registry',
+    failsProduction: true,
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  'single-root-proxy': {
+    check: 'durability',
+    severity: 'advice',
+    title: 'There is only one root proxy',
+    remedy: 'add another',
+    omittedFrom: PRODUCTION_ONLY,
+  },
+  unchecked: {
+    severity: 'warn',
+    title: ['check could not run', 'checks could not run'],
+    remedy: 'run xylem doctor on the server',
+  },
+} as const satisfies Record<string, Problem>;
+
+export type ProblemId = keyof typeof TABLE;
+
+export const PROBLEMS: Readonly<Record<ProblemId, Problem>> = TABLE;
+
+export function isProblemId(id: string): id is ProblemId {
+  return Object.hasOwn(PROBLEMS, id);
+}
