@@ -1,15 +1,38 @@
 import { useEffect } from 'preact/hooks';
 import { UploadStatus } from './files/upload-status.tsx';
-import { Navigation } from './navigation.tsx';
+import { mayOpen, Navigation } from './navigation.tsx';
 import { OpenScreen } from './open/open.tsx';
-import { followLink, screen } from './route.ts';
-import { signInError, RequestFailedError, loadSession, mayAudit, session } from './session.ts';
+import { followLink, path, screen } from './route.ts';
+import { signInError, RequestFailedError, loadSession, session } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
 import { SitesScreen } from './sites/screen.tsx';
 import { LazyScreen } from './ui/lazy-screen.tsx';
+import type { ScreenName } from './ui/lazy-screen.tsx';
 import { Empty, Screen } from './ui/screen.tsx';
 
 const SIGNED_OUT = 401;
+
+/** The screens that are loaded on demand, by the first segment of their path. */
+const SCREENS = new Map<string, ScreenName>([
+  ['access', 'AccessScreen'],
+  ['access-report', 'AccessReportScreen'],
+  ['account', 'AccountScreen'],
+  ['administration', 'AdministrationScreen'],
+  ['apps', 'AppsScreen'],
+  ['audit', 'AuditScreen'],
+  ['connections', 'ConnectionsScreen'],
+  ['files', 'FilesScreen'],
+  ['groups', 'GroupsScreen'],
+  ['machines', 'MachineScreen'],
+  ['mesh', 'MeshScreen'],
+  ['overview', 'OverviewScreen'],
+  ['published', 'PublishedScreen'],
+  ['recordings', 'RecordingsScreen'],
+  ['ssh', 'SshCodeScreen'],
+  ['terminals', 'TerminalsScreen'],
+  ['users', 'UserScreen'],
+  ['watch', 'WatchScreen'],
+]);
 
 /** Whether the page approves a login on another machine, possibly after returning from single sign-on. */
 const isDeviceApproval =
@@ -32,10 +55,10 @@ export function App() {
     document.addEventListener('click', followLink);
     if (!isDeviceApproval) void enter();
   }, []);
-  if (isDeviceApproval) return <LazyScreen load={loadDevice} />;
-  if (screen.value === 'approve') return <LazyScreen load={loadApproval} />;
-  if (screen.value === 'invite') return <LazyScreen load={loadInvitation} />;
-  if (screen.value === 'sign-in-again') return <LazyScreen load={loadSignInWindow} />;
+  if (isDeviceApproval) return <LazyScreen name="DeviceScreen" />;
+  if (screen.value === 'approve') return <LazyScreen name="ApprovalScreen" />;
+  if (screen.value === 'invite') return <LazyScreen name="InvitationScreen" />;
+  if (screen.value === 'sign-in-again') return <LazyScreen name="SignInWindowScreen" />;
   // Render nothing during the session request, so that the layout does not flash before the sign-in screen.
   if (session.value === undefined) return null;
   if (session.value === null) return <SignInScreen />;
@@ -52,32 +75,6 @@ export function App() {
   );
 }
 
-const loadAdministration = async () => (await import('./lazy-screens.ts')).AdministrationScreen;
-const loadAccount = async () => (await import('./lazy-screens.ts')).AccountScreen;
-const loadApproval = async () => (await import('./lazy-screens.ts')).ApprovalScreen;
-const loadDevice = async () => (await import('./lazy-screens.ts')).DeviceScreen;
-const loadSshCode = async () => (await import('./lazy-screens.ts')).SshCodeScreen;
-const loadInvitation = async () => (await import('./lazy-screens.ts')).InvitationScreen;
-const loadAccess = async () => (await import('./lazy-screens.ts')).AccessScreen;
-const loadAccessReport = async () => (await import('./lazy-screens.ts')).AccessReportScreen;
-const loadConnections = async () => (await import('./lazy-screens.ts')).ConnectionsScreen;
-const loadFiles = async () => (await import('./lazy-screens.ts')).FilesScreen;
-const loadRecordings = async () => (await import('./lazy-screens.ts')).RecordingsScreen;
-const loadMachine = async () => (await import('./lazy-screens.ts')).MachineScreen;
-const loadWatch = async () => (await import('./lazy-screens.ts')).WatchScreen;
-const loadTerminals = async () => (await import('./lazy-screens.ts')).TerminalsScreen;
-const loadSignInWindow = async () => (await import('./lazy-screens.ts')).SignInWindowScreen;
-const loadGroups = async () => (await import('./lazy-screens.ts')).GroupsScreen;
-const loadOverview = async () => (await import('./lazy-screens.ts')).OverviewScreen;
-const loadPublished = async () => (await import('./lazy-screens.ts')).PublishedScreen;
-const loadApps = async () => (await import('./lazy-screens.ts')).AppsScreen;
-const loadUser = async () => (await import('./lazy-screens.ts')).UserScreen;
-const loadMesh = async () => (await import('./lazy-screens.ts')).MeshScreen;
-const loadAudit = async () => (await import('./lazy-screens.ts')).AuditScreen;
-
-/** The screens that only administrators and auditors see. The servers enforce this for their data. */
-const RESTRICTED = new Set(['access-report', 'administration', 'groups', 'mesh', 'overview', 'users']);
-
 function RestrictedScreen() {
   return (
     <Screen title="Not available">
@@ -91,45 +88,7 @@ function RestrictedScreen() {
 }
 
 function CurrentScreen() {
-  if (RESTRICTED.has(screen.value) && !mayAudit()) return <RestrictedScreen />;
-  switch (screen.value) {
-    case 'apps':
-      return <LazyScreen load={loadApps} />;
-    case 'groups':
-      return <LazyScreen load={loadGroups} />;
-    case 'overview':
-      return <LazyScreen load={loadOverview} />;
-    case 'published':
-      return <LazyScreen load={loadPublished} />;
-    case 'users':
-      return <LazyScreen load={loadUser} />;
-    case 'mesh':
-      return <LazyScreen load={loadMesh} />;
-    case 'machines':
-      return <LazyScreen load={loadMachine} />;
-    case 'terminals':
-      return <LazyScreen load={loadTerminals} />;
-    case 'administration':
-      return <LazyScreen load={loadAdministration} />;
-    case 'account':
-      return <LazyScreen load={loadAccount} />;
-    case 'access':
-      return <LazyScreen load={loadAccess} />;
-    case 'access-report':
-      return <LazyScreen load={loadAccessReport} />;
-    case 'audit':
-      return <LazyScreen load={loadAudit} />;
-    case 'ssh':
-      return <LazyScreen load={loadSshCode} />;
-    case 'connections':
-      return <LazyScreen load={loadConnections} />;
-    case 'watch':
-      return <LazyScreen load={loadWatch} />;
-    case 'files':
-      return <LazyScreen load={loadFiles} />;
-    case 'recordings':
-      return <LazyScreen load={loadRecordings} />;
-    default:
-      return <SitesScreen />;
-  }
+  if (!mayOpen(path.value)) return <RestrictedScreen />;
+  const name = SCREENS.get(screen.value);
+  return name === undefined ? <SitesScreen /> : <LazyScreen name={name} />;
 }

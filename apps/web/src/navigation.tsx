@@ -1,28 +1,15 @@
 import { useSignal } from '@preact/signals';
-import type { ComponentChildren } from 'preact';
 import { accessSummary } from './access/summary.ts';
 import { isLive } from './live.ts';
-import { path, screen } from './route.ts';
+import { findMenuItem, isRestricted, MACHINES_PATH, MENU } from './menu.ts';
+import { path, queryString, screen } from './route.ts';
 import { mayAudit, signOut } from './session.ts';
 import type { WebSession } from './session.ts';
 import { OfflineBadge } from './sites/badge.tsx';
 import { tabs } from './terminals/tabs.ts';
 import { Icon } from './ui/icon.tsx';
-import type { IconName } from './ui/icon.tsx';
 import { Logo } from './ui/logo.tsx';
 import { waitingDevices } from './waiting-devices.ts';
-
-/** The entry to highlight on each screen that has none of its own. */
-const PARENTS = new Map([
-  ['files', ''],
-  ['machines', ''],
-  ['watch', 'terminals'],
-  ['users', 'administration/users'],
-  ['administration/', 'administration/users'],
-  ['administration/certificates', 'administration/members'],
-  ['administration/tokens', 'administration/members'],
-  ['administration/upgrades', 'administration/members'],
-]);
 
 export function Navigation({ session }: { readonly session: WebSession }) {
   const { pending } = accessSummary.value;
@@ -49,45 +36,58 @@ export function Navigation({ session }: { readonly session: WebSession }) {
         Menu
         {waiting > 0 && !isMenuOpen.value && <small class="waiting-badge">{waiting} to approve</small>}
       </button>
-      {mayAudit() && <Entry to="overview" icon="overview" name="Overview" />}
-      <Entry to="" icon="sites" name="Sites" badge={<OfflineBadge />} />
-      <Entry to="apps" icon="apps" name="Apps" />
-      <Entry
-        to="terminals"
-        icon="terminal"
-        name="Terminals"
-        badge={tabs.value.length > 0 && <small>{tabs.value.length}</small>}
-      />
-      <Entry to="connections" icon="connections" name="Connections" />
-      <Entry to="recordings" icon="recordings" name="Recordings" />
-      <Entry to="access" icon="clock" name="Access" badge={<WaitingBadge count={pending} />} />
-      <Entry to="published" icon="globe" name="Published ports" />
-      {mayAudit() && <AdministrationEntries />}
+      {MENU.map(({ name, icon, views }) => {
+        const [to] = Object.keys(views).filter(mayOpen);
+        return (
+          to && (
+            <a key={name} href={to} aria-current={findMenuItem(path.value)?.name === name ? 'page' : undefined}>
+              <Icon name={icon} />
+              {name}
+              {to === '/' && <OfflineBadge />}
+              {to === '/terminals' && tabs.value.length > 0 && <small>{tabs.value.length}</small>}
+              {to === '/access' && <WaitingBadge count={pending} />}
+              {MACHINES_PATH in views && <WaitingBadge count={waitingDevices.value} />}
+            </a>
+          )
+        );
+      })}
       <Footer session={session} />
     </nav>
   );
 }
 
-function AdministrationEntries() {
+export function mayOpen(to: string): boolean {
+  return mayAudit() || !isRestricted(to);
+}
+
+/** Whether the user has just chosen a view. The next screen renders the links anew, which drops the focus. */
+let isSwitching = false;
+
+function restoreFocus(link: HTMLElement | null): void {
+  if (link === null || !isSwitching) return;
+  isSwitching = false;
+  link.focus();
+}
+
+/** Links to the views of the current menu item. `shown` is the name of the current view. */
+export function Views({ shown }: { readonly shown: string }) {
+  const views = Object.entries(findMenuItem(path.value)?.views ?? {}).filter(([to]) => mayOpen(to));
+  if (views.length < 2) return null;
   return (
-    <>
-      <p class="section">Manage</p>
-      <Entry to="administration/users" icon="person" name="Users" />
-      <Entry to="groups" icon="group" name="Groups" />
-      <Entry to="administration/policy" icon="settings" name="Policy" />
-      <Entry
-        to="administration/members"
-        icon="machine"
-        name="Machines"
-        badge={<WaitingBadge count={waitingDevices.value} />}
-      />
-      <Entry to="administration/workloads" icon="key" name="Workloads" />
-      <Entry to="administration/authority" icon="shield" name="CA rotation" />
-      <p class="section">Monitor</p>
-      <Entry to="audit" icon="audit" name="Audit" />
-      <Entry to="access-report" icon="file" name="Reports" />
-      <Entry to="mesh" icon="mesh" name="Mesh" />
-    </>
+    <div class="parts" role="group" aria-label="Views">
+      {views.map(([to, name]) => (
+        <a
+          key={to}
+          // The views of the audit log share their filters.
+          href={screen.value === 'audit' && to.startsWith('/audit') ? to + queryString.value : to}
+          aria-current={name === shown ? 'page' : undefined}
+          ref={name === shown ? restoreFocus : null}
+          onClick={() => (isSwitching = name !== shown)}
+        >
+          {name} {to === MACHINES_PATH && <WaitingBadge count={waitingDevices.value} />}
+        </a>
+      ))}
+    </div>
   );
 }
 
@@ -113,23 +113,5 @@ function WaitingBadge({ count }: { readonly count: number }) {
       {count}
       <span class="unseen"> waiting</span>
     </small>
-  );
-}
-
-interface EntryProps {
-  readonly to: string;
-  readonly icon: IconName;
-  readonly name: string;
-  readonly badge?: ComponentChildren;
-}
-
-function Entry({ to, icon, name, badge }: EntryProps) {
-  const shown = screen.value === 'administration' ? `administration/${path.value.split('/')[2] ?? ''}` : screen.value;
-  return (
-    <a href={`/${to}`} aria-current={(PARENTS.get(shown) ?? shown) === to ? 'page' : undefined}>
-      <Icon name={icon} />
-      {name}
-      {badge}
-    </a>
   );
 }

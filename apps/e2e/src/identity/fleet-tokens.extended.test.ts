@@ -11,7 +11,7 @@ import { readIdentityMetadata } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { stringify } from 'yaml';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `admins: [tester]
@@ -159,7 +159,7 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
     await page.getByLabel('Password').fill('a long password');
     await page.keyboard.press('Enter');
     await page.getByRole('link', { name: 'Machines 3 waiting' }).waitFor();
-    await page.getByRole('link', { name: 'Tokens' }).click();
+    await openScreen(page, 'Settings', 'Tokens');
     await page.getByText('3 of 5').waitFor();
     await page.goBack();
     await page.getByRole('button', { name: `Replace: ${idOf('till')}` }).waitFor();

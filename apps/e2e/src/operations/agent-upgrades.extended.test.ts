@@ -12,7 +12,7 @@ import { VERSION } from '@xylem/service/version';
 import { fileTlsSource } from '@xylem/pki';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { STAND_IN_VERSIONS, writeStandInReleases } from '@xylem/e2e-kit/stand-in-releases';
 import { installSystemd257, runUnderSystemd } from '@xylem/e2e-kit/systemd';
@@ -141,7 +141,7 @@ describe('agents in the foreground', LONG, () => {
     await page.getByLabel('Name').fill('tester');
     await page.getByLabel('Password').fill('a long password');
     await page.keyboard.press('Enter');
-    await page.getByRole('link', { name: 'Mesh' }).click();
+    await openScreen(page, 'Sites', 'Mesh');
     await page
       .getByRole('rowheader', { name: `a1 ${good}` })
       .nth(1)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { signInAsAuditor, startReviewedDeployment } from '@xylem/e2e-kit/reviewed-deployment';
 
 test('an auditor finds out in the web UI who can reach production', { timeout: 480_000 }, async (t) => {
@@ -21,7 +21,7 @@ test('an auditor finds out in the web UI who can reach production', { timeout: 4
   await signInAsAuditor(page, origin);
 
   await t.test('the kinds of access are apart, and a temporary grant shows its end, request and approver', async () => {
-    await page.getByRole('link', { name: 'Reports' }).click();
+    await openScreen(page, 'Audit', 'Access report');
     await ask('Labels', 'env=prod');
     await page.waitForURL(/label=env%3Dprod/);
     assert.match(await read('Standing access'), /deployments.*ci service account.*echo\.berlin.*No expiry/s);

@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import type { Page } from 'playwright-core';
 import { openConnect } from '@xylem/harness';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
 import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
 
@@ -86,7 +86,7 @@ describe('configuration as code', { timeout: 600_000 }, () => {
     assert.doesNotMatch(await editor.innerText(), /typed/);
     await expectNotice('policy');
 
-    await page.getByRole('link', { name: 'Users' }).click();
+    await openScreen(page, 'Users');
     await page
       .getByRole('row', { name: /alice.*Managed in files \(owner: acme\/access\)/ })
       .getByRole('button')
@@ -118,7 +118,7 @@ describe('configuration as code', { timeout: 600_000 }, () => {
       [0, 1, 77],
     );
     const page = await signIn(t, []);
-    await page.getByRole('link', { name: 'Users' }).click();
+    await openScreen(page, 'Users');
     await page.getByRole('button', { name: 'View alice' }).click();
     assert.equal(await page.getByLabel('Groups').isEditable(), false);
     assert.equal(await page.getByRole('button', { name: /Save|Reset|Remove|Add a user|Invite/ }).count(), 0);

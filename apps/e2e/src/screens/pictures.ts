@@ -1,7 +1,7 @@
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
-import { assertAccessible } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openScreen } from '@xylem/e2e-kit/pages';
 import { captureAccess } from './access.ts';
 import { captureSites } from './sites.ts';
 
@@ -47,7 +47,7 @@ export class Pictures {
     await page.getByText('/watch/').waitFor();
     await this.take('share');
     await this.#press('Close');
-    await page.getByRole('link', { name: 'Sites' }).click();
+    await openScreen(page, 'Sites');
     await page.getByRole('searchbox').fill('berlin');
     await page.getByRole('link', { name: 'Files on web.berlin' }).click();
     await this.#logIn(key);
@@ -61,14 +61,14 @@ export class Pictures {
     await page.goto(new URL('/ssh/p1', page.url()).href);
     await page.getByText(/^p1\./).waitFor();
     await this.take('ssh');
-    await page.getByRole('link', { name: 'Mesh' }).click();
+    await openScreen(page, 'Sites', 'Mesh');
     await page.locator('.cell').first().click();
     await this.take('mesh');
-    await page.getByRole('link', { name: 'Connections' }).click();
+    await openScreen(page, 'Activity', 'Connections');
     await page.getByRole('rowheader').first().waitFor();
     await this.take('connections');
     await this.#confirmation('End: vault.berlin:22', 'confirm-end-connection');
-    await page.getByRole('link', { name: 'Recordings' }).click();
+    await openScreen(page, 'Activity', 'Recordings');
     await page.getByLabel('Search names and output').fill('load average');
     await page.locator('.found').waitFor();
     await this.take('recordings');
@@ -90,7 +90,7 @@ export class Pictures {
 
   async #administer(): Promise<void> {
     const page = this.#page;
-    await page.getByRole('link', { name: 'Users' }).click();
+    await openScreen(page, 'Users');
     await this.#press('Add a user');
     await page.getByLabel('Name').fill('carol');
     await page.getByLabel('Groups').fill('dba, ops');
@@ -114,12 +114,11 @@ export class Pictures {
     await page.keyboard.insertText('\n# edited\n');
     await this.#confirmation('Review changes', 'confirm-policy');
     await this.#confirmation('Discard edits', 'confirm-discard');
-    await page.getByRole('link', { name: 'Machines' }).click();
-    await page.getByRole('link', { name: 'Certificates' }).click();
+    await openScreen(page, 'Settings', 'Certificates');
     await page.getByRole('row', { name: 'p1 Root proxy' }).waitFor();
     await this.take('certificates');
     await this.#confirmation('Revoke: root proxy p1', 'confirm-revoke');
-    await page.getByRole('link', { name: 'CA rotation' }).click();
+    await openScreen(page, 'Settings', 'CA rotation');
     await page.getByText('No CA rotation is in progress.').waitFor();
     await this.take('authority');
   }

@@ -6,7 +6,7 @@ import { addSampleServers } from '@xylem/harness';
 import { LocalOidcProvider } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import {
   PASSWORD,
   populateSmallFleet,
@@ -64,7 +64,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     assert.equal((await row.innerText()).split('stg-db').length, 2);
     await row.getByRole('link').click();
     await page.getByRole('heading', { name: 'stg-db', exact: true }).waitFor();
-    await follow('Machines 1 waiting');
+    await openScreen(page, 'Sites', 'Machines 1 waiting');
     await page.getByLabel('Search machines').fill('stg-db');
     await page.getByRole('row', { name: 'stg-db Online' }).waitFor();
     assert.doesNotMatch(await page.locator('main').innerText(), /leaf\/|agent\//);
@@ -81,7 +81,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     await page.getByRole('button', { name: /^Deny: / }).click();
     await page.locator('dialog .danger[aria-disabled=false]').click();
     await page.getByRole('link', { name: 'Machines', exact: true }).waitFor();
-    await follow('Upgrades');
+    await openScreen(page, 'Settings', 'Upgrades');
     await page.getByRole('row', { name: /^stg-db \S+ Newest in use/ }).waitFor();
   });
 
@@ -140,7 +140,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
   });
 
   test('shows commands that the CLI accepts, and lists what they create', async () => {
-    await follow('Workloads');
+    await openScreen(page, 'Settings', 'Workloads');
     await press('Add a service account');
     await page.getByLabel('Name').fill('backup');
     await page.getByRole('textbox', { name: 'Groups' }).fill(`deploy, Bob's team`);
@@ -168,7 +168,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     await page.reload();
     await page.getByRole('row', { name: /^kiosk-\{id\} Needs approval · Removed after 10 min.*0 of 100/ }).waitFor();
     await publishEcho(fleet);
-    await follow('Published ports');
+    await openScreen(page, 'Apps', 'Published ports');
     await press('Stop: 20001');
     assert.deepEqual(await takeCommand(), ['publish', 'rm', '20001']);
     await press('Revoke: phone');
@@ -179,11 +179,11 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
   test("shows other users neither the mesh, a root proxy's name, nor the ports that others published", async () => {
     const own = await openPage(browser, problems);
     await signInAs(own, origin, 'dana');
-    assert.doesNotMatch(await own.getByRole('navigation').innerText(), /Mesh|Overview|p1/);
+    assert.doesNotMatch(await own.locator('.frame').innerText(), /Mesh|Overview|Settings|p1/);
     await own.getByRole('link', { name: 'stg-db', exact: true }).click();
     await own.getByText('Connected now').waitFor();
     assert.doesNotMatch(await own.locator('main').innerText(), /\bp1\b/);
-    await own.getByRole('link', { name: 'Published ports' }).click();
+    await openScreen(own, 'Apps', 'Published ports');
     await own.getByText('Nothing is published').waitFor();
     await own.goto(`${origin}/mesh`);
     await own.getByText('This page is for administrators and auditors').waitFor();

@@ -173,7 +173,7 @@ describe("a colleague's day", { timeout: 400_000 }, () => {
     await carol.getByLabel('Password').waitFor();
     await signIn(carol, 'carol');
     await carol.getByText(/incorrect user name or password/i).waitFor();
-    await follow(admin, /^Connections/);
+    await follow(admin, /^Activity/);
     await admin.getByText('No open connections').waitFor();
   });
 

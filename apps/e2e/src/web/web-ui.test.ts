@@ -21,7 +21,7 @@ import { UpgradeService } from '@xylem/wire/upgrade';
 import type { Browser, Page } from 'playwright-core';
 import { xylemCommand, SSH_PORT, Balancer } from '@xylem/harness';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 import { PASSWORD, signInAs } from '@xylem/e2e-kit/small-fleet';
@@ -228,7 +228,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
   });
 
   test('shows which agent serves each root proxy', async () => {
-    await page.getByRole('link', { name: 'Mesh' }).click();
+    await openScreen(page, 'Sites', 'Mesh');
     await page.getByText('Every site is connected to every root proxy').waitFor();
     await page.getByRole('button', { name: 'Active' }).first().click();
     await page.getByText('a1 has been the active agent at root proxy p1').waitFor();
@@ -236,7 +236,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
   });
 
   test('terminates a connection and reports it in the terminal', async () => {
-    await page.getByRole('link', { name: 'Connections' }).click();
+    await openScreen(page, 'Activity', 'Connections');
     await page.getByRole('rowheader', { name: 'web.berlin:22' }).waitFor();
     await assertAccessible(page, 'connections');
     await page.getByRole('button', { name: 'End: web.berlin:22' }).click();
@@ -274,7 +274,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     const content = randomBytes(100_000_000);
     writeFileSync(large, content);
     writeFileSync(join(directory, '<img src=x onerror=throw(1)>'), 'a *text*');
-    await page.getByRole('link', { name: 'Sites' }).click();
+    await openScreen(page, 'Sites');
     await page.getByRole('link', { name: 'Files on web.berlin' }).click();
     await page.getByRole('link', { name: 'web.berlin', exact: true }).waitFor();
     await page.goto(`${address}/files/p2/web.berlin:22${directory}`);
@@ -284,7 +284,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     await page.getByRole('button', { name: 'Close' }).click();
     await page.route(/\/upload\?.*&at=[1-9]/, (route) => route.abort(), { times: 1 });
     await page.locator('input[type=file]').setInputFiles(large);
-    await page.getByRole('link', { name: 'Mesh' }).click();
+    await openScreen(page, 'Sites');
     await page.getByText('Interrupted. Resuming automatically…').waitFor();
     await page.goBack();
     await page.getByText('1 of 1 file uploaded').waitFor({ timeout: 60_000 });
@@ -350,7 +350,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     await page.getByText('Recorded', { exact: true }).waitFor();
     await typeLine('echo opened the vault $((6*7)); exit');
     await page.getByText('The shell has ended.').waitFor();
-    await page.getByRole('link', { name: 'Recordings' }).click();
+    await openScreen(page, 'Activity', 'Recordings');
     await page.getByLabel('Search names and output').fill('THE VAULT 42');
     await page.getByRole('link', { name: 'opened the vault 42' }).waitFor();
     await assertAccessible(page, 'recordings');
@@ -364,7 +364,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
   });
 
   test('adds a site with one command and shows it going online and offline', async () => {
-    await page.getByRole('link', { name: 'Sites' }).click();
+    await openScreen(page, 'Sites');
     await page.getByRole('button', { name: 'Add a site' }).click();
     await page.getByLabel('Site name').fill('lisbon');
     await page.getByRole('button', { name: 'Continue' }).click();
@@ -387,13 +387,13 @@ describe('the web UI', { timeout: 540_000 }, () => {
     agent.kill('SIGKILL');
     await page.getByText(/^Offline for /).waitFor();
     await page.getByRole('button', { name: 'Connect to echo.lisbon' }).waitFor({ state: 'detached' });
-    await page.getByRole('link', { name: 'Mesh' }).click();
+    await openScreen(page, 'Sites', 'Mesh');
     await page.getByText('lisbon is offline').waitFor();
   });
 
   test('an administrator adds a user, tests and changes the policy, and revokes a join token', async () => {
     const press = async (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
-    await page.getByRole('link', { name: 'Users' }).click();
+    await openScreen(page, 'Users');
     await press('Add a user');
     await page.getByLabel('Name').fill('carol');
     await page.getByLabel('Groups').fill('dba, ops');
@@ -430,30 +430,29 @@ describe('the web UI', { timeout: 540_000 }, () => {
     await press('Check access');
     await page.getByText(/rule not-carol denies/).waitFor();
     await assertAccessible(page, 'the policy');
-    await page.getByRole('link', { name: 'Sites' }).click();
+    await openScreen(page, 'Sites');
     await page.getByRole('link', { name: 'Open notes.localhost' }).waitFor();
     await page.goBack();
 
     await deployment.token('--leaf', 'oslo');
-    await page.getByRole('link', { name: 'Machines' }).click();
+    await openScreen(page, 'Sites', 'Machines');
     await page.getByRole('row', { name: /^berlin\/a1 Online \d+\.\d+\.\d+/ }).waitFor();
     await assertAccessible(page, 'the list of machines');
-    await page.getByRole('link', { name: 'Certificates' }).click();
+    await openScreen(page, 'Settings', 'Certificates');
     await page.getByRole('row', { name: 'p1 Root proxy valid' }).waitFor();
-    await page.getByRole('link', { name: 'Tokens' }).click();
+    await openScreen(page, 'Settings', 'Tokens');
     await page.getByRole('button', { name: /^Delete: / }).click();
     await confirm('Delete');
     await page.getByText('No join tokens.').waitFor();
     await assertAccessible(page, 'machines');
-    await page.getByRole('link', { name: 'CA rotation' }).click();
+    await openScreen(page, 'Settings', 'CA rotation');
     await page.getByText('No CA rotation is in progress.').waitFor();
     await assertAccessible(page, 'the authority');
   });
 
   test('an administrator revokes a name that is not listed', async () => {
     const identity = 'oslo/lost';
-    await page.getByRole('link', { name: 'Machines' }).click();
-    await page.getByRole('link', { name: 'Certificates' }).click();
+    await openScreen(page, 'Settings', 'Certificates');
     await page.getByLabel('Search machines and users').fill(identity);
     await page.getByRole('button', { name: `Revoke: machine ${identity}` }).click();
     await page.getByRole('dialog').locator('.danger[aria-disabled=false]').click();
@@ -464,8 +463,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
   test('a double click or a repeated Enter confirms nothing', async () => {
     const revocations: string[] = [];
     page.on('request', (request) => request.url().endsWith('/Revoke') && revocations.push(request.url()));
-    await page.getByRole('link', { name: 'Machines' }).click();
-    await page.getByRole('link', { name: 'Certificates' }).click();
+    await openScreen(page, 'Settings', 'Certificates');
     const revoke = page.getByRole('button', { name: 'Revoke: root proxy p1' });
     const dialog = page.getByRole('dialog', { name: 'Revoke root proxy p1?' });
     await revoke.dblclick({ delay: 50 });
@@ -486,7 +484,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
   });
 
   test('locking out and removing a user are confirmed first', async () => {
-    await page.getByRole('link', { name: 'Users' }).click();
+    await openScreen(page, 'Users');
     await page.getByRole('button', { name: 'Change carol' }).click();
     await page.getByLabel('Locked out').check();
     await page.getByRole('button', { name: 'Save' }).click();
@@ -520,7 +518,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     for (const text of expected) {
       await eventually(`an audit event that matches ${text}`, async () => {
         if ((await line(text).count()) > 0) return true;
-        await page.getByRole('link', { name: 'Sites' }).click();
+        await openScreen(page, 'Sites');
         await page.getByRole('link', { name: 'Audit' }).click();
         await line('').first().waitFor();
         return false;
@@ -637,7 +635,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     home = gone === 'p1' ? 'p2' : 'p1';
     await page.getByText(`Account · via ${home}`).waitFor();
     await page.reload();
-    await page.getByRole('link', { name: 'Sites' }).click();
+    await openScreen(page, 'Sites');
     await page.getByRole('heading', { name: 'berlin' }).waitFor();
   });
 

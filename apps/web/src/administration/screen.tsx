@@ -14,13 +14,12 @@ import { UsersTab } from './users.tsx';
 const PARTS = new Map<string, readonly [title: string, Part: ComponentType]>([
   ['policy', ['Policy', PolicyTab]],
   ['members', ['Machines', MachinesTab]],
-  ['tokens', ['Machines', TokensTab]],
-  ['upgrades', ['Machines', UpgradesTab]],
-  ['certificates', ['Machines', CertificatesTab]],
+  ['tokens', ['Tokens', TokensTab]],
+  ['upgrades', ['Upgrades', UpgradesTab]],
+  ['certificates', ['Certificates', CertificatesTab]],
   ['workloads', ['Workloads', WorkloadsTab]],
   ['authority', ['CA rotation', AuthorityTab]],
 ]);
-const MACHINE_TABS = { members: 'List', tokens: 'Tokens', upgrades: 'Upgrades', certificates: 'Certificates' } as const;
 
 /** The screens under `/administration`. */
 export function AdministrationScreen() {
@@ -28,17 +27,6 @@ export function AdministrationScreen() {
   const [title, Part] = PARTS.get(shown) ?? ['Users', UsersTab];
   return (
     <Screen title={title}>
-      {Object.hasOwn(MACHINE_TABS, shown) && (
-        <ul class="parts" aria-label="Sections">
-          {Object.entries(MACHINE_TABS).map(([part, name]) => (
-            <li key={part}>
-              <a href={`/administration/${part}`} aria-current={part === shown ? 'page' : undefined}>
-                {name}
-              </a>
-            </li>
-          ))}
-        </ul>
-      )}
       {isAuditor() && <p class="remark">You are an auditor: you can read everything here, and change nothing.</p>}
       <Part />
     </Screen>

@@ -58,7 +58,7 @@ export function AppsScreen() {
     </>
   );
   return (
-    <Screen title="Apps" tools={tools}>
+    <Screen title="Web apps" tools={tools}>
       <QueryResult query={query} what="apps">
         {(all) => {
           const found = all.filter(({ host, upstream }) => `${host} ${upstream}`.includes(text));

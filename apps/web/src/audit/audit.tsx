@@ -82,7 +82,6 @@ export function AuditScreen() {
 function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
   const problem = useSignal('');
   const { results, showMore } = useResults(view, problem);
-  const filters = formatAuditFilters();
   const tools = (
     <>
       <Search label={`Search ${view.what}`} text={auditSearchText} />
@@ -91,15 +90,7 @@ function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
     </>
   );
   return (
-    <Screen title="Audit" tools={tools}>
-      <div class="parts">
-        <a href={`/audit${filters}`} aria-current={view.what === 'events' ? 'page' : undefined}>
-          Events
-        </a>
-        <a href={`/audit/sessions${filters}`} aria-current={view.what === 'sessions' ? 'page' : undefined}>
-          Sessions
-        </a>
-      </div>
+    <Screen title={view.what === 'events' ? 'Events' : 'Sessions'} tools={tools}>
       <AuditFilters showsSessions={view.what === 'sessions'} />
       {problem.value !== '' && (
         <p class="problem" role="alert">

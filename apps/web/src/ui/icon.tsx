@@ -2,10 +2,8 @@
 const PATHS = {
   sites: 'M2.5 3.5h11v3.5h-11zM2.5 9h11v3.5h-11zM5 5.25h.01M5 10.75h.01',
   apps: 'M2.5 3.5h11v9h-11zM2.5 6.5h11M4.5 5h.01',
-  mesh: 'M3 3h4v4H3zM9 3h4v4H9zM3 9h4v4H3zM9 9h4v4H9z',
   terminal: 'M3 4.5l3.5 3.5L3 11.5M8 12h5',
   connections: 'M2.5 5.5h10M10 3l2.5 2.5L10 8M13.5 10.5h-10M6 8l-2.5 2.5L6 13',
-  recordings: 'M2.5 4h11v8h-11zM7 6.5v3L9.5 8z',
   folder: 'M2 4h4l1.5 1.5H14v7H2z',
   file: 'M4 2.5h5l3 3v8H4zM9 2.5v3h3',
   download: 'M8 3v7M5 7.5L8 10.5l3-3M3.5 13h9',
@@ -28,9 +26,6 @@ const PATHS = {
   machine: 'M2.5 3h11v7.5h-11zM5.5 13.5h5M8 10.5v3',
   shield: 'M8 2l5 2v4c0 3-2.2 5-5 6-2.8-1-5-3-5-6V4z',
   overview: 'M2.5 7.5L8 2.5l5.5 5M4 6.5v7h8v-7M6.75 13.5V10h2.5v3.5',
-  globe: 'M8 13.5a5.5 5.5 0 1 0 0-11 5.5 5.5 0 0 0 0 11zM2.5 8h11M8 2.5c-3 3-3 8 0 11 3-3 3-8 0-11z',
-  group: 'M6 7.5a2 2 0 1 0 0-4 2 2 0 0 0 0 4zM2 13a4 4 0 0 1 8 0M10.5 3.7a2 2 0 0 1 0 3.6M12 9.5a4 4 0 0 1 2 3.5',
-  key: 'M5.5 13.5a3 3 0 1 0 0-6 3 3 0 0 0 0 6zM7.7 8.3L13 3M11 5l2 2',
   leave: 'M9.5 5V2.5h-7v11h7V11M6.5 8h7M11.5 6l2 2-2 2',
 } as const;
 

@@ -1,30 +1,23 @@
-import { useSignal } from '@preact/signals';
-import type { ComponentType } from 'preact';
+import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import type * as screens from '../lazy-screens.ts';
 import { Empty, LoadingIndicator } from './screen.tsx';
 
-interface LazyScreenProps {
-  readonly load: () => Promise<ComponentType>;
-}
+export type ScreenName = Extract<keyof typeof screens, `${string}Screen`>;
 
-/** Loads a screen's code when it is first opened. */
-export function LazyScreen({ load }: LazyScreenProps) {
-  // The key unmounts the previous screen immediately. It would otherwise act on the URL of the screen that is loading.
-  return <ScreenLoader key={load} load={load} />;
-}
+const loaded = signal<typeof screens | undefined>(undefined);
 
-function ScreenLoader({ load }: LazyScreenProps) {
-  const state = useSignal<{ readonly Loaded?: ComponentType; readonly hasFailed?: boolean }>({});
+/** Loads the code of the screens when one of them is first opened. */
+export function LazyScreen({ name }: { readonly name: ScreenName }) {
+  const hasFailed = useSignal(false);
   useEffect(() => {
-    load()
-      .then((Loaded) => (state.value = { Loaded }))
-      .catch(() => (state.value = { hasFailed: true }));
-  }, [load]);
-  const { Loaded, hasFailed } = state.value;
+    import('../lazy-screens.ts').then((file) => (loaded.value = file)).catch(() => (hasFailed.value = true));
+  }, [name]);
+  const Loaded = loaded.value?.[name];
   if (Loaded !== undefined) return <Loaded />;
   return (
     <main id="main" tabIndex={-1}>
-      {hasFailed === true ? (
+      {hasFailed.value ? (
         <Empty title="This screen could not be loaded">
           <p>Reload the page: the root proxy may have been updated.</p>
         </Empty>

@@ -1,7 +1,11 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { findMenuItem } from '../menu.ts';
+import { Views } from '../navigation.tsx';
+import { path } from '../route.ts';
 
 interface ScreenProps {
+  /** A screen that has the name of a view is shown under the heading of its menu item. */
   readonly title: string;
   /** A one-line note shown next to the title. */
   readonly note?: ComponentChildren;
@@ -15,12 +19,15 @@ export function Screen({ title, note, tools, children }: ScreenProps) {
   useEffect(() => {
     document.title = `${title} · Xylem`;
   }, [title]);
+  const item = findMenuItem(path.value);
+  const isView = item?.views[path.value] === title;
   return (
     <main id="main" tabIndex={-1}>
       <header class="heading">
-        <h1>{title}</h1>
+        <h1>{isView ? item.name : title}</h1>
         <p>{note}</p>
         <div class="tools">{tools}</div>
+        {isView && <Views shown={title} />}
       </header>
       {children}
     </main>

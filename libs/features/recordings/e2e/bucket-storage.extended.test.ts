@@ -14,7 +14,7 @@ import type { SeaweedFs } from '@xylem/testkit/seaweedfs';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { assertAccessible, openPage, openScreen } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
@@ -70,7 +70,7 @@ describe('a bucket in SeaweedFS', LONG, () => {
     await page.getByLabel('Name').fill('tester');
     await page.getByLabel('Password').fill('a long password');
     await page.keyboard.press('Enter');
-    await page.getByRole('link', { name: 'Recordings' }).waitFor();
+    await page.getByRole('link', { name: 'Activity' }).waitFor();
   }
 
   async function archiveContains(text: string): Promise<boolean> {
@@ -135,7 +135,7 @@ describe('a bucket in SeaweedFS', LONG, () => {
   test('its recordings are found and play in the web UI', async () => {
     await signIn();
     for (const output of ['opened the vault 42', 'never finished 56']) {
-      await page.getByRole('link', { name: 'Recordings', exact: true }).click();
+      await openScreen(page, 'Activity', 'Recordings');
       await page.getByLabel('Search names and output').fill(output.toUpperCase());
       await page.getByRole('link', { name: output }).waitFor();
       await page.getByRole('cell', { name: 'bucket (from p1)' }).waitFor();

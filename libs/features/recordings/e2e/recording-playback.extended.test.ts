@@ -58,7 +58,7 @@ describe('reading recordings', { timeout: 540_000 }, () => {
     await page.getByLabel('Name').fill('tester');
     await page.getByLabel('Password').fill('a long password');
     await page.keyboard.press('Enter');
-    await page.getByRole('link', { name: 'Recordings' }).waitFor();
+    await page.getByRole('link', { name: 'Activity' }).waitFor();
   }
 
   async function show(id: string, verdict: string): Promise<void> {

@@ -33,3 +33,12 @@ export async function assertAccessible(page: Page, where: string): Promise<void>
   const lines = serious.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html.slice(0, 160)).join(' | ')}`);
   assert.deepEqual(lines, [], where);
 }
+
+/** Chooses an item of the menu, and then one of its views. */
+export async function openScreen(page: Page, item: string, view?: string): Promise<void> {
+  await page
+    .getByRole('navigation')
+    .getByRole('link', { name: new RegExp(`^${item}`) })
+    .click();
+  if (view !== undefined) await page.getByRole('group', { name: 'Views' }).getByRole('link', { name: view }).click();
+}

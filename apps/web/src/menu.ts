@@ -1,0 +1,64 @@
+import type { IconName } from './ui/icon.tsx';
+
+interface MenuItem {
+  readonly name: string;
+  readonly icon: IconName;
+  /** The names of its views by path. The menu links to the first. */
+  readonly views: Readonly<Record<string, string>>;
+  /** Further screens on which the item is highlighted. */
+  readonly details?: readonly string[];
+}
+
+export const MACHINES_PATH = '/administration/members';
+
+export const MENU: readonly MenuItem[] = [
+  { name: 'Overview', icon: 'overview', views: { '/overview': 'Overview' } },
+  {
+    name: 'Sites',
+    icon: 'sites',
+    views: { '/': 'Sites', [MACHINES_PATH]: 'Machines', '/mesh': 'Mesh' },
+    details: ['files', 'machines'],
+  },
+  { name: 'Apps', icon: 'apps', views: { '/apps': 'Web apps', '/published': 'Published ports' } },
+  { name: 'Terminals', icon: 'terminal', views: { '/terminals': 'Terminals' }, details: ['watch'] },
+  { name: 'Activity', icon: 'connections', views: { '/connections': 'Connections', '/recordings': 'Recordings' } },
+  { name: 'Access', icon: 'clock', views: { '/access': 'Access' } },
+  {
+    name: 'Users',
+    icon: 'person',
+    views: { '/administration/users': 'Users', '/groups': 'Groups' },
+    details: ['users', 'administration'],
+  },
+  { name: 'Policy', icon: 'shield', views: { '/administration/policy': 'Policy' } },
+  {
+    name: 'Audit',
+    icon: 'audit',
+    views: { '/audit': 'Events', '/audit/sessions': 'Sessions', '/access-report': 'Access report' },
+  },
+  {
+    name: 'Settings',
+    icon: 'settings',
+    views: {
+      '/administration/tokens': 'Tokens',
+      '/administration/upgrades': 'Upgrades',
+      '/administration/certificates': 'Certificates',
+      '/administration/workloads': 'Workloads',
+      '/administration/authority': 'CA rotation',
+    },
+  },
+];
+
+/** The screens that only administrators and auditors see. The servers enforce this for their data. */
+const RESTRICTED = new Set(['access-report', 'administration', 'audit', 'groups', 'mesh', 'overview', 'users']);
+
+export function isRestricted(path: string): boolean {
+  return RESTRICTED.has(path.split('/')[1] ?? '');
+}
+
+export function findMenuItem(path: string): MenuItem | undefined {
+  const [, screen = '', part = ''] = path.split('/');
+  return (
+    MENU.find(({ views }) => `/${screen}/${part}` in views) ??
+    MENU.find(({ views, details }) => `/${screen}` in views || details?.includes(screen))
+  );
+}
