@@ -142,6 +142,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
   test('shows commands that the CLI accepts, and lists what they create', async () => {
     await openScreen(page, 'Settings', 'Workloads');
     await press('Add a service account');
+    assert.match(await page.locator('.command-form').innerText(), /^This dialog only builds a command.*because/);
     await page.getByLabel('Name').fill('backup');
     await page.getByRole('textbox', { name: 'Groups' }).fill(`deploy, Bob's team`);
     await list(...(await takeCommand()));

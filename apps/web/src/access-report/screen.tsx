@@ -5,6 +5,7 @@ import { errorMessage } from '@xylem/base';
 import { useMemo } from 'preact/hooks';
 import { linkToAccessReport, linkToAudit, navigate, queryString } from '../route.ts';
 import type { ReportLinkFilters } from '../route.ts';
+import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Query, QueryResult } from '../ui/query.tsx';
 import { Screen } from '../ui/screen.tsx';
@@ -16,12 +17,12 @@ import './access-report.css';
 const MAX_LISTED = 200;
 
 const FIELDS = [
-  ['label', 'Labels', 'env=prod'],
-  ['target', 'Site or node', 'Any'],
-  ['user', 'User', 'Anyone'],
-  ['at', 'Day or moment', '2026-03-01'],
-  ['since', 'Or a period since', '90d'],
-  ['until', 'Until', 'Now'],
+  ['label', 'Labels', 'Any', 'env=prod'],
+  ['target', 'Site or node', 'Any', 'web.berlin'],
+  ['user', 'User', 'Any'],
+  ['at', 'Day or moment', 'Now', '2026-03-01'],
+  ['since', 'Or a period since', 'No period', '90d'],
+  ['until', 'Until', 'Now', '2026-03-01'],
 ] as const;
 
 /** Who can reach what, at `/access-report`. The query string holds the filters, so that a report can be linked to. */
@@ -80,24 +81,21 @@ interface FilterFormProps {
 function FilterForm({ filters, onSubmit }: FilterFormProps) {
   return (
     <form
-      class="report-filters"
+      class="filters"
       onSubmit={(event) => {
         event.preventDefault();
         onSubmit(event.currentTarget);
       }}
     >
-      {FIELDS.map(([name, label, example]) => (
-        <label key={name}>
-          {label}
-          <input
-            name={name}
-            defaultValue={filters[name] ?? ''}
-            placeholder={example}
-            autocapitalize="none"
-            autocomplete="off"
-            spellcheck={false}
-          />
-        </label>
+      {FIELDS.map(([name, label, unset, example]) => (
+        <Field
+          key={name}
+          label={label}
+          name={name}
+          defaultValue={filters[name] ?? ''}
+          placeholder={unset}
+          example={example}
+        />
       ))}
       <button type="submit" class="main">
         Show report

@@ -65,7 +65,7 @@ function ExtensionDialog({ request: { id, target, duration, reason }, onClose }:
           <input
             name="duration"
             defaultValue={duration}
-            placeholder="30m or 2h"
+            placeholder="e.g. 30m or 2h"
             autocapitalize="none"
             required
             autofocus

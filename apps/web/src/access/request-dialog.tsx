@@ -43,7 +43,7 @@ export function RequestDialog({ target, onClose }: { readonly target: string; re
         />
         <label>
           Duration{maxDuration !== undefined && ` (at most ${maxDuration})`}
-          <input name="duration" defaultValue={suggested} placeholder="30m or 2h" autocapitalize="none" required />
+          <input name="duration" defaultValue={suggested} placeholder="e.g. 30m or 2h" autocapitalize="none" required />
         </label>
         <label>
           Reason
@@ -95,7 +95,7 @@ function ScopeField({ scope, text, hasFocus, onInput }: ScopeFieldProps) {
         list="requestable"
         value={text}
         onInput={({ currentTarget }) => onInput(currentTarget.value)}
-        placeholder={scope === 'nodes' ? 'web.berlin db.berlin:5432' : 'env=prod, role=db'}
+        placeholder={scope === 'nodes' ? 'e.g. web.berlin db.berlin:5432' : 'e.g. env=prod, role=db'}
         autocapitalize="none"
         autocomplete="off"
         required

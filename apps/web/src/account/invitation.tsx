@@ -14,7 +14,6 @@ import { fetchWithBusyRetry } from '../busy-retry.ts';
 interface InvitationResponse extends DownloadOffer {
   readonly invitation: {
     readonly user: string;
-    readonly purpose: 'invite' | 'reset';
     readonly isMfaRequired?: boolean;
     readonly root: string;
     readonly domain: string;
@@ -97,11 +96,11 @@ export function InvitationScreen() {
   );
 }
 
-function Choice({ invitation: { user, purpose, question } }: InvitationResponse) {
+function Choice({ invitation: { user, question } }: InvitationResponse) {
   const hasPasskeys = question !== undefined && 'PublicKeyCredential' in window;
   return (
     <>
-      <h1>{purpose === 'invite' ? `Welcome to Xylem, ${user}` : `Reset the account ${user}`}</h1>
+      <h1>Welcome to Xylem, {user}</h1>
       <p class="dim">Choose a password. It works in the browser and with the xylem client.</p>
       <AccountForm verb="Set password" onSubmit={async (valueOf) => redeem({ password: readNewPassword(valueOf) })}>
         <NewPasswordFields user={user} />

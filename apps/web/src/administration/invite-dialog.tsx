@@ -6,6 +6,7 @@ import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
 import { formatDateTime } from '../ui/time.ts';
 
@@ -24,22 +25,12 @@ export function InviteDialog({ onClose }: { readonly onClose: () => void }) {
     issuedLink.value = link && { ...link, user: name };
     onClose();
   };
-  const plain = { autocomplete: 'off', autocapitalize: 'none', spellcheck: false } as const;
   return (
     <Dialog title="Invite a user" onClose={onClose}>
       <AccountForm verb="Create link" onSubmit={submit}>
-        <label>
-          Name
-          <input name="user" required autofocus {...plain} />
-        </label>
-        <label>
-          Groups
-          <input name="groups" placeholder="team" {...plain} />
-        </label>
-        <label>
-          SSH logins
-          <input name="logins" placeholder="deploy, ubuntu" {...plain} />
-        </label>
+        <Field label="Name" name="user" required autofocus />
+        <Field label="Groups" name="groups" placeholder="e.g. team" />
+        <Field label="SSH logins" name="logins" placeholder="e.g. deploy, ubuntu" />
       </AccountForm>
     </Dialog>
   );

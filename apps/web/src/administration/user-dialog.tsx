@@ -220,9 +220,14 @@ function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, own
         label="Groups"
         value={groups}
         onType={(typed) => set({ groups: typed })}
-        {...hint('ops, Domain Users, "CN=Ops,OU=G"')}
+        {...hint('e.g. ops, Domain Users, "CN=Ops,OU=G"')}
       />
-      <Field label="SSH logins" value={logins} onType={(typed) => set({ logins: typed })} {...hint('deploy, ubuntu')} />
+      <Field
+        label="SSH logins"
+        value={logins}
+        onType={(typed) => set({ logins: typed })}
+        {...hint('e.g. deploy, ubuntu')}
+      />
       {!isAuditor() && (
         <Field
           label={isNew ? 'Password' : 'New password'}

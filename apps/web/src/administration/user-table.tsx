@@ -119,7 +119,7 @@ function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => vo
         <State mood={STATUS_SEVERITY[status]}>{status}</State>
       </td>
       <td>
-        <button type="button" class="quiet" onClick={onEdit} aria-label={`${action} ${name}`}>
+        <button type="button" onClick={onEdit} aria-label={`${action} ${name}`}>
           {action}
         </button>
       </td>

@@ -3,6 +3,7 @@ import type { admin } from '@xylem/wire/admin';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 
 export function assertStored({ change }: admin.PutAppResponse): void {
   if (change?.managedBy)
@@ -22,7 +23,6 @@ export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
     );
     onClose();
   };
-  const plain = { autocomplete: 'off', autocapitalize: 'none', spellcheck: false } as const;
   return (
     <Dialog title="Add an app" onClose={onClose}>
       <AccountForm verb="Add" onSubmit={submit}>
@@ -30,18 +30,9 @@ export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
           First point the host name to {location.hostname} in DNS. Everyone whom the policy allows on the node and port
           can then open the app. To test its name and upstream, run <code>xylem apps show</code>.
         </p>
-        <label>
-          Host name
-          <input name="host" placeholder="photos.example.com" required autofocus {...plain} />
-        </label>
-        <label>
-          Node and port
-          <input name="upstream" placeholder="photos.home:2283" required {...plain} />
-        </label>
-        <label>
-          Also allow (optional)
-          <input name="allow" placeholder="carol, group:family" {...plain} />
-        </label>
+        <Field label="Host name" name="host" placeholder="e.g. photos.example.com" required autofocus />
+        <Field label="Node and port" name="upstream" placeholder="e.g. photos.home:2283" required />
+        <Field label="Also allow (optional)" name="allow" placeholder="e.g. carol, group:family" />
       </AccountForm>
     </Dialog>
   );

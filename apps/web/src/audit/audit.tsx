@@ -12,12 +12,13 @@ import type { AuditSession } from '@xylem/audit/view';
 import type { ComponentType } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { path } from '../route.ts';
+import { formatFilters, useFiltersInUrl } from '../ui/filters.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { downloadRows } from './download.ts';
 import type { ExportFormat } from './download.ts';
 import { EventList } from './events.tsx';
-import { AuditFilters, auditSearchText, formatAuditFilters, readAuditQuery, useAuditFiltersInUrl } from './filters.tsx';
+import { AuditFilters, FILTERS, readAuditQuery } from './filters.tsx';
 import { readEvents, readSessions } from './lines.ts';
 import type { RowPages } from './lines.ts';
 import { SessionTable } from './sessions.tsx';
@@ -71,7 +72,7 @@ const MAX_REQUESTS = 4;
 const TYPING_MS = 250;
 
 export function AuditScreen() {
-  useAuditFiltersInUrl();
+  useFiltersInUrl(FILTERS);
   return path.value === '/audit/sessions' ? (
     <ViewScreen key="sessions" view={SESSIONS} />
   ) : (
@@ -84,7 +85,7 @@ function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
   const { results, showMore } = useResults(view, problem);
   const tools = (
     <>
-      <Search label={`Search ${view.what}`} text={auditSearchText} />
+      <Search label={`Search ${view.what}`} text={FILTERS.q} />
       <ExportButton view={view} format={view.csv} label="CSV" problem={problem} />
       <ExportButton view={view} format={view.json} label="JSON" problem={problem} />
     </>
@@ -112,9 +113,9 @@ function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
 function useResults<Row>(view: View<Row>, problem: Signal<string>) {
   const results = useSignal<Results<Row> | undefined>(undefined);
   const loading = useRef<Results<Row> | undefined>(undefined);
-  const filters = formatAuditFilters();
+  const filters = formatFilters(FILTERS);
   const load = async (loaded?: Results<Row>): Promise<void> => {
-    const isCurrent = (): boolean => formatAuditFilters() === filters && (!loaded || loaded === results.value);
+    const isCurrent = (): boolean => formatFilters(FILTERS) === filters && (!loaded || loaded === results.value);
     if (loaded !== undefined && loaded === loading.current) return;
     loading.current = loaded;
     try {
@@ -153,7 +154,7 @@ function ResultList<Row>({ view, results }: { readonly view: View<Row>; readonly
       {rows.length > 0 && <view.List rows={rows.slice(0, shown)} />}
       {rows.length === 0 && (
         <Empty title={`No ${view.what} found`}>
-          <p>{isDone && formatAuditFilters() === '' ? view.whenEmpty : advice}</p>
+          <p>{isDone && formatFilters(FILTERS) === '' ? view.whenEmpty : advice}</p>
         </Empty>
       )}
     </>

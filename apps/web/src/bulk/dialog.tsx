@@ -10,6 +10,7 @@ import { formatCount } from '../sites/sites.ts';
 import type { Site } from '../sites/sites.ts';
 import { ConfirmDialog } from '../ui/confirm.tsx';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 import { fetchOwners } from '../ui/managed.tsx';
 import { BulkProgress } from './progress.tsx';
 import type { BulkJob } from './progress.tsx';
@@ -68,19 +69,12 @@ function LabelForm({ sites, onStart, onClose }: StartProps) {
     };
     onStart({ title: 'Edit labels', verb: 'Updated', act });
   };
-  const plain = { autocomplete: 'off', autocapitalize: 'none', spellcheck: false } as const;
   return (
     <Dialog title={`Edit the labels of ${formatCount(sites.length, 'site')}`} onClose={onClose}>
       <SiteNames sites={sites} />
       <AccountForm verb="Apply" onSubmit={submit}>
-        <label>
-          Labels to set
-          <input name="set" placeholder="env=prod, role=web" autofocus {...plain} />
-        </label>
-        <label>
-          Keys to remove
-          <input name="remove" placeholder="ring, cost center" {...plain} />
-        </label>
+        <Field label="Labels to set" name="set" placeholder="e.g. env=prod, role=web" autofocus />
+        <Field label="Keys to remove" name="remove" placeholder="e.g. ring, cost center" />
         <p class="dim">
           Other labels stay. Policy rules select by labels, so you will be asked to confirm any change of access.
         </p>

@@ -46,7 +46,6 @@ export function CommandButton({ label, name, recipe, onClose }: CommandButtonPro
     <>
       <button
         type="button"
-        class={name === undefined ? undefined : 'quiet'}
         aria-haspopup="dialog"
         aria-label={name && `${label}: ${name}`}
         onClick={() => (isOpen.value = true)}
@@ -66,6 +65,10 @@ function CommandDialog({ recipe, onClose }: Pick<CommandButtonProps, 'recipe' | 
   return (
     <Dialog title={title} onClose={onClose}>
       <div class="fields command-form">
+        <p>
+          <b>This dialog only builds a command for you to run.</b> The web UI cannot make this change, because a
+          compromised server could then make it in your name.
+        </p>
         {fields.map(({ name, label, placeholder = '', isRequired = false, isCheckbox }, index) =>
           isCheckbox ? (
             <label key={name} class="tick">

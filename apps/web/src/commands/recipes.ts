@@ -13,8 +13,8 @@ export const ADD_FLEET_TOKEN: CommandRecipe = {
   fields: [
     { name: 'uses', label: 'Number of devices', initial: '100', isRequired: true },
     { name: 'ttl', label: 'Valid for', initial: '24h' },
-    { name: 'site', label: 'Site names', placeholder: 'device-{hostname}' },
-    { name: 'labels', label: 'Labels', placeholder: 'env=prod, role=web' },
+    { name: 'site', label: 'Site names', placeholder: 'e.g. device-{hostname}' },
+    { name: 'labels', label: 'Labels', placeholder: 'e.g. env=prod, role=web' },
     { name: 'approval', label: 'Each device waits for approval', isCheckbox: true, initial: 'on' },
     { name: 'ephemeral', label: 'Remove a device after 10 minutes offline', isCheckbox: true },
   ],
@@ -35,7 +35,7 @@ export const UPGRADE_MACHINES: CommandRecipe = {
     'Run this on the server or a registry host, which signs each upgrade. It upgrades in waves, and stops if a machine fails.',
   fields: [
     { name: 'to', label: 'Version', placeholder: 'The newest release on that host' },
-    { name: 'labels', label: 'Only sites with these labels', placeholder: 'ring=canary' },
+    { name: 'labels', label: 'Only sites with these labels', placeholder: 'e.g. ring=canary' },
     { name: 'dry', label: 'Only show the plan', isCheckbox: true },
   ],
   format: (valueOf) =>
@@ -51,8 +51,8 @@ export const ADD_SERVICE_ACCOUNT: CommandRecipe = {
   title: 'Add a service account',
   explanation: AS_ADMINISTRATOR,
   fields: [
-    { name: 'name', label: 'Name', placeholder: 'ci', isRequired: true },
-    { name: 'groups', label: 'Groups', placeholder: 'deploy' },
+    { name: 'name', label: 'Name', placeholder: 'e.g. ci', isRequired: true },
+    { name: 'groups', label: 'Groups', placeholder: 'e.g. deploy' },
   ],
   format: (valueOf) =>
     formatCommand('service-accounts add', [valueOf('name')], { group: parseGroupList(valueOf('groups')) }),
@@ -62,7 +62,7 @@ export const ADD_API_KEY: CommandRecipe = {
   title: 'Create an API key',
   explanation: `${AS_ADMINISTRATOR} ${KEPT_FROM_BROWSER}`,
   fields: [
-    { name: 'account', label: 'Service account', placeholder: 'ci', isRequired: true },
+    { name: 'account', label: 'Service account', placeholder: 'e.g. ci', isRequired: true },
     { name: 'ttl', label: 'Valid for', initial: '90d' },
   ],
   format: (valueOf) => formatCommand('api-keys add', [valueOf('account')], { ttl: valueOf('ttl') }),
@@ -72,15 +72,15 @@ export const ADD_WORKLOAD_RULE: CommandRecipe = {
   title: 'Add a workload rule',
   explanation: AS_ADMINISTRATOR,
   fields: [
-    { name: 'name', label: 'Name', placeholder: 'deploy', isRequired: true },
+    { name: 'name', label: 'Name', placeholder: 'e.g. deploy', isRequired: true },
     { name: 'issuer', label: 'Issuer', initial: 'https://token.actions.githubusercontent.com', isRequired: true },
     {
       name: 'claims',
       label: 'Required claims',
-      placeholder: 'repository=acme/shop ref=refs/heads/main',
+      placeholder: 'e.g. repository=acme/shop ref=refs/heads/main',
       isRequired: true,
     },
-    { name: 'account', label: 'Logs in as service account', placeholder: 'ci' },
+    { name: 'account', label: 'Logs in as service account', placeholder: 'e.g. ci' },
     { name: 'site', label: 'Or joins as site' },
   ],
   format: (valueOf) => {
@@ -100,10 +100,10 @@ export const PUBLISH_PORT: CommandRecipe = {
   explanation:
     'Run this where you are logged in with xylem. Without a key, anyone who reaches the public address can then connect.',
   fields: [
-    { name: 'to', label: 'Node and port', placeholder: 'web.berlin:80', isRequired: true },
+    { name: 'to', label: 'Node and port', placeholder: 'e.g. web.berlin:80', isRequired: true },
     { name: 'at', label: 'Public port or host name', placeholder: 'Any free port' },
     { name: 'key', label: 'Name of a new key (host names only)', placeholder: 'No key' },
-    { name: 'for', label: 'Lifetime of the key', placeholder: '90d' },
+    { name: 'for', label: 'Lifetime of the key', placeholder: 'e.g. 90d' },
   ],
   format: (valueOf) =>
     formatCommand('publish add', [[valueOf('at'), valueOf('to')].filter(Boolean).join(':')], {

@@ -104,7 +104,7 @@ function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly on
           label="Labels"
           value={text.value}
           onType={(typed) => (text.value = typed)}
-          placeholder="env=prod, role=web"
+          placeholder="e.g. env=prod, role=web"
           autofocus
         />
         <p class="dim">Policy rules select by these labels, so you will be asked to confirm any change of access.</p>

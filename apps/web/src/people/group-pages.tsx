@@ -150,13 +150,12 @@ function Members({ group }: { readonly group: Group }) {
             {owners.value.has(name) && ' (managed in files)'}
           </td>
           <td class="row-actions">
-            <a class="button quiet" href={linkToAccessReport({ user: name })} aria-label={`Access report: ${name}`}>
+            <a class="button" href={linkToAccessReport({ user: name })} aria-label={`Access report: ${name}`}>
               Access report
             </a>
             {!isAuditor() && sources.includes('record') && !owners.value.has(name) && (
               <button
                 type="button"
-                class="quiet"
                 aria-haspopup="dialog"
                 aria-label={`Remove: ${name}`}
                 onClick={() => void users.reportErrors(() => removeMember(group.name, name))}

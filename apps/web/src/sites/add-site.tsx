@@ -42,7 +42,7 @@ export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
           label="Site name"
           value={name.value}
           onType={(typed) => (name.value = typed.trim().toLowerCase())}
-          placeholder="lisbon"
+          placeholder="e.g. lisbon"
           required
           autofocus
         />
@@ -50,7 +50,7 @@ export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
           label="Labels (optional)"
           value={labels.value}
           onType={(typed) => (labels.value = typed)}
-          placeholder="env=prod, region=eu"
+          placeholder="e.g. env=prod, region=eu"
         />
         <p class="problem" role="alert">
           {problem}

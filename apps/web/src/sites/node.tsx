@@ -90,7 +90,6 @@ export function NodeActions({ site, node }: NodeProps) {
       )}
       <button
         type="button"
-        class="quiet"
         onClick={() => (connecting.value = { site, node })}
         aria-label={`Connect to ${node.networkPorts ? `${node.name} at ${site}` : host}`}
       >

@@ -72,6 +72,7 @@ function MachineCells({ site, isOpen }: CellsProps) {
         {others.length > 0 && (
           <button {...foldProps(name, isOpen)} class="quiet" aria-label={`Other nodes of ${name}`}>
             <Icon name="back" />
+            <small>+{countNodes(others)}</small>
           </button>
         )}
       </h2>
@@ -97,6 +98,7 @@ function SiteCells({ site, isOpen }: CellsProps) {
       <h2>
         <button {...foldProps(name, isOpen)} title={name}>
           <Icon name="back" />
+          {!isOpen && <small aria-hidden="true">{countNodes(site.nodes)}</small>}
           <span>{name}</span>
         </button>
       </h2>

@@ -107,13 +107,7 @@ export function ConfirmButton({ confirmation, name, act }: ConfirmButtonProps) {
   };
   const label = isBusy.value ? 'Wait…' : confirmation.verb;
   return (
-    <button
-      type="button"
-      class="quiet"
-      aria-haspopup="dialog"
-      aria-label={`${label}: ${name}`}
-      onClick={() => void press()}
-    >
+    <button type="button" aria-haspopup="dialog" aria-label={`${label}: ${name}`} onClick={() => void press()}>
       {label}
     </button>
   );

@@ -1,24 +1,31 @@
-interface FieldProps {
+import { useSignal } from '@preact/signals';
+import type { JSX } from 'preact';
+
+type InputProps = Pick<
+  JSX.IntrinsicElements['input'],
+  'name' | 'value' | 'defaultValue' | 'autocomplete' | 'readOnly' | 'style' | 'required' | 'autofocus'
+>;
+
+interface FieldProps extends InputProps {
   readonly label: string;
-  readonly value: string;
-  readonly onType: (value: string) => void;
+  readonly onType?: (value: string) => void;
   readonly type?: 'password';
   readonly placeholder?: string;
-  readonly autocomplete?: 'new-password';
-  readonly readOnly?: boolean;
-  readonly style?: Readonly<Record<string, string>>;
-  readonly required?: boolean;
-  readonly autofocus?: boolean;
+  /** Replaces the placeholder while the input has the focus. In an idle filter, an example would look like its value. */
+  readonly example?: string | undefined;
 }
 
 /** A single-line input for names, addresses and passwords. */
-export function Field({ label, value, onType, ...rest }: FieldProps) {
+export function Field({ label, onType, placeholder, example, ...rest }: FieldProps) {
+  const isFocused = useSignal(false);
   return (
     <label>
       {label}
       <input
-        value={value}
-        onInput={({ currentTarget }) => onType(currentTarget.value)}
+        placeholder={example !== undefined && isFocused.value ? `e.g. ${example}` : placeholder}
+        onFocus={() => (isFocused.value = true)}
+        onBlur={() => (isFocused.value = false)}
+        onInput={({ currentTarget }) => onType?.(currentTarget.value)}
         autocapitalize="none"
         autocomplete="off"
         spellcheck={false}

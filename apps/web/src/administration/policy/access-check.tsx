@@ -44,7 +44,7 @@ export function AccessCheck() {
         label="Node"
         value={target.value}
         onType={(typed) => (target.value = typed)}
-        placeholder="web.berlin:22"
+        placeholder="e.g. web.berlin:22"
         required
       />
       <footer>
