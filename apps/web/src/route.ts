@@ -79,3 +79,13 @@ export function linkToAccessReport(filters: ReportLinkFilters): string {
 export function linkToRequest(id: string): string {
   return `/access/requests/${encodeURIComponent(id)}`;
 }
+
+/** Replaces the query string without adding a history entry. */
+export function replaceQueryString(query: string): void {
+  try {
+    history.replaceState(undefined, '', location.pathname + query);
+    readLocation();
+  } catch {
+    // Safari limits the rate of history updates. The next change writes the whole state.
+  }
+}

@@ -8,7 +8,7 @@ export function captureDatabase(directory: string): Promise<void> {
     await page.getByRole('button', { name: 'Connect to orders.berlin' }).click();
     await pictures.take('database-connect');
     await page.goto(`${origin}/recordings`);
-    await page.getByRole('link', { name: '/shop@orders.berlin' }).click();
+    await page.getByRole('link', { name: 'Database shop on orders.berlin' }).click();
     await page.getByRole('region', { name: 'Statements' }).waitFor();
     await pictures.take('database-statements');
     await page.goto(`${origin}/access-report?target=berlin`);

@@ -8,6 +8,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { captureDatabase } from './database.ts';
 import { captureFailover } from './failover.ts';
 import { captureFleet } from './fleet.ts';
+import { captureOneMachine } from './one-machine.ts';
 import { Pictures } from './pictures.ts';
 
 const OUT = join(REPOSITORY, '.xylem', 'screens');
@@ -46,6 +47,7 @@ async function captureDemo(): Promise<void> {
 
 const PARTS = {
   demo: captureDemo,
+  one: () => captureOneMachine(OUT),
   fleet: () => captureFleet(OUT),
   report: () => captureAccessReport(OUT),
   database: () => captureDatabase(OUT),
@@ -53,7 +55,7 @@ const PARTS = {
 };
 const wanted = process.argv.slice(2);
 const unknown = wanted.find((name) => !Object.hasOwn(PARTS, name));
-if (unknown !== undefined) throw new Error(`unknown part ${unknown}; choose demo, fleet, report, database or failover`);
+if (unknown !== undefined) throw new Error(`unknown part ${unknown}; choose from ${Object.keys(PARTS).join(', ')}`);
 mkdirSync(OUT, { recursive: true });
 for (const [name, capture] of Object.entries(PARTS)) if (wanted.length === 0 || wanted.includes(name)) await capture();
 process.stdout.write(`${OUT}\n`);

@@ -42,6 +42,14 @@ export class Pictures {
     await page.locator('.xterm-helper-textarea').pressSequentially('ls --color=always /usr; uptime\n');
     await page.locator('.xterm-rows').getByText('load average').waitFor();
     await this.take('terminal');
+    // This window gives the recording a terminal of about 140 columns and 70 rows.
+    await page.setViewportSize({ width: 1_340, height: 1_340 });
+    await page.locator('.xterm-rows > :nth-child(60)').waitFor();
+    await page.locator('.xterm-helper-textarea').pressSequentially('ls -l /etc | head -60; echo size $(stty size)\n');
+    await page
+      .locator('.xterm-rows')
+      .getByText(/size \d+/)
+      .waitFor();
     await this.#confirmation('Close vault.berlin', 'confirm-close-terminal');
     await this.#press('Share');
     await page.getByText('/watch/').waitFor();
@@ -73,7 +81,12 @@ export class Pictures {
     await page.locator('.found').waitFor();
     await this.take('recordings');
     await page.locator('.found a').first().click();
-    await page.locator('.xterm-rows').getByText('load average').waitFor();
+    await page.getByLabel('Search the transcript').fill('size');
+    await page.getByRole('button', { name: /size \d+/ }).click();
+    await page
+      .locator('.xterm-rows')
+      .getByText(/size \d+/)
+      .waitFor();
     await this.take('recording');
     await page.getByRole('link', { name: 'Audit' }).click();
     await page.locator('summary').first().waitFor();

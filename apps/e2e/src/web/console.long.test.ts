@@ -191,7 +191,7 @@ describe('the console', { timeout: 240_000 }, () => {
     const body = Buffer.from(admin.ListUsersResponse.encode({ users, nextPageToken: '' }).finish());
     await page.route('**/ListUsers', (route) => route.fulfill({ body }));
     await page.goto(`${address}/administration/users`);
-    await page.getByText('1–50 of 5,000 users').waitFor();
+    await page.getByText('1–50 of 5,000').waitFor();
     await assertAccessible(page, 'users');
     await press('Next');
     await page.getByRole('rowheader', { name: /^user50 / }).waitFor();

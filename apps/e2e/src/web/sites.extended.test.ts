@@ -83,6 +83,13 @@ describe('sites and machines in the web UI', { timeout: 240_000 }, () => {
     await page.getByText(/at 270 of 10,000 sites$/).waitFor();
   });
 
+  test('counts the nodes that a row hides on a phone', async (t) => {
+    t.after(() => page.setViewportSize({ width: 1_280, height: 760 }));
+    await page.setViewportSize({ width: 390, height: 780 });
+    await page.goto(`${address}/?q=datacenter&fold=all`);
+    await page.locator('.folded', { hasText: '+206 nodes' }).waitFor();
+  });
+
   test('lists the sites of a root proxy that is too old for ListMachines', async () => {
     assert.ok(browser);
     const old = await openPage(browser, []);

@@ -6,6 +6,7 @@ import { Dialog } from '../ui/dialog.tsx';
 import { describeNodes } from './request.ts';
 import type { Action, Request, RequestList } from './request.ts';
 import { postAccessCommand } from './summary.ts';
+import { Field } from '../ui/field.tsx';
 
 export interface Choice {
   readonly action: Action | 'extend';
@@ -60,17 +61,15 @@ function ExtensionDialog({ request: { id, target, duration, reason }, onClose }:
     <Dialog title={`Extend ${target}`} onClose={onClose}>
       <p>An extension needs an approval. If that comes in time, your connections stay open.</p>
       <AccountForm verb="Send request" onSubmit={submit}>
-        <label>
-          Time to add
-          <input
-            name="duration"
-            defaultValue={duration}
-            placeholder="e.g. 30m or 2h"
-            autocapitalize="none"
-            required
-            autofocus
-          />
-        </label>
+        <Field
+          label="Time to add"
+          name="duration"
+          defaultValue={duration}
+          placeholder="e.g. 30m or 2h"
+
+          required
+          autofocus
+        />
         <label>
           Reason
           <input name="reason" defaultValue={reason} maxLength={500} autocomplete="off" required />

@@ -4,6 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { errorMessage } from '@xylem/base';
 import { RequestFailedError } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 import { postAccountRequest } from './api.ts';
 import type { OwnAccount } from './api.ts';
 
@@ -43,10 +44,7 @@ export function AccountForm({ verb, onSubmit, children }: AccountFormProps) {
 
 export function CurrentPasswordField() {
   return (
-    <label>
-      Current password
-      <input name="current" type="password" autocomplete="current-password" required autofocus />
-    </label>
+    <Field label="Current password" name="current" type="password" autocomplete="current-password" required autofocus />
   );
 }
 
@@ -55,14 +53,15 @@ export function NewPasswordFields({ user }: { readonly user: string }) {
   return (
     <>
       <input autocomplete="username" value={user} readOnly hidden />
-      <label>
-        New password
-        <input name="new" type="password" autocomplete="new-password" placeholder="At least 8 characters" required />
-      </label>
-      <label>
-        Repeat the password
-        <input name="repeated" type="password" autocomplete="new-password" required />
-      </label>
+      <Field
+        label="New password"
+        name="new"
+        type="password"
+        autocomplete="new-password"
+        placeholder="At least 8 characters"
+        required
+      />
+      <Field label="Repeat the password" name="repeated" type="password" autocomplete="new-password" required />
     </>
   );
 }

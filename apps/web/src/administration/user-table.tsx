@@ -1,18 +1,18 @@
-import { signal, useSignal } from '@preact/signals';
+import { signal } from '@preact/signals';
 import { formatApproximateDuration } from '@xylem/status';
 import type { admin } from '@xylem/wire/admin';
-import { useEffect, useMemo } from 'preact/hooks';
+import { useMemo } from 'preact/hooks';
 import { UserLink } from '../people/links.tsx';
 import { isAuditor } from '../ui/managed.tsx';
+import { formatCount } from '../sites/sites.ts';
 import { Empty } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
-import { Table } from '../ui/table.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
 import { formatDateTime } from '../ui/time.ts';
 import { buildUserRow, filterUserRows, sortUserRows, STATUS_SEVERITY } from './user-list.ts';
 import type { UserOrder, UserRow } from './user-list.ts';
 import './users.css';
 
-const PAGE_SIZE = 50;
 const order = signal<UserOrder>({ column: 'name', isDescending: false });
 
 interface UserTableProps {
@@ -25,18 +25,13 @@ interface UserTableProps {
 
 /** Shows one page of the users who match the search. */
 export function UserTable({ users, owners, search, onEdit }: UserTableProps) {
-  const page = useSignal(0);
   const all = useMemo(
     () => users.map((user) => buildUserRow(user, Date.now(), owners.get(user.name))),
     [users, owners],
   );
   const sorted = useMemo(() => sortUserRows(all, order.value), [all, order.value]);
-  useEffect(() => void (page.value = 0), [search, order.value]);
   const rows = filterUserRows(sorted, search);
   if (rows.length === 0) return <Empty title="No users match the search"> </Empty>;
-  const lastPage = Math.ceil(rows.length / PAGE_SIZE) - 1;
-  const current = Math.min(page.value, lastPage);
-  const [start, end] = [current * PAGE_SIZE, Math.min(rows.length, (current + 1) * PAGE_SIZE)];
   const headings = [
     sortHeading('User', 'name'),
     sortHeading('Role', 'role', true),
@@ -48,27 +43,12 @@ export function UserTable({ users, owners, search, onEdit }: UserTableProps) {
   ];
   return (
     <>
-      <Table label="Users" kind="users" headings={headings}>
-        {rows.slice(start, end).map((row) => (
-          <Row key={row.name} row={row} onEdit={() => onEdit(row.user)} />
-        ))}
-      </Table>
-      <div class="remark">
-        <span role="status">
-          {lastPage > 0 && `${(start + 1).toLocaleString()}–${end.toLocaleString()} of `}
-          {rows.length.toLocaleString()} {rows.length === 1 ? 'user' : 'users'}
-        </span>
-        {lastPage > 0 && (
-          <>
-            <button type="button" class="end" disabled={current === 0} onClick={() => (page.value = current - 1)}>
-              Previous
-            </button>
-            <button type="button" disabled={current === lastPage} onClick={() => (page.value = current + 1)}>
-              Next
-            </button>
-          </>
-        )}
-      </div>
+      <p class="remark" role="status">
+        {formatCount(rows.length, 'user')}
+      </p>
+      <PagedTable key={search} order={order.value} label="Users" kind="users" headings={headings} items={rows}>
+        {(row) => <Row key={row.name} row={row} onEdit={() => onEdit(row.user)} />}
+      </PagedTable>
     </>
   );
 }

@@ -133,15 +133,17 @@ function SiblingTabs({ machine }: { readonly machine: access.Machine }) {
   const siblings = sites.value?.find(({ name }) => name === machine.leaf)?.machines ?? [];
   if (siblings.length < 2) return null;
   return (
-    <ul class="parts" aria-label={`Machines of ${machine.leaf}`}>
+    <div class="parts" role="group" aria-label={`Machines of ${machine.leaf}`}>
       {siblings.map((sibling) => (
-        <li key={sibling.agent}>
-          <a href={linkToMachine(sibling)} aria-current={sibling.agent === machine.agent ? 'page' : undefined}>
-            {sibling.agent}
-          </a>
-        </li>
+        <a
+          key={sibling.agent}
+          href={linkToMachine(sibling)}
+          aria-current={sibling.agent === machine.agent ? 'page' : undefined}
+        >
+          {sibling.agent}
+        </a>
       ))}
-    </ul>
+    </div>
   );
 }
 

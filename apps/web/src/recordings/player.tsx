@@ -1,16 +1,18 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { formatPlaybackTime, isDatabaseSession } from '@xylem/recordings/view';
 import type { ListedRecording } from '@xylem/recordings/view';
 import { linkToAudit, linkToUser } from '../route.ts';
 import { apiRequest, mayAudit, sessionUrl } from '../session.ts';
+import { formatFilters } from '../ui/filters.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { formatDateTime } from '../ui/time.ts';
-import { Activities } from './activities.tsx';
 import type { Cast, Playback } from './playback.ts';
-import { nameRecording } from './recordings.ts';
+import { databaseNodes, FILTERS } from './recordings.ts';
 import { Statements } from './statements.tsx';
+import { Timeline } from './timeline.tsx';
+import { describeRecording } from './title.ts';
 import { Verdict } from './verdict.tsx';
 
 interface PlayerProps {
@@ -44,7 +46,7 @@ export function Player({ id, listed, from }: PlayerProps) {
       ]);
       const read = await loaded.readCast(answer);
       if (unmounted.signal.aborted || element.current === null) return;
-      document.title = `${nameRecording(read)} · Recordings · Xylem`;
+      document.title = `${describeRecording(read, databaseNodes.value).title} · Recordings · Xylem`;
       note.value = read.isCut ? 'This recording is too long to play in full. Download it to see the rest.' : '';
       cast.value = read;
       if (read.entries.length === 0 || isDatabaseSession(read.entries)) return;
@@ -58,6 +60,10 @@ export function Player({ id, listed, from }: PlayerProps) {
       playback.value?.close();
     };
   }, []);
+  const pauseAt = (seconds: number): void => {
+    playback.value?.pause();
+    playback.value?.seek(seconds);
+  };
   const isEmpty = cast.value?.entries.length === 0;
   const isDatabase = isDatabaseSession(cast.value?.entries ?? []);
   return (
@@ -74,7 +80,7 @@ export function Player({ id, listed, from }: PlayerProps) {
       </div>
       {cast.value && isDatabase && <Statements cast={cast.value} />}
       {playback.value && <Controls playback={playback.value} />}
-      {cast.value && <Activities id={id} cast={cast.value} seek={(seconds) => playback.value?.seek(seconds)} />}
+      {cast.value && playback.value && <Timeline cast={cast.value} seek={pauseAt} />}
     </main>
   );
 }
@@ -86,16 +92,17 @@ interface HeadingProps {
 }
 
 function Heading({ about, file }: HeadingProps) {
+  const title = about === undefined ? 'Recording' : describeRecording(about, databaseNodes.value).title;
   return (
     <header class="heading">
-      <a href="/recordings" class="back" aria-label="All recordings">
+      <a href={`/recordings${formatFilters(FILTERS)}`} class="back" aria-label="All recordings">
         <Icon name="back" />
       </a>
-      <h1>{about === undefined ? 'Recording' : nameRecording(about)}</h1>
+      <h1>{title}</h1>
       {about?.user && (
         <p>
-          {mayAudit() ? <a href={linkToUser(about.user)}>{about.user}</a> : about.user},{' '}
-          {formatDateTime(about.startedAtMs)}
+          {mayAudit() ? <a href={linkToUser(about.user)}>{about.user}</a> : about.user}
+          {!title.includes(about.login) && ` as ${escapeUnprintable(about.login)}`}, {formatDateTime(about.startedAtMs)}
         </p>
       )}
       <div class="tools">
@@ -152,6 +159,15 @@ function Controls({ playback }: { readonly playback: Playback }) {
           </option>
         ))}
       </select>
+      {document.fullscreenEnabled && (
+        <button type="button" class="square" aria-label="Full screen" title="Full screen" onClick={toggleFullScreen}>
+          <Icon name="expand" />
+        </button>
+      )}
     </footer>
   );
+}
+
+function toggleFullScreen(): void {
+  void (document.fullscreenElement ? document.exitFullscreen() : document.querySelector('main')?.requestFullscreen());
 }

@@ -1,11 +1,12 @@
 import { computed, effect, signal } from '@preact/signals';
-import { escapeUnprintable } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { groupRecordingFiles } from '@xylem/recordings/view';
 import type { ListedRecording, MatchingLine, RecordingFile } from '@xylem/recordings/view';
 import { requestFromAllProxies } from '../all-proxies.ts';
-import { proxyNames } from '../live.ts';
+import { proxyNames, sites } from '../live.ts';
 import { apiRequest } from '../session.ts';
 import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from '@xylem/recordings/proxy/messages';
+import { readPeriod } from '../ui/filters.tsx';
 
 const onRootProxies = signal<readonly RecordingFile[] | undefined>(undefined);
 /** The recordings in the bucket. Undefined while loading. */
@@ -20,6 +21,20 @@ export const recordings = computed((): readonly ListedRecording[] | undefined =>
 /** Root proxies that did not respond. */
 export const unreachableProxies = signal<readonly string[]>([]);
 export const recordingQuery = signal('');
+export const FILTERS = { kind: signal(''), user: signal(''), since: signal(''), until: signal('') };
+export const period = computed(() => {
+  try {
+    return { ...readPeriod(FILTERS), problem: '' };
+  } catch (error) {
+    return { sinceMs: 0, untilMs: 0, problem: errorMessage(error) };
+  }
+});
+export const databaseNodes = computed(() => {
+  const names = sites.value?.flatMap(({ name, nodes }) =>
+    nodes.filter((node) => node.databaseProtocol).map((node) => `${node.name}.${name}`),
+  );
+  return new Set(names);
+});
 /** Matching lines by the ID of their file. */
 export const recordingMatches = signal<ReadonlyMap<string, readonly MatchingLine[]>>(new Map());
 /** The state of the search. `partial` means that some recordings were not searched. */
@@ -35,10 +50,14 @@ export function followRecordings(): () => void {
   });
   const stopSearch = effect(() => {
     const [text, proxies] = [recordingQuery.value.trim(), proxyNames.value];
+    // A search stops after a number of matches, so the root proxies must skip what the filters hide.
+    const { sinceMs, untilMs } = period.value;
+    const query = new URLSearchParams({ text, user: FILTERS.user.value.trim() });
+    const path = `/search?${query.toString()}&sinceMs=${sinceMs}&untilMs=${untilMs}`;
     const superseded = new AbortController();
     recordingMatches.value = new Map();
     recordingSearchState.value = text === '' ? 'idle' : 'busy';
-    const timer = text === '' ? 0 : setTimeout(() => void find(text, proxies, superseded.signal), TYPING_MS);
+    const timer = text === '' ? 0 : setTimeout(() => void find(path, proxies, superseded.signal), TYPING_MS);
     return () => {
       clearTimeout(timer);
       superseded.abort();
@@ -76,9 +95,8 @@ async function requestArchive<Answer>(proxies: string, path: string, until: Abor
   return undefined;
 }
 
-async function find(text: string, proxies: string, superseded: AbortSignal): Promise<void> {
+async function find(path: string, proxies: string, superseded: AbortSignal): Promise<void> {
   const until = AbortSignal.any([superseded, AbortSignal.timeout(SEARCH_MS)]);
-  const path = `/search?text=${encodeURIComponent(text)}`;
   const show = (answers: readonly (RecordingSearchResult | undefined)[]): boolean => {
     const found = answers.flatMap((answer) => answer?.recordings ?? []).map(({ id, lines }) => [id, lines] as const);
     if (!superseded.aborted) recordingMatches.value = new Map([...found, ...recordingMatches.value]);
@@ -91,9 +109,4 @@ async function find(text: string, proxies: string, superseded: AbortSignal): Pro
     requestArchive<RecordingSearchResult>(proxies, path, until).then((answer) => show([answer])),
   ]);
   if (!superseded.aborted) recordingSearchState.value = areComplete.every(Boolean) ? 'done' : 'partial';
-}
-
-/** Returns a name such as `deploy@web.berlin`. */
-export function nameRecording({ login, address }: Pick<RecordingFile, 'login' | 'address'>): string {
-  return address === '' ? 'Unknown session' : escapeUnprintable(`${login}@${address.replace(/:22$/, '')}`);
 }

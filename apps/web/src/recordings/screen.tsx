@@ -5,16 +5,20 @@ import type { ListedRecording, MatchingLine } from '@xylem/recordings/view';
 import { formatApproximateDuration, formatSize } from '@xylem/status';
 import { formatCommand } from '../commands/shell.ts';
 import { unresponsiveProxies } from '../live.ts';
-import { linkToRecording, path, queryString } from '../route.ts';
+import { linkToRecording, path } from '../route.ts';
 import { mayAudit } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
+import { ChoiceFilter, PeriodFilters, TextFilter, useFiltersInUrl } from '../ui/filters.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import { Player } from './player.tsx';
 import {
+  databaseNodes,
+  FILTERS,
   followRecordings,
-  nameRecording,
+  period,
   recordingArchive,
   recordingMatches,
   recordings,
@@ -23,39 +27,66 @@ import {
   recordingQuery,
 } from './recordings.ts';
 import './recordings.css';
-import { Table } from '../ui/table.tsx';
+import { describeRecording, RECORDING_KINDS } from './title.ts';
 import { formatDateTime } from '../ui/time.ts';
-
-/** Limits the rendered rows to keep the list responsive. Search finds the rest. */
-const MAX_ROWS = 200;
 
 export function RecordingsScreen() {
   useSignalEffect(followRecordings);
-  const [all, archive] = [recordings.value, recordingArchive.value];
+  const all = recordings.value;
   // Earlier releases had the root proxy's name before the ID.
   const segments = path.value.split('/').slice(2);
   const [id = '', seconds = '0'] = RECORDING_ID.test(segments[0] ?? '') ? segments : segments.slice(1);
-  if (all === undefined) return <Screen title="Recordings">{<LoadingIndicator what="recordings" />}</Screen>;
-  if (RECORDING_ID.test(id))
+  if (all !== undefined && RECORDING_ID.test(id))
     return <Player key={id} id={id} listed={all.find((each) => each.id === id)} from={Number(seconds) || 0} />;
-  const text = recordingQuery.value.toLowerCase().trim();
-  const user = new URLSearchParams(queryString.value).get('user');
-  const ofUser = all.filter((recording) => user === null || recording.user === user);
-  const shown = ofUser.filter(
-    (recording) => searchableNames(recording).includes(text) || linesOf(recording).length > 0,
-  );
+  const problem = recordingArchive.value?.problem;
   return (
     <Screen title="Recordings" note={<Note />} tools={<Search label="Search names and output" text={recordingQuery} />}>
-      {archive?.problem && <p class="remark">Recordings may be missing: {archive.problem}.</p>}
-      {user !== null && (
-        <p class="remark">
-          Only the sessions of {user}. <a href="/recordings">Show all</a>
+      {problem && <p class="remark">Recordings may be missing: {problem}.</p>}
+      {all === undefined ? <LoadingIndicator what="recordings" /> : <List all={all} />}
+    </Screen>
+  );
+}
+
+function List({ all }: { readonly all: readonly ListedRecording[] }) {
+  useFiltersInUrl(FILTERS);
+  if (all.length === 0) return <None />;
+  const text = recordingQuery.value.toLowerCase().trim();
+  const filtered = all.filter(passesFilters);
+  const shown = filtered.filter((each) => searchableNames(each).includes(text) || linesOf(each).length > 0);
+  const extras = ['Duration', 'Size', ...(mayAudit() ? ['Stored on'] : [])].map((extra) => ({ extra }));
+  const headings = ['Session', 'User', 'Started', ...extras];
+  return (
+    <div class="recordings">
+      <div class="filters">
+        <ChoiceFilter label="Kind" filter={FILTERS.kind} choices={RECORDING_KINDS} />
+        <TextFilter label="User" filter={FILTERS.user} />
+        <PeriodFilters {...FILTERS} />
+      </div>
+      {period.value.problem && (
+        <p class="remark bad" role="alert">
+          {period.value.problem}
         </p>
       )}
-      {shown.length > 0 && <List recordings={shown} />}
-      {shown.length === 0 && (ofUser.length === 0 ? <None /> : <NotFound />)}
-      {text !== '' && ofUser.some(({ isEncrypted }) => isEncrypted) && <NotSearched text={text} />}
-    </Screen>
+      {shown.length === 0 ? (
+        <NotFound />
+      ) : (
+        <PagedTable key={shown.length} label="Recorded sessions" headings={headings} items={shown}>
+          {(recording) => <Row key={recording.id} recording={recording} />}
+        </PagedTable>
+      )}
+      {text !== '' && filtered.some(({ isEncrypted }) => isEncrypted) && <NotSearched text={text} />}
+    </div>
+  );
+}
+
+function passesFilters(recording: ListedRecording): boolean {
+  const { sinceMs, untilMs } = period.value;
+  const kind = RECORDING_KINDS.find((each) => each === FILTERS.kind.value);
+  return (
+    ['', recording.user].includes(FILTERS.user.value.trim()) &&
+    recording.startedAtMs >= sinceMs &&
+    (untilMs === 0 || recording.startedAtMs < untilMs) &&
+    (kind === undefined || describeRecording(recording, databaseNodes.value).kind === kind)
   );
 }
 
@@ -74,7 +105,7 @@ function NotSearched({ text }: { readonly text: string }) {
 }
 
 function searchableNames({ user, login, address }: ListedRecording): string {
-  return `${user} ${login}@${address}`.toLowerCase();
+  return `${user} ${login}@${address} ${describeRecording({ login, address }, databaseNodes.value).title}`.toLowerCase();
 }
 
 function Note() {
@@ -108,52 +139,22 @@ function None() {
 function NotFound() {
   if (recordingSearchState.value === 'busy') return <LoadingIndicator what="search results" />;
   return (
-    <Empty title={`No recordings match “${recordingQuery.value.trim()}”`}>
+    <Empty title="No recordings match">
       <p>The search covers user names, nodes, terminal output and database statements.</p>
     </Empty>
   );
 }
 
-function List({ recordings: shown }: { readonly recordings: readonly ListedRecording[] }) {
-  return (
-    <>
-      <Table
-        label="Recorded sessions"
-        headings={[
-          'Session',
-          'User',
-          'Started',
-          { extra: 'Duration' },
-          { extra: 'Size' },
-          ...(mayAudit() ? [{ extra: 'Stored on' }] : []),
-        ]}
-        kind="recordings"
-      >
-        {shown.slice(0, MAX_ROWS).map((recording) => (
-          <Row key={recording.id} recording={recording} lines={linesOf(recording)} />
-        ))}
-      </Table>
-      {shown.length > MAX_ROWS && (
-        <p class="more">{shown.length - MAX_ROWS} older recordings are not shown. Search to find them.</p>
-      )}
-    </>
-  );
-}
-
-interface RowProps {
-  readonly recording: ListedRecording;
-  readonly lines: readonly MatchingLine[];
-}
-
-function Row({ recording, lines }: RowProps) {
+function Row({ recording }: { readonly recording: ListedRecording }) {
+  const lines = linesOf(recording);
   const { id, user, startedAtMs, durationMs, bytes, state, isEncrypted, files } = recording;
   const places = new Set(files.map(({ proxy, isArchived }) => (isArchived ? `bucket (from ${proxy})` : proxy)));
   return (
     <>
       <tr>
-        <th scope="row">
+        <th scope="row" class="wrap">
           <a href={linkToRecording(id)}>
-            {nameRecording(recording)}
+            {describeRecording(recording, databaseNodes.value).title}
             {isEncrypted && <span class="dim"> (encrypted)</span>}
           </a>{' '}
           {(state === 'lost' || state === 'unfinished') && <State mood="bad">{LOSS_NOTES[state]}</State>}
@@ -168,7 +169,7 @@ function Row({ recording, lines }: RowProps) {
         <tr class="found">
           <td colSpan={mayAudit() ? 6 : 5}>
             {lines.map(({ seconds, text }, index) => (
-              <a key={index} href={linkToRecording(id, seconds)}>
+              <a key={index} class="moment" href={linkToRecording(id, seconds)}>
                 <time>{formatPlaybackTime(seconds)}</time>
                 <code>{escapeUnprintable(text)}</code>
               </a>

@@ -1,4 +1,4 @@
-import { useSignal, useSignalEffect } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { escapeUnprintable } from '@xylem/base';
 import {
@@ -10,7 +10,7 @@ import {
 } from '@xylem/recordings/view';
 import type { StatementRow } from '@xylem/recordings/view';
 import { Search } from '../ui/search.tsx';
-import { Table } from '../ui/table.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
 import type { Cast } from './playback.ts';
 import { recordingQuery } from './recordings.ts';
 
@@ -26,39 +26,26 @@ export function Statements({ cast }: { readonly cast: Cast }) {
   const query = useSignal(
     useMemo(() => (filter(all, recordingQuery.peek()).length > 0 ? recordingQuery.peek() : ''), []),
   );
-  const first = useSignal(0);
   const rows = useMemo(() => filter(all, query.value), [all, query.value]);
-  useSignalEffect(() => query.subscribe(() => (first.value = 0)));
-  const shown = rows.slice(first.value, first.value + PAGE_ROWS);
-  const end = first.value + shown.length;
-  const isPaged = rows.length > PAGE_ROWS;
   return (
     <div class="statement-list">
       <div class="statement-tools">
         <Search label="Filter statements" text={query} />
         <p class="dim" role="status">
-          {isPaged && `${formatNumber(first.value + 1)} to ${formatNumber(end)} of `}
           {rows !== all && `${formatNumber(rows.length)} found in `}
           {formatNumber(all.length)} {all.length === 1 ? 'statement' : 'statements'}
         </p>
-        {isPaged && (
-          <>
-            <button type="button" disabled={first.value === 0} onClick={() => (first.value -= PAGE_ROWS)}>
-              Earlier
-            </button>
-            <button type="button" disabled={end === rows.length} onClick={() => (first.value = end)}>
-              Later
-            </button>
-          </>
-        )}
       </div>
-      {shown.length > 0 && (
-        <Table key={first.value} label="Statements" headings={HEADINGS} kind="statements">
-          {shown.map((row) => (
-            <Row key={row.number} {...row} />
-          ))}
-        </Table>
-      )}
+      <PagedTable
+        key={query.value}
+        label="Statements"
+        headings={HEADINGS}
+        kind="statements"
+        items={rows}
+        size={PAGE_ROWS}
+      >
+        {(row) => <Row key={row.number} {...row} />}
+      </PagedTable>
     </div>
   );
 }

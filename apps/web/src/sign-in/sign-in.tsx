@@ -4,6 +4,7 @@ import { errorMessage } from '@xylem/base';
 import { startSingleSignOn, signInError, signIn, fetchSignInMethods } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
+import { Field } from '../ui/field.tsx';
 
 export function SignInScreen() {
   const isBusy = useSignal(false);
@@ -27,14 +28,8 @@ export function SignInScreen() {
       <form onSubmit={(event) => void submit(event)} aria-describedby="problem">
         <Logo />
         <h1>Sign in to Xylem</h1>
-        <label>
-          Name
-          <input name="user" autocomplete="username" autocapitalize="none" spellcheck={false} required autofocus />
-        </label>
-        <label>
-          Password
-          <input name="password" type="password" autocomplete="current-password" required />
-        </label>
+        <Field label="Name" name="user" autocomplete="username" required autofocus />
+        <Field label="Password" name="password" type="password" autocomplete="current-password" required />
         <p id="problem" class="problem" role="alert">
           {signInError}
         </p>

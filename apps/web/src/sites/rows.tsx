@@ -72,7 +72,6 @@ function MachineCells({ site, isOpen }: CellsProps) {
         {others.length > 0 && (
           <button {...foldProps(name, isOpen)} class="quiet" aria-label={`Other nodes of ${name}`}>
             <Icon name="back" />
-            <small>+{countNodes(others)}</small>
           </button>
         )}
       </h2>
@@ -83,7 +82,7 @@ function MachineCells({ site, isOpen }: CellsProps) {
         {others.length > 0 && `${node ? '+' : ''}${countNodes(others)}`}
         {site.nodes.length === 0 && 'No nodes'}
       </span>
-      <RowLabels labels={site.labels} node={node} />
+      <RowLabels labels={site.labels} node={node} folded={isOpen ? [] : others} />
       {node && absence === undefined && <NodeActions site={name} node={node} />}
     </>
   );
@@ -98,13 +97,12 @@ function SiteCells({ site, isOpen }: CellsProps) {
       <h2>
         <button {...foldProps(name, isOpen)} title={name}>
           <Icon name="back" />
-          {!isOpen && <small aria-hidden="true">{countNodes(site.nodes)}</small>}
           <span>{name}</span>
         </button>
       </h2>
       <SiteStatus site={site} />
       <span class="ports">{summarize(site, isOpen)}</span>
-      <RowLabels labels={site.labels} />
+      <RowLabels labels={site.labels} folded={isOpen ? [] : site.nodes} />
       <span class="machine-links">
         {machines.slice(0, LINKED_MACHINES).map((machine) => (
           <a
@@ -143,7 +141,14 @@ function foldProps(name: string, isOpen: boolean) {
   } as const;
 }
 
-function RowLabels({ labels, node }: { readonly labels: readonly string[]; readonly node?: SiteNode | undefined }) {
+interface RowLabelsProps {
+  readonly labels: readonly string[];
+  readonly node?: SiteNode | undefined;
+  /** The nodes that the row hides. Narrow screens count them here, because they have no column of services. */
+  readonly folded?: readonly SiteNode[];
+}
+
+function RowLabels({ labels, node, folded = [] }: RowLabelsProps) {
   const trusted = [...new Set([...labels, ...(node?.labels ?? [])])];
   const reported = node?.reportedLabels ?? [];
   const total = trusted.length + reported.length;
@@ -158,6 +163,7 @@ function RowLabels({ labels, node }: { readonly labels: readonly string[]; reado
           +{total - shown}
         </small>
       ))}
+      {folded.length > 0 && <small class="folded">+{countNodes(folded)}</small>}
     </span>
   );
 }

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { useLayoutEffect } from 'preact/hooks';
-import { queryString } from '../route.ts';
+import { queryString, replaceQueryString } from '../route.ts';
 import { formatSiteQuery, parseSiteQuery } from './query.ts';
 import type { SiteQuery } from './query.ts';
 
@@ -16,12 +16,7 @@ export const siteSearch = signal(siteQuery.peek().q);
 export function updateSiteQuery(changes: Partial<SiteQuery>): void {
   siteQuery.value = { ...siteQuery.peek(), ...changes };
   siteSearch.value = siteQuery.peek().q;
-  try {
-    history.replaceState(undefined, '', location.pathname + formatSiteQuery(siteQuery.peek()));
-    queryString.value = location.search;
-  } catch {
-    // Safari limits the rate of history updates. The next change writes the whole state.
-  }
+  replaceQueryString(formatSiteQuery(siteQuery.peek()));
 }
 
 /** Keeps the list's state and the URL in sync while the calling screen is shown. */

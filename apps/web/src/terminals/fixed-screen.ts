@@ -2,12 +2,14 @@ import { FitAddon } from '@xterm/addon-fit';
 import { Terminal } from '@xterm/xterm';
 import { TERMINAL_OPTIONS } from './options.ts';
 
-const SMALLEST_FONT = 5;
-const GREATEST_FONT = 15;
+const SMALLEST_FONT = 12;
+const GREATEST_FONT = 18;
 
-/** A read-only terminal with a fixed number of rows and columns, scaled to fit its element. */
+/** A read-only terminal with a fixed number of rows and columns, scaled to its element. What is too large to be readable scrolls. */
 export class FixedScreen {
   readonly #terminal: Terminal;
+  readonly #element: HTMLElement;
+  #cursorRow = 0;
   readonly #fit = new FitAddon();
   readonly #observer = new ResizeObserver(() => this.#scale());
 
@@ -16,6 +18,17 @@ export class FixedScreen {
     this.#terminal.loadAddon(this.#fit);
     this.#terminal.open(element);
     this.#observer.observe(element);
+    this.#element = element;
+    element.classList.add('fixed');
+    element.tabIndex = 0;
+    this.#terminal.onCursorMove(() => this.#terminal.buffer.active.cursorY !== this.#cursorRow && this.#showCursor());
+    // xterm.js would use the wheel for its scrollback while rows of the screen are still out of view.
+    const onWheel = (event: WheelEvent): void => {
+      const room =
+        event.deltaY < 0 ? element.scrollTop : element.scrollHeight - element.clientHeight - element.scrollTop;
+      if (room >= 1 || event.deltaX !== 0) event.stopPropagation();
+    };
+    element.addEventListener('wheel', onWheel, { capture: true, passive: true });
   }
 
   /** Resolves once the text has been rendered. */
@@ -43,5 +56,13 @@ export class FixedScreen {
     if (room === undefined || Number.isNaN(room.cols)) return;
     const size = (options.fontSize ?? TERMINAL_OPTIONS.fontSize) * Math.min(room.cols / cols, room.rows / rows);
     options.fontSize = Math.min(GREATEST_FONT, Math.max(SMALLEST_FONT, Math.floor(size)));
+    this.#showCursor();
+  }
+
+  #showCursor(): void {
+    const { scrollHeight, clientHeight } = this.#element;
+    this.#cursorRow = this.#terminal.buffer.active.cursorY;
+    // The cursor is kept at the bottom, because the output that matters precedes it.
+    this.#element.scrollTop = ((this.#cursorRow + 2) * scrollHeight) / this.#terminal.rows - clientHeight;
   }
 }

@@ -2,6 +2,7 @@ import { useSignal } from '@preact/signals';
 import { NodeText } from './challenge-form.tsx';
 import { rememberLogin } from './logins.ts';
 import type { NodeCredentials } from './tab.ts';
+import { Field } from '../ui/field.tsx';
 
 interface LoginFormProps {
   /** Address of the SSH server, such as `web.berlin:22`. */
@@ -36,18 +37,14 @@ export function LoginForm({ address, login: proposed, problem, banner, onLogin }
       <h2>Log in to {address.replace(/:22$/, '')}</h2>
       <p class="dim">Enter an account on this node and its password or key, not your Xylem password.</p>
       <NodeText text={banner} />
-      <label>
-        SSH user name
-        <input
-          name="login"
-          value={username.value}
-          onInput={({ currentTarget }) => (username.value = currentTarget.value)}
-          autocomplete="off"
-          autocapitalize="none"
-          spellcheck={false}
-          required
-        />
-      </label>
+      <Field
+        label="SSH user name"
+        name="login"
+        value={username.value}
+        onType={(typed) => (username.value = typed)}
+
+        required
+      />
       {isByKey.value ? <KeyFields /> : <PasswordField />}
       <p class="problem" role="alert">
         {problem}
@@ -66,16 +63,14 @@ export function LoginForm({ address, login: proposed, problem, banner, onLogin }
 
 function PasswordField() {
   return (
-    <label>
-      Password
-      <input
-        name="password"
-        type="password"
-        autocomplete="off"
-        placeholder="Leave empty to be prompted by the node"
-        autofocus
-      />
-    </label>
+    <Field
+      label="Password"
+      name="password"
+      type="password"
+
+      placeholder="Leave empty to be prompted by the node"
+      autofocus
+    />
   );
 }
 
@@ -98,10 +93,7 @@ function KeyFields() {
         />
       </label>
       <input type="file" aria-label="Key file" onChange={({ currentTarget }) => void read(currentTarget.files?.[0])} />
-      <label>
-        Passphrase (optional)
-        <input name="passphrase" type="password" autocomplete="off" />
-      </label>
+      <Field label="Passphrase (optional)" name="passphrase" type="password" />
     </>
   );
 }

@@ -1,7 +1,7 @@
 import type { Signal } from '@preact/signals';
 import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/audit/view';
 import { useLayoutEffect } from 'preact/hooks';
-import { queryString } from '../route.ts';
+import { path, queryString, replaceQueryString } from '../route.ts';
 import { Field } from './field.tsx';
 import './page.css';
 
@@ -17,23 +17,15 @@ export function formatFilters(filters: Filters): string {
 
 /** Keeps the filters and the URL in sync while the calling screen is shown, so that a search can be shared as a link. */
 export function useFiltersInUrl(filters: Filters): void {
-  useLayoutEffect(
-    () =>
-      queryString.subscribe(() => {
-        const given = new URLSearchParams(location.search);
-        for (const [name, filter] of Object.entries(filters)) filter.value = given.get(name) ?? '';
-      }),
-    [],
-  );
-  const rendered = formatFilters(filters);
+  const shown = path.value;
   useLayoutEffect(() => {
-    try {
-      history.replaceState(undefined, '', location.pathname + formatFilters(filters));
-      queryString.value = location.search;
-    } catch {
-      // Safari limits the rate of history updates. The next change writes the whole state.
-    }
-  }, [rendered]);
+    return queryString.subscribe(() => {
+      if (location.pathname !== shown) return;
+      const given = new URLSearchParams(location.search);
+      for (const [name, filter] of Object.entries(filters)) filter.value = given.get(name) ?? '';
+    });
+  }, [shown]);
+  useLayoutEffect(() => replaceQueryString(formatFilters(filters)), [formatFilters(filters)]);
 }
 
 /** Returns Unix milliseconds, or 0 for an open end. Throws an Error with a message for the user. */

@@ -12,6 +12,7 @@ const PATHS = {
   menu: 'M2.5 4h11M2.5 8h11M2.5 12h11',
   play: 'M5 3.5v9l7-4.5z',
   pause: 'M5.5 4v8M10.5 4v8',
+  expand: 'M2.5 6V2.5H6M10 2.5h3.5V6M13.5 10v3.5H10M6 13.5H2.5V10',
   back: 'M9.5 3.5L5 8l4.5 4.5',
   audit: 'M3.5 2.5h9v11h-9zM6 5.5h4M6 8h4M6 10.5h2',
   settings:

@@ -1,31 +1,33 @@
-import { useSignal } from '@preact/signals';
+import { signal } from '@preact/signals';
 import type { ComponentChildren, ComponentProps } from 'preact';
+import { useMemo } from 'preact/hooks';
 import { Table } from './table.tsx';
 import './page.css';
 
-const PAGE_SIZE = 50;
-
-interface PagedTableProps<Item> extends Pick<ComponentProps<typeof Table>, 'label' | 'headings'> {
+interface PagedTableProps<Item> extends Pick<ComponentProps<typeof Table>, 'label' | 'headings' | 'kind'> {
   readonly items: readonly Item[];
+  readonly size?: number;
+  /** Returns to the first page when it changes. Unlike `key`, it keeps the focus on a heading of that page. */
+  readonly order?: object;
   /** Renders one `tr`. */
   readonly children: (item: Item) => ComponentChildren;
 }
 
-/** A table that shows 50 rows at a time. Change its `key` to return to the first page. */
-export function PagedTable<Item>({ label, headings, items, children }: PagedTableProps<Item>) {
-  const wanted = useSignal(0);
-  const lastPage = Math.max(0, Math.ceil(items.length / PAGE_SIZE) - 1);
+/** A table that shows `size` rows at a time. Change its `key` to return to the first page. */
+export function PagedTable<Item>({ items, size = 50, order, children, ...table }: PagedTableProps<Item>) {
+  const wanted = useMemo(() => signal(0), [order]);
+  const lastPage = Math.max(0, Math.ceil(items.length / size) - 1);
   const page = Math.min(wanted.value, lastPage);
-  const shown = items.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE);
+  const shown = items.slice(page * size, (page + 1) * size);
   return (
     <>
-      <Table label={label} kind="paged" headings={headings}>
+      <Table key={page} kind="paged" {...table}>
         {shown.map(children)}
       </Table>
       {lastPage > 0 && (
         <div class="remark">
           <span role="status">
-            {page * PAGE_SIZE + 1}–{page * PAGE_SIZE + shown.length} of {items.length.toLocaleString('en')}
+            {page * size + 1}–{page * size + shown.length} of {items.length.toLocaleString('en')}
           </span>
           <button type="button" class="end" disabled={page === 0} onClick={() => (wanted.value = page - 1)}>
             Previous

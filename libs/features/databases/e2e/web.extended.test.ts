@@ -16,7 +16,7 @@ test("the web UI shows a database's connection string, and its statements as tex
     assert.match(await rows.innerText(), /42501: permission denied for table orders\s+failed/);
 
     await page.getByLabel('Filter statements').fill('');
-    await page.getByText('1 to 200 of 250 statements').waitFor();
+    await page.getByText('1–200 of 250').waitFor();
     assert.match(await rows.first().innerText(), /done\s+3\s+[\d.]+ m?s/);
     assert.deepEqual((await rows.locator('code').allInnerTexts()).slice(2, 4), [
       "ALTER ROLE CURRENT_USER PASSWORD '***'",
@@ -24,7 +24,7 @@ test("the web UI shows a database's connection string, and its statements as tex
     ]);
     await page.getByRole('button', { name: 'Show more' }).click();
     await page.getByText('at_the_end').waitFor();
-    await page.getByRole('button', { name: 'Later' }).click();
+    await page.getByRole('button', { name: 'Next' }).click();
     await page.getByText('SELECT 244').waitFor();
     await page.getByLabel('Filter statements').fill('failed');
     await page.getByText('permission denied').waitFor();

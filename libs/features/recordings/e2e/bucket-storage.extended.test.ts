@@ -140,7 +140,7 @@ describe('a bucket in SeaweedFS', LONG, () => {
       await page.getByRole('link', { name: output }).waitFor();
       await page.getByRole('cell', { name: 'bucket (from p1)' }).waitFor();
       await assertAccessible(page, 'recordings in the bucket');
-      await page.getByRole('link', { name: `${ME}@vault.berlin` }).click();
+      await page.getByRole('link', { name: `SSH to vault.berlin as ${ME}` }).click();
       await page.locator('.xterm-rows').getByText(output).waitFor();
     }
   });

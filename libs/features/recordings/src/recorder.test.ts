@@ -11,7 +11,8 @@ import { isWellFormedSegment, MAX_BATCH_BYTES, SegmentChain } from './segment.ts
 import { StatementWriter } from './statement-writer.ts';
 import { formatStatementText, listStatements } from './statements.ts';
 import { TextQuery } from './text-query.ts';
-import { extractVisibleText, NO_PARTIAL_LINE } from './visible-text.ts';
+import { extractVisibleText } from './visible-text.ts';
+import { NO_PARTIAL_LINE } from './visible-lines.ts';
 
 const domain = 'xylem.internal';
 const header = {

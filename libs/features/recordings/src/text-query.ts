@@ -1,5 +1,5 @@
 import type { MatchingLine } from './listing.ts';
-import { withoutControls } from './visible-text.ts';
+import { withoutControls } from './visible-lines.ts';
 
 const MIN_FILTER_BYTES = 64;
 const MAX_FILTER_BYTES = 32_768;

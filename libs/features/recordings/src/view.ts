@@ -18,3 +18,4 @@ export type { RecordingStatus, RecordingVerdict } from './problems.ts';
 export { collapseBlanks } from './statement-format.ts';
 export { formatStatementDuration, formatStatementText, isDatabaseSession, listStatements } from './statements.ts';
 export type { StatementRow } from './statements.ts';
+export { transcribe } from './visible-lines.ts';

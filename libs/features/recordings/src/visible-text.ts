@@ -1,21 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { stripVTControlCharacters } from 'node:util';
+import { NO_PARTIAL_LINE, splitLines } from './visible-lines.ts';
+import type { PartialLine } from './visible-lines.ts';
 
-/** Output that does not end with a newline yet. */
-export interface PartialLine {
-  readonly seconds: number;
-  readonly text: string;
-}
-
-export const NO_PARTIAL_LINE: PartialLine = { seconds: 0, text: '' };
-
-/** Matches cursor movements such as `ESC [ 5 ; 1 H`, with which full-screen programs position their lines. */
-const MOVES = /\u001b\[[\d;]*[ABHfd]/g;
-const COLOURS = /\u001b\[[\d;]*[mK]/g;
-const CONTROLS = /[\u0000-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]+/g;
-const MAX_LINE = 16_384;
-/** The pieces of a longer line overlap by the length of the longest search text, so that no match is cut in two. */
-const OVERLAP = 200;
 /** Input processed between turns of the event loop. It takes a few milliseconds. */
 const CHARACTERS_PER_TURN = 65_536;
 
@@ -33,10 +19,8 @@ export async function extractVisibleText(
 ): Promise<{ readonly text: Buffer; readonly partial: PartialLine }> {
   const lines: string[] = [];
   const times: number[] = [];
-  let { text: rest, seconds } = previous;
-  const add = (raw: string): void => {
-    const line = visibleLine(raw);
-    if (line === '') return;
+  let partial = previous;
+  const add = (line: string, seconds: number): void => {
     lines.push(`${line}\n`);
     times.push(seconds);
   };
@@ -45,27 +29,11 @@ export async function extractVisibleText(
     processed += event.length;
     if (processed > CHARACTERS_PER_TURN) processed = await nextTurn(0);
     const output = parseOutput(event);
-    if (output === undefined) continue;
-    if (rest === '') seconds = output.seconds;
-    const complete = output.text.split('\n');
-    const tail = complete.pop() ?? '';
-    for (const line of complete) {
-      add(rest + line);
-      [rest, seconds] = ['', output.seconds];
-    }
-    rest += tail;
-    if (rest.length < MAX_LINE) continue;
-    add(rest);
-    [rest, seconds] = [rest.slice(-OVERLAP), output.seconds];
+    if (output !== undefined) partial = splitLines(partial, output, add);
   }
-  if (isLast) add(rest);
+  if (isLast) splitLines(partial, { ...partial, text: '\n' }, add);
   const text = Buffer.from(`${lines.join('')}\0${times.join(',')}`);
-  return { text, partial: isLast ? NO_PARTIAL_LINE : { seconds, text: rest } };
-}
-
-/** Replaces each run of control characters with a space. */
-export function withoutControls(text: string): string {
-  return text.replace(CONTROLS, ' ').trim();
+  return { text, partial: isLast ? NO_PARTIAL_LINE : partial };
 }
 
 function parseOutput(event: string): PartialLine | undefined {
@@ -77,20 +45,4 @@ function parseOutput(event: string): PartialLine | undefined {
     // A crash can leave an incomplete last line.
     return undefined;
   }
-}
-
-/** Most lines have no escape sequences except colours, so the slower steps run only where they are needed. */
-function visibleLine(raw: string): string {
-  let line = raw.replace(COLOURS, '');
-  if (line.includes('\u001b') || line.includes('\u009b')) line = stripVTControlCharacters(line.replace(MOVES, ' '));
-  return withoutControls(line.includes('\b') ? applyBackspaces(line) : line.trim());
-}
-
-function applyBackspaces(line: string): string {
-  const typed: string[] = [];
-  for (const character of line) {
-    if (character === '\b') typed.pop();
-    else typed.push(character);
-  }
-  return typed.join('');
 }

@@ -24,7 +24,7 @@ export interface FilePage {
 
 /** Returns the files of the newest matching recordings. Times are those of the IDs, on which all parts agree. */
 export function selectFiles(all: readonly RecordingFile[], filter: wire.RecordingFilter): FilePage {
-  const matching = all.filter((file) => matches(file, filter));
+  const matching = all.filter((file) => matchesFilter(file, filter));
   const ids = [...new Set(matching.map(recordingIdOf))].toSorted().toReversed();
   const nextPageToken = ids.length > PAGE_RECORDINGS ? (ids[PAGE_RECORDINGS - 1] ?? '') : '';
   return { files: matching.filter((file) => recordingIdOf(file) >= nextPageToken), nextPageToken };
@@ -44,8 +44,8 @@ export function mergePages(pages: readonly FilePage[]): FilePage {
   return { files: merged.files.filter((file) => recordingIdOf(file) >= nextPageToken), nextPageToken };
 }
 
-function matches(
-  file: RecordingFile,
+export function matchesFilter(
+  file: Pick<RecordingFile, 'id' | 'partOf' | 'user' | 'address'>,
   { id, user, node, leaf, sinceMs, untilMs, pageToken }: wire.RecordingFilter,
 ): boolean {
   const recording = recordingIdOf(file);

@@ -79,6 +79,11 @@ test("another root proxy's recording is served from the bucket to its owner and 
     );
   }
   assert.deepEqual(opened, ['ann', 'admin']);
+  for (const [filter, count] of Object.entries({ 'user=ann&sinceMs=1': 1, 'user=bob': 0, 'untilMs=1': 0 })) {
+    const found = (await (await get('admin', `/archive/search?text=secret&${filter}`)).json()) as RecordingSearchResult;
+    assert.equal(found.recordings.length, count, filter);
+  }
+  assert.equal((await get('admin', '/search?text=secret&sinceMs=soon')).status, 400);
   assert.equal((await get('admin', '/unknown.cast')).status, 404);
   assert.match(await (await get('admin', '/20260401T120001-0000dead.cast')).text(), /This recording is lost/);
   assert.match(await (await get('admin', '/20260401T120000-s0000000.cast')).text(), /is probably lost/);

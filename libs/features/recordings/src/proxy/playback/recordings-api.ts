@@ -6,7 +6,7 @@ import { BucketError } from '@xylem/net/s3';
 import { formatAsciicast, openRecording, readWholeFile, signerOfId } from '../../index.ts';
 import { explainLoss, groupRecordingFiles, periodOfFirstFile } from '../../view.ts';
 import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from '../messages.ts';
-import { NO_FILTER } from './filter.ts';
+import { matchesFilter, NO_FILTER } from './filter.ts';
 import { NOT_FOUND } from './local-files.ts';
 import type { Playback } from './open-playback.ts';
 import { isOwnedBy } from '../storage/ownership.ts';
@@ -96,8 +96,13 @@ export class RecordingsApi {
 
   async #search(source: SearchableRecordings, visible: readonly RecordingMetadata[], call: RecordingsRequest) {
     const { url = '' } = call.request;
-    const text = new URLSearchParams(url.slice(url.indexOf('?'))).get('text')?.trim() ?? '';
-    const ids = visible.map(({ id }) => id);
+    const query = new URLSearchParams(url.slice(url.indexOf('?')));
+    const text = query.get('text')?.trim() ?? '';
+    const [sinceMs, untilMs] = [Number(query.get('sinceMs')), Number(query.get('untilMs'))];
+    if (!(sinceMs >= 0 && untilMs >= 0))
+      throw new HttpStatusError(400, 'Invalid period. Give sinceMs and untilMs as Unix time in milliseconds.');
+    const filter = { ...NO_FILTER, user: query.get('user') ?? '', sinceMs, untilMs };
+    const ids = visible.filter((file) => matchesFilter(file, filter)).map(({ id }) => id);
     return this.#deps.searches.search(source, ids, text, { signal: call.signal });
   }
 
