@@ -87,7 +87,7 @@ describe('sites and machines in the web UI', { timeout: 240_000 }, () => {
     t.after(() => page.setViewportSize({ width: 1_280, height: 760 }));
     await page.setViewportSize({ width: 390, height: 780 });
     await page.goto(`${address}/?q=datacenter&fold=all`);
-    await page.locator('.folded', { hasText: '+206 nodes' }).waitFor();
+    await page.locator('.node-summary', { hasText: '206 nodes' }).waitFor();
   });
 
   test('lists the sites of a root proxy that is too old for ListMachines', async () => {

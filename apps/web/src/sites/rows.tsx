@@ -63,6 +63,8 @@ function MachineCells({ site, isOpen }: CellsProps) {
   const { name, machines, ownNode, absence } = site;
   const others = listFoldedNodes(site);
   const node = others.length < site.nodes.length ? ownNode : undefined;
+  const nodeName = node && !repeatsSiteName(node.name, name) ? node.name : '';
+  const rest = others.length > 0 ? `${node ? '+' : ''}${countNodes(others)}` : '';
   return (
     <>
       <h2>
@@ -77,12 +79,12 @@ function MachineCells({ site, isOpen }: CellsProps) {
       </h2>
       <SiteStatus site={site} />
       <span class="ports">
-        {node && !repeatsSiteName(node.name, name) && <i class="port">{node.name}</i>}
+        {nodeName && <i class="port">{nodeName}</i>}
         {node && <PortList {...node} />}
-        {others.length > 0 && `${node ? '+' : ''}${countNodes(others)}`}
+        {rest}
         {site.nodes.length === 0 && 'No nodes'}
       </span>
-      <RowLabels labels={site.labels} node={node} folded={isOpen ? [] : others} />
+      <RowLabels labels={site.labels} node={node} summary={`${nodeName} ${rest}`.trim()} />
       {node && absence === undefined && <NodeActions site={name} node={node} />}
     </>
   );
@@ -102,7 +104,7 @@ function SiteCells({ site, isOpen }: CellsProps) {
       </h2>
       <SiteStatus site={site} />
       <span class="ports">{summarize(site, isOpen)}</span>
-      <RowLabels labels={site.labels} folded={isOpen ? [] : site.nodes} />
+      <RowLabels labels={site.labels} summary={countNodes(site.nodes)} />
       <span class="machine-links">
         {machines.slice(0, LINKED_MACHINES).map((machine) => (
           <a
@@ -144,11 +146,11 @@ function foldProps(name: string, isOpen: boolean) {
 interface RowLabelsProps {
   readonly labels: readonly string[];
   readonly node?: SiteNode | undefined;
-  /** The nodes that the row hides. Narrow screens count them here, because they have no column of services. */
-  readonly folded?: readonly SiteNode[];
+  /** Describes the row's nodes on narrow screens, which have no column of services. */
+  readonly summary?: string;
 }
 
-function RowLabels({ labels, node, folded = [] }: RowLabelsProps) {
+function RowLabels({ labels, node, summary }: RowLabelsProps) {
   const trusted = [...new Set([...labels, ...(node?.labels ?? [])])];
   const reported = node?.reportedLabels ?? [];
   const total = trusted.length + reported.length;
@@ -163,7 +165,7 @@ function RowLabels({ labels, node, folded = [] }: RowLabelsProps) {
           +{total - shown}
         </small>
       ))}
-      {folded.length > 0 && <small class="folded">+{countNodes(folded)}</small>}
+      {summary && <small class="node-summary">{summary}</small>}
     </span>
   );
 }
