@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ProblemDebouncer } from './debouncer.ts';
+import { ProblemDebouncer, createHiddenTest } from './debouncer.ts';
 
 const offline = (count: number, first = 0) =>
   Array.from({ length: count }, (_, index) => ({ problem: 'machine-offline', subject: `m${first + index}`, text: '' }));
@@ -8,7 +8,10 @@ const offline = (count: number, first = 0) =>
 /** Runs 400 checks, and returns `check:count` for each change in the number of active problems. */
 function listChanges(find: (check: number) => unknown[], { announced = [], incomplete = [] } = {}): string[] {
   const debouncer = new ProblemDebouncer(announced);
-  const counts = Array.from({ length: 400 }, (_, check) => debouncer.update(find(check), new Set(incomplete)).length);
+  const counts = Array.from(
+    { length: 400 },
+    (_, check) => debouncer.update(find(check), ({ problem }) => incomplete.includes(problem)).length,
+  );
   return counts.flatMap((count, check) =>
     count === (counts[check - 1] ?? announced.length) ? [] : `${check}:${count}`,
   );
@@ -63,5 +66,21 @@ test('what another registry announced is not repeated, and is not resolved by an
   assert.deepEqual(
     listChanges(() => [], { announced, incomplete: ['machine-offline'] }),
     [],
+  );
+});
+
+test('a problem is not resolved because its machine went offline or its check failed', () => {
+  const parse = (text: string) => ({ problem: text.split(':')[0], subject: text.split(':')[1], text: '' });
+  const isHidden = createHiddenTest(['machine-offline:berlin/a1', 'unchecked:API keys'].map(parse), []);
+  const hidden = [
+    'revocation-unconfirmed:db.berlin',
+    'upgrade-failed:berlin/a1',
+    'certificate-expiring:agent berlin/a1',
+    'api-key-expiring:ci',
+  ];
+  const others = ['revocation-unconfirmed:db.oslo', 'machine-offline:berlin/a2', 'approval-pending:berlin/a1'];
+  assert.deepEqual(
+    [...hidden, ...others].filter((text) => isHidden(parse(text))),
+    hidden,
   );
 });

@@ -1,3 +1,4 @@
+import { PROBLEMS } from '@xylem/status/problems';
 import type { Occurrence } from '@xylem/status/problems';
 
 /** Durations in checks, which are 30 s apart by default. */
@@ -36,15 +37,18 @@ export class ProblemDebouncer {
   /**
    * Records one check, and returns the active problems.
    *
-   * @param incomplete The IDs of problems that the check could have missed. They do not get closer to being resolved.
+   * @param isHidden Whether the check could have missed a problem, which then gets no closer to being resolved.
    */
-  update(found: readonly Occurrence[], incomplete: ReadonlySet<string>): Occurrence[] {
+  update(found: readonly Occurrence[], isHidden: (occurrence: Occurrence) => boolean): Occurrence[] {
     const current = new Map(found.map((occurrence) => [keyOf(occurrence), occurrence]));
+    // New problems matter more than the memory of past ones.
+    if (this.#tracked.size + current.size > MAX_TRACKED)
+      for (const [key, { isActive }] of this.#tracked) if (!isActive && !current.has(key)) this.#tracked.delete(key);
     for (const [key, occurrence] of current) if (!this.#tracked.has(key)) this.#track(occurrence, false);
     for (const [key, entry] of this.#tracked) {
       const occurrence = current.get(key);
       if (occurrence !== undefined) Object.assign(entry, { occurrence, present: entry.present + 1, absent: 0 });
-      else if (!entry.isActive || !incomplete.has(entry.occurrence.problem)) entry.absent += 1;
+      else if (!entry.isActive || !isHidden(entry.occurrence)) entry.absent += 1;
       if (entry.absent >= RESOLVE_CHECKS) entry.present = 0;
       if (!entry.isActive && entry.absent >= (entry.isFlapping ? FLAP_CHECKS : RESOLVE_CHECKS))
         this.#tracked.delete(key);
@@ -73,4 +77,24 @@ export class ProblemDebouncer {
 function selectDue(entries: readonly Tracked[], overdue: (entry: Tracked) => number): readonly Tracked[] {
   const due = entries.filter((entry) => overdue(entry) >= 0);
   return due.length === entries.length || due.some((entry) => overdue(entry) >= GROUP_CHECKS) ? due : [];
+}
+
+/**
+ * Returns a test for the problems that may still exist although they were not found: their check failed or was
+ * incomplete, or the machine that reported them is offline.
+ */
+export function createHiddenTest(
+  found: readonly Occurrence[],
+  incomplete: readonly string[],
+): (occurrence: Occurrence) => boolean {
+  const listSubjects = (id: string): string[] =>
+    found.flatMap(({ problem, subject }) => (problem === id ? subject : []));
+  const failedChecks = new Set(listSubjects('unchecked'));
+  const machines = new Set(listSubjects('machine-offline'));
+  const sites = new Set([...machines].map((machine) => machine.split('/')[0]));
+  return ({ problem, subject }) => {
+    if (incomplete.includes(problem) || failedChecks.has(PROBLEMS[problem].check ?? '')) return true;
+    if (problem === 'revocation-unconfirmed') return sites.has(subject.split('.')[1]);
+    return problem !== 'approval-pending' && machines.has(subject.replace(/^agent /, ''));
+  };
 }

@@ -7,6 +7,8 @@ import type { Message, Quote } from './formats.ts';
 
 const OVERVIEW = { path: '/overview', label: 'Open the overview' };
 const MAX_LISTED_SUBJECTS = 100;
+/** A message about more kinds of problem only names them, so that a chat service's limit cuts none off. */
+const MAX_EXPLAINED = 3;
 
 export const TEST_MESSAGE: Message = {
   event: 'test',
@@ -24,13 +26,18 @@ export function describeProblems(started: readonly Occurrence[], resolved: reado
     }));
   const text = (quote: Quote): string => {
     const show = (untrusted: string): string => quote(escapeUnprintable(untrusted));
-    const problems = groupByProblem(started).map(({ problem, subjects, detail }) => {
+    const [begun, ended] = [groupByProblem(started), groupByProblem(resolved)];
+    const problems = begun.map(({ problem, subjects, detail }) => {
       const { title, remedy } = PROBLEMS[problem];
-      return `${formatTitle(title, subjects.length)}: ${show(formatNames(subjects))}\n${detail ? show(detail) : `Remedy: ${remedy}`}`;
+      const heading = `${formatTitle(title, subjects.length)}: ${show(formatNames(subjects))}`;
+      return begun.length + ended.length > MAX_EXPLAINED
+        ? heading
+        : `${heading}\n${detail ? show(detail) : `Remedy: ${remedy}`}`;
     });
-    const recoveries = groupByProblem(resolved).map(({ problem, subjects }) => {
-      const { title, resolvedTitle = title } = PROBLEMS[problem];
-      return `Resolved: ${formatTitle(resolvedTitle, subjects.length)}: ${show(formatNames(subjects))}`;
+    const recoveries = ended.map(({ problem, subjects }) => {
+      const { title, resolvedTitle } = PROBLEMS[problem];
+      const heading = formatTitle(resolvedTitle ?? title, subjects.length);
+      return `${resolvedTitle ? heading : `Resolved (was: ${heading})`}: ${show(formatNames(subjects))}`;
     });
     return [...problems, ...recoveries].join('\n');
   };

@@ -6,21 +6,14 @@ import { errorMessage, findJsonExcess } from '@xylem/base';
 import type { JsonResponse } from '@xylem/grpc/json';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import {
-  PROBLEMS,
-  checkRegistryHealth,
-  couldNotCheck,
-  isProblemId,
-  listOccurrences,
-  runChecks,
-} from '@xylem/status/problems';
+import { checkRegistryHealth, couldNotCheck, isProblemId, listOccurrences, runChecks } from '@xylem/status/problems';
 import type { Call, Occurrence, Sources } from '@xylem/status/problems';
 import { AdminService } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { RegistrySettings } from '../config.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { ProblemDebouncer, keyOf } from './debouncer.ts';
+import { ProblemDebouncer, createHiddenTest, keyOf } from './debouncer.ts';
 import { describeProblems } from './messages.ts';
 import { ANNOUNCED_PREFIX } from './receiver-record.ts';
 import type { ReceiverRecord } from './receiver-record.ts';
@@ -34,6 +27,8 @@ interface ProblemNotifierDeps {
   readonly sources: Sources & { readonly registry: Call };
   /** Whether the store was rolled back, and may therefore hold receivers that were removed. */
   readonly isRolledBack: () => boolean;
+  /** Returns the machines, as `site/agent`, that are expected to go offline. */
+  readonly listEphemeralMachines: () => readonly string[];
   readonly hasRootProxy: () => boolean;
   /** Calls CheckLiveState at a root proxy. */
   readonly askRootProxy: () => Promise<JsonResponse>;
@@ -42,6 +37,8 @@ interface ProblemNotifierDeps {
 const REPORTS_PREFIX = '/xylem/notifications/reports/';
 const DEFAULT_INTERVAL_MS = 30_000;
 const MIN_REPORT_TTL_MS = 5_000;
+/** A receiver that has failed is tried again only once in this many checks. */
+const RETRY_CHECKS = 10;
 /** A root proxy's answer is not trusted. */
 const MAX_ANSWER = { length: 2 * 1024 * 1024, values: 50_000 } as const;
 
@@ -71,6 +68,7 @@ export class ProblemNotifier {
   readonly #busy = new Set<string>();
   /** Present while this registry is the one that sends. */
   #debouncer: ProblemDebouncer | undefined;
+  #checks = 0;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(deps: ProblemNotifierDeps) {
@@ -92,6 +90,7 @@ export class ProblemNotifier {
 
   async #check(): Promise<void> {
     const { settings, receivers, sources, isRolledBack } = this.#deps;
+    this.#checks += 1;
     const subscribers = receivers.subscribedTo('problems');
     const reports = subscribers.length === 0 || isRolledBack() ? [] : await this.#exchangeReports();
     const sender = reports.find(({ hasRootProxy }) => hasRootProxy) ?? reports[0];
@@ -105,18 +104,18 @@ export class ProblemNotifier {
       findings.push(couldNotCheck('mesh', error), couldNotCheck('upgrades', error));
       return { problems: [], incomplete: [] };
     });
+    const ephemeral = this.#deps
+      .listEphemeralMachines()
+      .map((subject) => bound({ problem: 'machine-offline', subject, text: '' }));
     const found = [
       ...reports.flatMap(({ problems }) => problems),
       ...listOccurrences(findings).map(bound),
-      ...live.problems,
+      ...subtract(live.problems, ephemeral),
     ];
-    const incomplete = new Set<string>(live.incomplete);
-    for (const { subject } of found.filter(({ problem }) => problem === 'unchecked'))
-      for (const [id, { check }] of Object.entries(PROBLEMS)) if (check === subject) incomplete.add(id);
-    const active = this.#debouncer.update(found, incomplete);
+    const active = this.#debouncer.update(found, createHiddenTest(found, live.incomplete));
     for (const receiver of subscribers.filter(({ name }) => !this.#busy.has(name))) {
       this.#busy.add(receiver.name);
-      void this.#notify(receiver, active)
+      void this.#notify(receiver, active, found)
         .catch(this.#logFailure)
         .finally(() => this.#busy.delete(receiver.name));
     }
@@ -144,19 +143,22 @@ export class ProblemNotifier {
     );
   }
 
-  /** Records what the receiver knows only after it has accepted the message, so the next check repeats a failed one. */
-  async #notify(receiver: ReceiverRecord, all: readonly Occurrence[]): Promise<void> {
+  /** Records what the receiver knows only after it has accepted the message, so that a later check repeats a failed one. */
+  async #notify(receiver: ReceiverRecord, active: readonly Occurrence[], found: readonly Occurrence[]): Promise<void> {
     const { receivers } = this.#deps;
-    const active = all.filter(({ problem, subject }) => problem !== 'notification-failed' || subject !== receiver.name);
-    const { record: announced = [] } = await this.#announced.read(receiver.name);
-    const [started, resolved] = [subtract(active, announced), subtract(announced, active)];
+    const { name, createdAtMs, failure } = receiver;
+    if (failure !== '' && this.#checks % RETRY_CHECKS !== 0) return;
+    const { record: announced = [] } = await this.#announced.read(name);
+    // A problem is also active while it waits to be resolved, which is no reason to announce it to another receiver.
+    const started = subtract(active, [...announced, ...subtract(active, found)]).filter(
+      ({ problem, subject }) => problem !== 'notification-failed' || subject !== name,
+    );
+    const resolved = subtract(announced, active);
     if (started.length + resolved.length === 0) return;
     const isDelivered = await receivers.send(receiver, describeProblems(started, resolved));
-    if (isDelivered && receivers.records.peek(receiver.name)?.createdAtMs === receiver.createdAtMs)
-      await this.#announced.put(
-        receiver.name,
-        active.map(({ problem, subject }) => ({ problem, subject, text: '' })),
-      );
+    const known = [...subtract(announced, resolved), ...started.map((each) => ({ ...each, text: '' }))];
+    if (isDelivered && receivers.records.peek(name)?.createdAtMs === createdAtMs)
+      await this.#announced.put(name, known);
   }
 
   readonly #logFailure = (error: unknown): void => {

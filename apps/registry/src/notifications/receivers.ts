@@ -32,7 +32,7 @@ const FORMATS_BY_HOST: readonly (readonly [RegExp, WebhookFormat])[] = [
   [/^ntfy\./, 'ntfy'],
   [/(?:^|\.)discord(?:app)?\.com$/, 'discord'],
   [/^chat\.googleapis\.com$/, 'google-chat'],
-  [/\.(?:logic\.azure|powerplatform)\.com$/, 'teams'],
+  [/\.(?:logic\.azure|powerplatform|webhook\.office)\.com$/, 'teams'],
 ];
 
 /**
@@ -159,7 +159,7 @@ export class Receivers {
     for (const other of this.#webhooks.keys()) if (this.records.peek(other) === undefined) this.#webhooks.delete(other);
     // Reading the store for each attempt keeps queued messages from a receiver that was removed at another registry.
     const readSecrets = async (): Promise<ReceiverRecord> => {
-      const { record } = await this.records.read(name);
+      const { record } = await this.records.read(name).catch(() => ({ record: this.records.peek(name) }));
       if (record?.createdAtMs !== createdAtMs) throw new Error('the receiver was removed');
       return record;
     };

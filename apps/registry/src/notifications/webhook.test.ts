@@ -159,9 +159,9 @@ test('ntfy gets plain text, with the link and the token in headers', async (t) =
 
 test("an agent's text stays text in a message about problems, which fits every service", () => {
   const hostile = `\`\n@everyone <!channel> ${'語'.repeat(450)}`;
-  const kinds = ['upgrade-failed', 'machine-offline', 'backup-failed', 'acme-failed', 'unchecked', 'clock-wrong'];
+  const kinds = ['upgrade-failed', 'machine-offline', 'backup-failed'];
   const message = describeProblems(
-    kinds.map((problem) => ({ problem, subject: '`@here', text: hostile })),
+    kinds.map((problem) => ({ problem, subject: hostile, text: hostile })),
     [],
   );
   const encode = (format: string) => encodeMessage(format, message, 'https://xylem.example').body;

@@ -6,6 +6,8 @@ import type { Dispatcher } from '../api/dispatcher.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { ProblemNotifier } from '../notifications/problem-notifier.ts';
+import { FLEET_DEVICES_PREFIX, decodeFleetDevice } from '../fleet/records.ts';
+import { Collection } from '../store/collection.ts';
 
 const OWN_ADDRESS = '127.0.0.1:0';
 
@@ -26,6 +28,7 @@ export function startNotifier(services: RegistryServices, dispatcher: Dispatcher
     return method.responseDeserialize(await call(method.requestSerialize(request)));
   };
   const liveCall = { user, source: OWN_ADDRESS, method: 'GET', url: '/v1/live-problems', body: Buffer.alloc(0) };
+  const devices = new Collection(services.store, FLEET_DEVICES_PREFIX, decodeFleetDevice);
   return new ProblemNotifier({
     ...services,
     receivers: access.receivers,
@@ -34,6 +37,10 @@ export function startNotifier(services: RegistryServices, dispatcher: Dispatcher
       isUnsupported: (error) => error instanceof StatusError && error.code === Status.UNIMPLEMENTED,
     },
     isRolledBack: () => rollbacks.refusal !== undefined,
+    listEphemeralMachines: () =>
+      devices.mirrored
+        .filter(({ state, ephemeralMs }) => state === 'joined' && ephemeralMs > 0)
+        .map(({ leaf, agent }) => `${leaf}/${agent}`),
     hasRootProxy: () => apiCalls.hasRootProxy,
     askRootProxy: () => apiCalls.send(liveCall, undefined),
   });

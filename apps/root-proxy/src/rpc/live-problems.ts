@@ -18,10 +18,12 @@ export const CHECK_LIVE_STATE: Operation<StatusServices & UpgradeServices> = ope
   handle: async (_request, context) => {
     const { PROBLEMS, listOccurrences, runChecks } = await import('@xylem/status/problems');
     const status = await context.overview.wholeStatus();
+    const lacksRootProxy = status.proxies.some(({ answered }) => !answered);
     const findings = await runChecks(
       'notifications',
       { status, describeAgents: (request) => describeAgents(request, context) },
-      ['health'],
+      // Each batch of agents would wait for the silent root proxy.
+      lacksRootProxy ? ['health', 'upgrades'] : ['health'],
     );
     // Rare problems come first, so that thousands of offline machines cannot hide them.
     const groups = Map.groupBy(listOccurrences(findings), ({ problem }) => problem);
@@ -29,7 +31,6 @@ export const CHECK_LIVE_STATE: Operation<StatusServices & UpgradeServices> = ope
     const incomplete = new Set<string>(all.slice(MAX_LIVE_PROBLEMS).map(({ problem }) => problem));
     // Without the registry's answer, offline machines are unknown. A silent root proxy hides every other live problem.
     const lacksRegistry = status.control?.registry === '';
-    const lacksRootProxy = status.proxies.some(({ answered }) => !answered);
     for (const [id, { check }] of Object.entries(PROBLEMS)) {
       const isHidden = lacksRegistry || (lacksRootProxy && id !== 'machine-offline');
       if (isHidden && (check === 'mesh' || check === 'upgrades')) incomplete.add(id);

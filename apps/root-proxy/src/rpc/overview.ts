@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { errorMessage, isName } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
@@ -46,7 +47,7 @@ export interface DeploymentOverviewDeps {
   readonly storage: Pick<BucketStorage, 'problems'> | undefined;
   readonly retention: access.Retention;
   readonly features: readonly ProxyFeature[];
-  readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs'>;
+  readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs' | 'current'>;
   /** Returns the validity period of the certificate in `web.cert`, if there is one. */
   readonly webValidity: () => { readonly notBeforeMs: number; readonly notAfterMs: number } | undefined;
 }
@@ -86,6 +87,10 @@ export class DeploymentOverview {
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
+      // Dials ask for one site, and need not pay for parsing the certificate.
+      ...(leaf === '' && {
+        notBeforeMs: BigInt(Date.parse(new X509Certificate(this.#deps.tls.current().cert).validFrom)),
+      }),
       problems: this.#problems(),
       warnings: this.#warnings(),
       retention: this.#deps.retention,
@@ -271,6 +276,7 @@ export class DeploymentOverview {
         software: live.hello.software,
         ...(now() < live.contestedUntil && { contested: true }),
         ...live.clock.status(),
+        notBeforeMs: BigInt(live.peer.notBeforeMs ?? 0),
         notAfterMs: BigInt(live.peer.notAfterMs ?? 0),
       },
     ];

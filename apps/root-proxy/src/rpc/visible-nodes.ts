@@ -37,7 +37,8 @@ export class VisibleNodes {
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.
     const web = whole.control?.webCertificate;
     const webCertificate = web && { ...web, failures: [] };
-    const control = whole.control && { ...whole.control, webCertificate };
+    const entries = whole.control?.warnings?.entries.filter(({ component }) => component !== 'notifications');
+    const control = whole.control && { ...whole.control, webCertificate, warnings: entries && { entries } };
     return { ...whole, proxies, control, absent: this.#visible(whole.absent) };
   }
 

@@ -19,6 +19,7 @@ const REFRESH_MS = 30_000;
 const NOT_IMPLEMENTED = 501;
 const SEVERITIES = {
   fail: { order: 0, mood: 'bad', label: 'Problem:' },
+  outage: { order: 0, mood: 'bad', label: 'Problem:' },
   warn: { order: 1, mood: 'partly', label: 'Warning:' },
   advice: { order: 2, mood: 'none', label: 'Advice:' },
 } as const;

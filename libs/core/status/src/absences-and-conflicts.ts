@@ -1,4 +1,4 @@
-import { formatPort } from '@xylem/base';
+import { compareNames, formatPort } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { formatApproximateDuration } from './format.ts';
@@ -82,5 +82,5 @@ function describeConflict(lists: readonly (readonly [agent: string, node: tunnel
 }
 
 function byName([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {
-  return a.localeCompare(b, 'en', { numeric: true });
+  return compareNames(a, b);
 }

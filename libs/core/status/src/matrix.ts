@@ -1,3 +1,4 @@
+import { compareNames } from '@xylem/base';
 import { ProxyState } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
@@ -82,9 +83,9 @@ interface AgentView {
 
 /** Builds the matrix by merging the root proxies' tunnel lists with the agents' pool reports. */
 export function buildMatrix(response: access.GetStatusResponse): StatusMatrix {
-  const columns = response.proxies.map(buildColumn).toSorted((a, b) => compare(a.proxy, b.proxy));
+  const columns = response.proxies.map(buildColumn).toSorted((a, b) => compareNames(a.proxy, b.proxy));
   const leaves = [...groupAgents(response)]
-    .toSorted(([a], [b]) => compare(a, b))
+    .toSorted(([a], [b]) => compareNames(a, b))
     .map(([leaf, agents]) => buildRows(leaf, agents, columns));
   return {
     answeredBy: response.answeredBy,
@@ -153,7 +154,7 @@ function newer(report: tunnel.PoolReport | undefined, known: tunnel.PoolReport |
 
 function buildRows(leaf: string, agents: ReadonlyMap<string, AgentView>, columns: readonly ProxyColumn[]): LeafRows {
   const rows = [...agents]
-    .toSorted(([a], [b]) => compare(a, b))
+    .toSorted(([a], [b]) => compareNames(a, b))
     .map(([agent, view]) => ({
       agent,
       ...findVersion(view),
@@ -214,8 +215,4 @@ function buildCell(agent: string, view: AgentView, proxy: string): MatrixCell {
 /** Returns undefined if the state is missing or was added in a later version. */
 function knownState(state: string | undefined, known: readonly CellState[]): CellState | undefined {
   return known.find((candidate) => candidate === state);
-}
-
-function compare(a: string, b: string): number {
-  return a.localeCompare(b, 'en', { numeric: true });
 }

@@ -22,6 +22,7 @@ export interface UpgradeProgress {
 }
 
 const FAILED_PHASES: ReadonlySet<string> = new Set(['rolled-back', 'failed', 'refused']);
+const CONCURRENT_CALLS = 4;
 const ORDER = new Intl.Collator('en', { numeric: true });
 
 /** Compares versions, of which a pre-release such as `1.0.0-rc.1` precedes its release. */
@@ -39,8 +40,11 @@ export async function describeUpgrades(
 ): Promise<UpgradeProgress> {
   const names = [...new Set(connected.map(({ leaf, agent }) => `${leaf}/${agent}`))];
   const described: upgrade.ConnectedAgent[] = [];
-  for (let first = 0; first < names.length; first += MAX_DESCRIBED_AGENTS)
-    described.push(...(await describe({ agents: names.slice(first, first + MAX_DESCRIBED_AGENTS) })).agents);
+  const describeRest = async (): Promise<void> => {
+    while (names.length > 0)
+      described.push(...(await describe({ agents: names.splice(0, MAX_DESCRIBED_AGENTS) })).agents);
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_CALLS }, describeRest));
   return summarizeUpgrades(described);
 }
 

@@ -73,7 +73,7 @@ async function diagnose(config: ClientConfig, now: number, found: (finding: Find
   }
   const answers: Answer[] = [];
   for (const address of config.root) {
-    const answer = await checkRoot(config, address, tls, found);
+    const answer = await checkRoot(config, address, tls, found, answers.length === 0);
     if (answer === undefined) continue;
     answers.push(answer);
     const { proxies } = answer.status;
@@ -138,6 +138,7 @@ async function checkRoot(
   address: string,
   tls: FileTlsSource,
   found: (finding: Finding) => void,
+  checksMesh: boolean,
 ): Promise<Answer | undefined> {
   const what = `root ${address}`;
   const answered: string[] = [];
@@ -176,7 +177,7 @@ async function checkRoot(
       });
     const choice = clientTransport()?.choice(reached);
     if (choice !== undefined) found(describeTransport(choice));
-    return { status, findings: await diagnoseMesh(channel, config, status) };
+    return { status, findings: checksMesh ? await diagnoseMesh(channel, config, status) : [] };
   } catch (error) {
     if (error instanceof ConnectError)
       found({

@@ -116,7 +116,8 @@ function violations(clocks: readonly Clock[]): readonly Finding[] {
         const limitMs = differenceMs > 0 ? aheadMs : behindMs;
         if (Math.abs(differenceMs) <= limitMs) return [];
         const cause = `${difference(one, other)} (limit: ${limitMs / 1_000} s), so ${effect}`;
-        return [found('clock-wrong', { what: 'clock', cause, subjects: [other.name] })];
+        const outlier = Math.abs(one.aheadMs) > Math.abs(other.aheadMs) ? one : other;
+        return [found('clock-wrong', { what: 'clock', cause, subjects: [outlier.name] })];
       }),
     );
   });

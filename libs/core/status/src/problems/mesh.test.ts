@@ -30,3 +30,12 @@ test('two machines with one name fail the check even if they use different root 
   assert.deepEqual(failures('one', 'one'), []);
   assert.deepEqual(failures('one', 'two'), ['agent berlin/a1']);
 });
+
+test('a service certificate is reported in the last sixth of its lifetime, which leaves time for a notification', () => {
+  const isReported = (minute: bigint): boolean => {
+    const proxies = [{ notBeforeMs: 0n, notAfterMs: 3_600_000n }];
+    const findings = checkMesh(access.GetStatusResponse.fromPartial({ clockMs: minute * 60_000n, proxies }));
+    return findings.some(({ problem }) => problem === 'certificate-expiring');
+  };
+  assert.deepEqual([49n, 51n].map(isReported), [false, true]);
+});

@@ -12,10 +12,10 @@ import { formatNames, found, passed } from './finding.ts';
 import type { Finding } from './finding.ts';
 import { checkRootProxyHealth } from './health.ts';
 import { PROBLEMS } from './table.ts';
-import { checkWebCertificate } from './web-certificate.ts';
+import { checkWebCertificate, findWarningMs } from './web-certificate.ts';
 
 /**
- * A certificate with less remaining validity than this indicates that renewal is failing, because services normally
+ * A certificate with less remaining validity than this, or than `findWarningMs`, indicates that renewal is failing, because services normally
  * renew halfway through the lifetime.
  */
 const RENEWAL_OVERDUE_MS = 2 * 60_000;
@@ -120,28 +120,32 @@ function checkControl(
     : outage('registry', cause);
 }
 
-type Expiries = readonly { readonly what: string; readonly leftMs: number }[];
+type Expiries = readonly { readonly what: string; readonly leftMs: number; readonly warningMs: number }[];
 
 /** Returns the remaining validity of each service certificate, shortest first. */
 function certificateExpiries({ proxies, clockMs }: access.GetStatusResponse): Expiries {
-  const ends = new Map<string, bigint>();
-  for (const { proxy, notAfterMs, tunnels } of proxies) {
-    ends.set(`root proxy ${proxy?.id}`, notAfterMs);
-    for (const { leaf, agent, notAfterMs: end } of tunnels) ends.set(`agent ${leaf}/${agent}`, end);
+  const holders = new Map<string, Pick<access.TunnelStatus, 'notBeforeMs' | 'notAfterMs'>>();
+  for (const each of proxies) {
+    holders.set(`root proxy ${each.proxy?.id}`, each);
+    for (const tunnel of each.tunnels) holders.set(`agent ${nameOf(tunnel)}`, tunnel);
   }
-  return [...ends]
-    .filter(([, end]) => end > 0n)
-    .map(([what, end]) => ({ what, leftMs: Number(end - clockMs) }))
+  return [...holders]
+    .filter(([, { notAfterMs }]) => notAfterMs > 0n)
+    .map(([what, { notAfterMs, notBeforeMs = notAfterMs }]) => ({
+      what,
+      leftMs: Number(notAfterMs - clockMs),
+      warningMs: Math.max(RENEWAL_OVERDUE_MS, findWarningMs(Number(notAfterMs - notBeforeMs))),
+    }))
     .toSorted((a, b) => a.leftMs - b.leftMs);
 }
 
 function checkCertificates(ends: Expiries): readonly Finding[] {
   const [first] = ends;
-  if (first !== undefined && first.leftMs >= RENEWAL_OVERDUE_MS)
+  const overdue = ends.filter(({ leftMs, warningMs }) => leftMs < warningMs);
+  if (first !== undefined && overdue.length === 0)
     return [
       passed('certificates', `all ${ends.length} are valid for at least ${formatApproximateDuration(first.leftMs)}`),
     ];
-  const overdue = ends.filter(({ leftMs }) => leftMs < RENEWAL_OVERDUE_MS);
   return overdue.map(({ what, leftMs }) => {
     const span = formatApproximateDuration(Math.abs(leftMs));
     const cause = `the certificate of ${what} ${leftMs > 0 ? `expires in ${span}` : `expired ${span} ago`} and was not renewed`;

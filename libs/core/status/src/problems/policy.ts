@@ -24,7 +24,9 @@ export async function checkRules(call: Call): Promise<readonly Finding[]> {
   const { yaml } = await call(AdminService.getPolicy, { version: 0n });
   const read = readPolicy(yaml || 'rules: []');
   if (!read.ok) return [found('policy-unreadable', { what: 'policy', cause: 'this release cannot read it' })];
-  const pages = await fetchAllPages((page) => call(AdminService.listLabels, page));
+  // Only a policy that selects by labels needs them, and a registry that accepts such a policy can list them.
+  const usesLabels = read.policy.rules.some(({ labels }) => labels !== undefined);
+  const pages = usesLabels ? await fetchAllPages((page) => call(AdminService.listLabels, page)) : [];
   const siteLabels = new Map(pages.flatMap(({ sites }) => sites).map((site) => [site.leaf, decodeSiteLabels(site)]));
   return [checkWildcards(read.policy), checkRecordRules({ ...read.policy, siteLabels })];
 }

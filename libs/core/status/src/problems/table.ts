@@ -24,8 +24,8 @@ export type CheckName =
 export interface Problem {
   /** The check that finds it. */
   readonly check?: CheckName;
-  /** `fail` is broken now and fails `xylem doctor`. `warn` waits for someone or will break. */
-  readonly severity: 'fail' | 'warn' | 'advice';
+  /** `fail` is broken now and fails `xylem doctor`. An `outage` is partial, and only warns there. `warn` waits for someone or will break. */
+  readonly severity: 'fail' | 'outage' | 'warn' | 'advice';
   /** Whether it fails `xylem doctor --production`, which reports every other problem as a warning. */
   readonly failsProduction?: true;
   /** A sentence, or the words that follow a count of one and of several. */
@@ -79,13 +79,13 @@ const TABLE = {
   },
   'backup-failed': {
     check: 'health',
-    severity: 'warn',
+    severity: 'outage',
     title: ['registry cannot take its backup', 'registries cannot take their backups'],
     remedy: 'fix the cause that the registry logs as backup.failed; it tries again every minute',
   },
   'change-unconfirmed': {
     check: 'health',
-    severity: 'warn',
+    severity: 'outage',
     title: ['root proxy has not confirmed a revocation', 'root proxies have not confirmed a revocation'],
     remedy: 'restart or reconnect each, or if it is gone for good, run: xylem identities revoke proxy/NAME',
   },
@@ -109,7 +109,7 @@ const TABLE = {
   },
   'root-proxy-silent': {
     check: 'mesh',
-    severity: 'warn',
+    severity: 'outage',
     title: ['root proxy does not respond', 'root proxies do not respond'],
     remedy: 'check that it runs, and that other root proxies reach its peer port',
     link: '/mesh',
@@ -122,7 +122,7 @@ const TABLE = {
   },
   'machine-offline': {
     check: 'mesh',
-    severity: 'warn',
+    severity: 'outage',
     title: ['machine is offline', 'machines are offline'],
     remedy: 'check their power, network and logs; remove a decommissioned machine with: xylem machines rm',
     resolvedTitle: ['machine is no longer offline', 'machines are no longer offline'],
@@ -228,7 +228,7 @@ const TABLE = {
   },
   'upgrade-failed': {
     check: 'upgrades',
-    severity: 'warn',
+    severity: 'outage',
     title: ['upgrade has failed', 'upgrades have failed'],
     remedy: 'fix the cause, and run again: xylem machines upgrade',
     link: '/administration/upgrades',

@@ -11,6 +11,11 @@ const DAY_MS = 86_400_000;
 export const EXPIRY_WARNING_MS = 14 * DAY_MS;
 const WARNING_FRACTION = 1 / 6;
 
+/** Returns how long before its expiry a certificate is reported. */
+export function findWarningMs(lifetimeMs: number): number {
+  return Math.min(EXPIRY_WARNING_MS, lifetimeMs * WARNING_FRACTION);
+}
+
 /**
  * Returns findings for the certificate that browsers see: the time left and each failing ACME name.
  *
@@ -45,6 +50,6 @@ function checkExpiry(status: access.WebCertificateStatus, now: number, what: str
     });
   const left = leftMs < 2 * DAY_MS ? formatApproximateDuration(leftMs) : `${Math.floor(leftMs / DAY_MS)} days`;
   const text = `${left} left, until ${new Date(to).toISOString()}`;
-  const isExpiring = leftMs < Math.min(EXPIRY_WARNING_MS, (to - from) * WARNING_FRACTION);
+  const isExpiring = leftMs < findWarningMs(to - from);
   return isExpiring ? found('web-certificate-due', { what, cause: text, remedy }) : passed(what, text);
 }

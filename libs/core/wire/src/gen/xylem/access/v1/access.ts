@@ -341,7 +341,11 @@ export interface ProxyStatus {
     | Retention
     | undefined;
   /** Recent refusals for lack of capacity. Only administrators and auditors receive them. */
-  warnings?: Warnings | undefined;
+  warnings?:
+    | Warnings
+    | undefined;
+  /** The start of the validity of this root proxy's certificate, in Unix milliseconds. */
+  notBeforeMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -393,7 +397,11 @@ export interface TunnelStatus {
     | number
     | undefined;
   /** True if another running agent with the same name was refused within the last minute. */
-  contested?: boolean | undefined;
+  contested?:
+    | boolean
+    | undefined;
+  /** The start of the validity of the agent's certificate, in Unix milliseconds. */
+  notBeforeMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3529,6 +3537,7 @@ function createBaseProxyStatus(): ProxyStatus {
     webCertificate: undefined,
     retention: undefined,
     warnings: undefined,
+    notBeforeMs: undefined,
     _unknownFields: {},
   };
 }
@@ -3576,6 +3585,12 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     }
     if (message.warnings !== undefined) {
       Warnings.encode(message.warnings, writer.uint32(98).fork()).join();
+    }
+    if (message.notBeforeMs !== undefined) {
+      if (BigInt.asUintN(64, message.notBeforeMs) !== message.notBeforeMs) {
+        throw new globalThis.Error("value provided for field message.notBeforeMs of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.notBeforeMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3697,6 +3712,14 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
             message.warnings = Warnings.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.notBeforeMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3743,6 +3766,9 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
       : undefined;
     message.warnings = (object.warnings !== undefined && object.warnings !== null)
       ? Warnings.fromPartial(object.warnings)
+      : undefined;
+    message.notBeforeMs = (object.notBeforeMs !== undefined && object.notBeforeMs !== null)
+      ? BigInt(object.notBeforeMs)
       : undefined;
     return message;
   },
@@ -3937,6 +3963,7 @@ function createBaseTunnelStatus(): TunnelStatus {
     software: undefined,
     tunnelLimit: undefined,
     contested: undefined,
+    notBeforeMs: undefined,
     _unknownFields: {},
   };
 }
@@ -4005,6 +4032,12 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
     }
     if (message.contested !== undefined) {
       writer.uint32(288).bool(message.contested);
+    }
+    if (message.notBeforeMs !== undefined) {
+      if (BigInt.asUintN(64, message.notBeforeMs) !== message.notBeforeMs) {
+        throw new globalThis.Error("value provided for field message.notBeforeMs of type uint64 too large");
+      }
+      writer.uint32(296).uint64(message.notBeforeMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4158,6 +4191,14 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
             message.contested = reader.bool();
             continue;
           }
+          case 37: {
+            if (tag !== 296) {
+              break;
+            }
+
+            message.notBeforeMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4209,6 +4250,9 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
     message.software = object.software ?? undefined;
     message.tunnelLimit = object.tunnelLimit ?? undefined;
     message.contested = object.contested ?? undefined;
+    message.notBeforeMs = (object.notBeforeMs !== undefined && object.notBeforeMs !== null)
+      ? BigInt(object.notBeforeMs)
+      : undefined;
     return message;
   },
 };
