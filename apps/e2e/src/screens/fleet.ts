@@ -24,7 +24,7 @@ const EMPTY: Screens = {
   'published-empty': ['/published', 'Nothing is published'],
 };
 const POPULATED: Screens = {
-  overview: ['/overview', 'upgrade has failed'],
+  overview: ['/overview', 'waits for approval'],
   machines: ['/administration/members', 'Devices waiting for approval'],
   tokens: ['/administration/tokens', 'Needs approval'],
   upgrades: ['/administration/upgrades', 'Rolled back'],

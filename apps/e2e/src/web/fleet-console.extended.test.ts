@@ -72,12 +72,12 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
 
   test('leads from the overview to what needs attention', async () => {
     await follow('Overview');
-    await page.getByText('1 service account needs a new API key').waitFor();
+    await page.getByText('1 administrator has no second factor').waitFor();
     await assertAccessible(page, 'overview');
-    await page.getByRole('link', { name: '7 sites are offline' }).click();
-    await page.getByText('at 7 of 200 sites').waitFor();
+    await page.getByRole('link', { name: 'Sites online 193 of 200' }).click();
+    await page.getByText('at 200 sites').waitFor();
     await page.goBack();
-    await page.getByRole('link', { name: '1 device waits for approval' }).click();
+    await page.getByRole('link', { name: '1 machine waits for approval' }).click();
     await page.getByRole('button', { name: /^Deny: / }).click();
     await page.locator('dialog .danger[aria-disabled=false]').click();
     await page.getByRole('link', { name: 'Machines', exact: true }).waitFor();
@@ -86,7 +86,7 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
   });
 
   test('labels the selected machines after one fresh sign-in, and keeps the one that failed selected', async () => {
-    await follow('Sites 7 offline');
+    await openScreen(page, 'Sites 7 offline');
     await page.getByRole('searchbox').fill('stg-cache');
     await page.getByLabel('Select stg-cache', { exact: true }).focus();
     await page.keyboard.press('Space');
