@@ -94,7 +94,8 @@ export class RegistryInventory {
       // A late report can write the entry of an agent that was just removed.
       if (entry === undefined || identity === undefined) return [];
       identities.delete(identity.identity);
-      const agent = toKnownAgent(entry, identity.issuedAtMs);
+      const validity = { notBeforeMs: BigInt(identity.issuedAtMs), notAfterMs: BigInt(identity.notAfterMs) };
+      const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity };
       // Without a cause, a root proxy assumes that the agent was connected until that root proxy started.
       return agent.detail === '' && identity.notAfterMs <= Date.now() ? { ...agent, detail: NOT_RENEWED } : agent;
     });

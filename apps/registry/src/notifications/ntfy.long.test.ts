@@ -23,7 +23,7 @@ test('ntfy accepts the longest message for a protected topic as plain text', { t
   };
   const server = spawn(ntfy, ['serve', '--listen-http', address], { env, stdio: 'ignore' });
   t.after(() => server.kill('SIGKILL'));
-  await eventually(async () => (await fetch(`http://${address}/v1/health`)).ok);
+  await eventually(() => fetch(`http://${address}/v1/health`).catch(() => false));
   execFileSync(ntfy, ['user', 'add', '--role=admin', 'xylem'], { env });
   const [token] = /tk_\w+/.exec(execFileSync(ntfy, ['token', 'add', 'xylem'], { env, encoding: 'utf8' }));
 

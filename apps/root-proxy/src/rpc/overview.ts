@@ -129,7 +129,7 @@ export class DeploymentOverview {
       registryConnected: state === 'connected',
       revision: revision ?? 0n,
       stamp: { epoch: 0n, revision: revision ?? 0n },
-      proxies: [...all],
+      proxies: answer === undefined ? [...all] : withLatestCertificates(all, agents),
       absent: [...absentFrom(all, agents)],
       control: this.#control(answer),
       clockMs: BigInt(Date.now()),
@@ -276,11 +276,23 @@ export class DeploymentOverview {
         software: live.hello.software,
         ...(now() < live.contestedUntil && { contested: true }),
         ...live.clock.status(),
-        notBeforeMs: BigInt(live.peer.notBeforeMs ?? 0),
         notAfterMs: BigInt(live.peer.notAfterMs ?? 0),
       },
     ];
   }
+}
+
+/** A tunnel outlives the certificate with which it was opened, so only a registry knows whether the agent has renewed. */
+function withLatestCertificates(
+  statuses: readonly access.ProxyStatus[],
+  agents: readonly access.KnownAgent[],
+): access.ProxyStatus[] {
+  const known = new Map(agents.map((each) => [`${each.leaf}/${each.agent}`, each]));
+  const update = (status: access.TunnelStatus): access.TunnelStatus => {
+    const { notBeforeMs, notAfterMs = 0n } = known.get(`${status.leaf}/${status.agent}`) ?? {};
+    return notBeforeMs && notAfterMs >= status.notAfterMs ? { ...status, notBeforeMs, notAfterMs } : status;
+  };
+  return statuses.map((status) => ({ ...status, tunnels: status.tunnels.map(update) }));
 }
 
 /** Returns the agents that have no tunnel on any root proxy that responded. */

@@ -39,3 +39,12 @@ test('a service certificate is reported in the last sixth of its lifetime, which
   };
   assert.deepEqual([49n, 51n].map(isReported), [false, true]);
 });
+
+test('a tunnel that has outlived its certificate does not show that the agent failed to renew', () => {
+  const proxies = [{ tunnels: [{ leaf: 'berlin', agent: 'a1', notAfterMs: 3_600_000n }] }];
+  const findings = checkMesh(access.GetStatusResponse.fromPartial({ clockMs: 7_200_000n, proxies }));
+  assert.deepEqual(
+    findings.filter(({ what }) => what === 'certificate'),
+    [],
+  );
+});

@@ -127,7 +127,10 @@ function certificateExpiries({ proxies, clockMs }: access.GetStatusResponse): Ex
   const holders = new Map<string, Pick<access.TunnelStatus, 'notBeforeMs' | 'notAfterMs'>>();
   for (const each of proxies) {
     holders.set(`root proxy ${each.proxy?.id}`, each);
-    for (const tunnel of each.tunnels) holders.set(`agent ${nameOf(tunnel)}`, tunnel);
+    // Without `notBeforeMs`, the expiry is that of an earlier certificate, which the agent may have renewed since.
+    for (const tunnel of each.tunnels)
+      if (tunnel.notBeforeMs !== undefined || tunnel.notAfterMs - clockMs >= RENEWAL_OVERDUE_MS)
+        holders.set(`agent ${nameOf(tunnel)}`, tunnel);
   }
   return [...holders]
     .filter(([, { notAfterMs }]) => notAfterMs > 0n)

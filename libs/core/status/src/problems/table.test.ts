@@ -38,6 +38,7 @@ const tunnel = (agent: string, port: number) => ({
   state: 'claimed',
   contested: true,
   clockAheadMs: 900_000n,
+  notBeforeMs: inDays(-1),
   notAfterMs: inDays(0),
   nodes: [{ name: 'db', ports: [port], hasUnconfirmedRevocation: true }],
 });

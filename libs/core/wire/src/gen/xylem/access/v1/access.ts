@@ -246,7 +246,12 @@ export interface KnownAgent {
     | AddressReport
     | undefined;
   /** Set only in a root proxy's report to a registry, and in AdminService.ListAgents. */
-  root?: RootAddressReport | undefined;
+  root?:
+    | RootAddressReport
+    | undefined;
+  /** The validity of the agent's latest certificate in Unix milliseconds, if a registry has told a root proxy. */
+  notBeforeMs?: bigint | undefined;
+  notAfterMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -400,7 +405,10 @@ export interface TunnelStatus {
   contested?:
     | boolean
     | undefined;
-  /** The start of the validity of the agent's certificate, in Unix milliseconds. */
+  /**
+   * When the agent's latest certificate was issued. If it is absent, no registry has reported that certificate, and
+   * `not_after_ms` belongs to the one with which the tunnel was opened, which the tunnel outlives.
+   */
   notBeforeMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2765,6 +2773,8 @@ function createBaseKnownAgent(): KnownAgent {
     detail: "",
     addresses: undefined,
     root: undefined,
+    notBeforeMs: undefined,
+    notAfterMs: undefined,
     _unknownFields: {},
   };
 }
@@ -2797,6 +2807,18 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     }
     if (message.root !== undefined) {
       RootAddressReport.encode(message.root, writer.uint32(66).fork()).join();
+    }
+    if (message.notBeforeMs !== undefined) {
+      if (BigInt.asUintN(64, message.notBeforeMs) !== message.notBeforeMs) {
+        throw new globalThis.Error("value provided for field message.notBeforeMs of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.notBeforeMs);
+    }
+    if (message.notAfterMs !== undefined) {
+      if (BigInt.asUintN(64, message.notAfterMs) !== message.notAfterMs) {
+        throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
+      }
+      writer.uint32(80).uint64(message.notAfterMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2886,6 +2908,22 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.root = RootAddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.notBeforeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.notAfterMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2922,6 +2960,12 @@ export const KnownAgent: MessageFns<KnownAgent> = {
       : undefined;
     message.root = (object.root !== undefined && object.root !== null)
       ? RootAddressReport.fromPartial(object.root)
+      : undefined;
+    message.notBeforeMs = (object.notBeforeMs !== undefined && object.notBeforeMs !== null)
+      ? BigInt(object.notBeforeMs)
+      : undefined;
+    message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
+      ? BigInt(object.notAfterMs)
       : undefined;
     return message;
   },
