@@ -32,7 +32,7 @@ export class RequestWatch {
       const waiting = requests.filter(({ actions }) => actions.includes('approve'));
       const [first, second] = waiting.filter(({ id }) => !this.#announced.has(id));
       this.#announced = new Set(waiting.map(({ id }) => id));
-      if (second !== undefined) this.#notify(formatWaitingRequests(waiting.length, directory));
+      if (second !== undefined) this.#notify(formatWaitingRequests(waiting.length, directory).trimEnd());
       else if (first !== undefined) {
         const command = commandFor(directory, `access show ${first.id}`);
         this.#notify(`${first.user} requests ${first.target} for ${first.duration}; run: ${command}`);

@@ -60,7 +60,7 @@ export function withRequestableNodes(
     access.RequestableNode,
   );
   const expiringPrivileges = takeFitting(
-    all ? listPrivilegeEnds(response, user, authorizer) : [],
+    all ? listPrivilegeEnds(response, all, user, authorizer) : [],
     access.ExpiringPrivilege,
   );
   const expiringNetworks = takeFitting(listNetworkEnds(response, user, authorizer), access.ExpiringNetwork);
@@ -99,14 +99,24 @@ function listExpiringPorts(
 
 function listPrivilegeEnds(
   { leaves, absent }: access.ListNodesResponse,
+  all: access.ListNodesResponse,
   user: string,
   authorizer: Authorizer,
 ): readonly access.ExpiringPrivilege[] {
   if (!authorizer.hasExpiringRules(user)) return [];
+  // The user's list does not say which ports are SSH servers.
+  const sshPorts = new Map(
+    [...all.absent, ...all.leaves].flatMap(({ leaf, nodes }) =>
+      nodes.map((node) => [`${node.name}.${leaf}`, node.sshPorts] as const),
+    ),
+  );
   return [...leaves, ...absent].flatMap(({ leaf, nodes }) =>
     nodes.flatMap(({ name: node, databaseProtocol, ...offered }) => {
       const isDatabase = databaseProtocol !== undefined;
-      const ends = authorizer.expiringPrivileges({ user, leaf, node, isListedNode: true, isDatabase }, offered);
+      const ends = authorizer.expiringPrivileges(
+        { user, leaf, node, isListedNode: true, isDatabase },
+        { ...offered, sshPorts: sshPorts.get(`${node}.${leaf}`) },
+      );
       return [...ends].map(([privilege, ms]) => ({ leaf, node, privilege, untilMs: BigInt(ms) }));
     }),
   );

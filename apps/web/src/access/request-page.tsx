@@ -44,6 +44,7 @@ function Facts({ request }: { readonly request: Request }) {
   const { user, status, coverage, extends: extended } = request;
   const facts = [
     ['Status', <State mood={MOODS[status] ?? 'none'}>{status}</State>],
+    ['Warning', request.warning],
     ['User', mayAudit() ? <a href={linkToUser(user)}>{user}</a> : user],
     ['Access to', describeNodes(request)],
     ['Duration', describeDuration(request)],

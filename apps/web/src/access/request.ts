@@ -35,6 +35,7 @@ export interface Request {
   readonly targets?: readonly string[];
   /** The accounts, roles or groups that an approval grants. Registries of release 0.4 omit them. */
   readonly privileges?: readonly string[];
+  readonly warning?: string;
   readonly extends?: string | null;
   readonly coverage?: Coverage | null;
 }

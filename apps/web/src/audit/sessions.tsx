@@ -41,7 +41,8 @@ function Row({ session }: { readonly session: AuditSession }) {
       <td>
         {escapeUnprintable(describeActor(session))}
         <small>
-          {account !== '' && `as ${escapeUnprintable(account)}${isAccountAnnounced ? '?' : ''}, `}
+          {account !== '' &&
+            `as ${escapeUnprintable(session.databaseRoles.join(', ') || account)}${isAccountAnnounced ? '?' : ''}, `}
           {path}
         </small>
       </td>
@@ -67,7 +68,8 @@ function Row({ session }: { readonly session: AuditSession }) {
   );
 }
 
-function Basis({ session: { rules, requests, requestReason, approvedBy } }: { readonly session: AuditSession }) {
+function Basis({ session }: { readonly session: AuditSession }) {
+  const { rules, requests, requestReason, approvedBy, isRequestUnused } = session;
   return (
     <>
       {escapeUnprintable(rules.join(', '))}{' '}
@@ -76,6 +78,7 @@ function Basis({ session: { rules, requests, requestReason, approvedBy } }: { re
           request {escapeUnprintable(request)}
         </a>
       ))}
+      {isRequestUnused && ' (unused)'}
       {requestReason !== '' && <small>{escapeUnprintable(`“${requestReason}”, approved by ${approvedBy}`)}</small>}
     </>
   );

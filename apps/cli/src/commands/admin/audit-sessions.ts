@@ -11,10 +11,10 @@ const COLUMNS: Readonly<Record<string, (session: AuditSession) => string>> = {
   USER: describeActor,
   NODE: ({ node }) => node,
   ACCOUNT: ({ account, isAccountAnnounced, databaseRoles }) =>
-    databaseRoles.length > 0 ? `role ${databaseRoles.join(',')}` : `${account}${isAccountAnnounced ? '?' : ''}`,
+    databaseRoles.length > 0 ? `role:${databaseRoles.join(',')}` : `${account}${isAccountAnnounced ? '?' : ''}`,
   VIA: ({ path }) => path,
   RULE: ({ rules }) => rules.join(','),
-  REQUEST: ({ requests, isRequestUnused }) => (isRequestUnused ? 'not used' : requests.join(',')),
+  REQUEST: ({ requests, isRequestUnused }) => `${requests.join(',')}${isRequestUnused ? '(unused)' : ''}`,
   SENT: ({ state, upBytes }) => (state === 'unknown' ? '' : formatSize(upBytes)),
   RECEIVED: ({ state, downBytes }) => (state === 'unknown' ? '' : formatSize(downBytes)),
   RECORDING: ({ recordings }) => recordings.join(','),
@@ -47,7 +47,7 @@ export function formatSessionTable(sessions: readonly AuditSession[], width = In
   }
   if (hidden.length > 0) table.push('', `to also see ${hidden.join(', ')}, pipe this into less -S`);
   const requests = sessions
-    .filter(({ requestReason, isRequestUnused }) => requestReason !== '' && !isRequestUnused)
+    .filter(({ requestReason }) => requestReason !== '')
     .map(({ requests: ids, approvedBy, requestReason }) =>
       escapeUnprintable(`request ${ids.join(',')}, approved by ${approvedBy}: ${requestReason}`),
     );

@@ -85,7 +85,10 @@ test('the session table fits a terminal, shows database roles and marks an unuse
     table.split('\n').every(({ length }) => length <= 120),
     table,
   );
-  assert.match(table, /deploy +not used .* role reader .*to also see SENT, RECEIVED, VIA, RULE, SESSION, pipe/s);
+  assert.match(
+    table,
+    /deploy +\w+\(unused\) .* role:reader .*to also see SENT, RECEIVED, VIA, RULE, SESSION, DURATION, pipe/s,
+  );
   assert.doesNotMatch(table, /bob_1f|disk full/);
   assert.match(formatSessionTable(sessions), /VIA +RULE +REQUEST +SENT +RECEIVED +RECORDING +SESSION/);
 });

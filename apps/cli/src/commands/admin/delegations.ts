@@ -7,8 +7,6 @@ import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { readTarget } from '@xylem/client/terminal/parse-target';
-import { summarizeDelegatedTarget } from '@xylem/policy';
 import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -72,9 +70,11 @@ function format(listed: readonly admin.Delegation[], { json }: JsonFlag, heading
   }));
   if (json === true) return formatJsonOutput({ delegations });
   if (delegations.length === 0) return 'no delegated logins\n';
+  const list = (word: string, names: readonly string[]): string =>
+    names.length === 0 ? '' : ` ${word} ${names.join(', ')}`;
   const rows = delegations.map(({ id, user, name, expiresAt, targets }) => {
-    const access = targets.map(({ target, privileges, databases }) =>
-      summarizeDelegatedTarget({ ...readTarget(target), privileges, ...(databases.length > 0 && { databases }) }),
+    const access = targets.map(
+      ({ target, privileges, databases }) => target + list('as', privileges) + list('in', databases),
     );
     return [id, user, name, expiresAt, access.join('; ')].map(escapeUnprintable);
   });

@@ -29,7 +29,9 @@ export function warnBeforeLoginExpiry(
   };
   const arm = (): void => {
     clearTimeout(timer);
-    const waitMs = Math.max(SETTLED_MS, tls.notAfterMs() - Date.now() - WARNING_MS);
+    const leftMs = tls.notAfterMs() - Date.now();
+    // A delegated login may be meant to last only a few minutes.
+    const waitMs = Math.max(SETTLED_MS, leftMs - (delegatedBy ? Math.min(WARNING_MS, leftMs / 5) : WARNING_MS));
     timer = setTimeout(warn, Math.min(waitMs, MAX_TIMER_MS)).unref();
   };
   arm();

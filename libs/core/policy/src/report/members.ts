@@ -33,6 +33,7 @@ export function listUserAccounts(
   return [...new Set(accounts.flatMap((name) => (name === OWN_NAME ? [...userLogins, user] : name)))];
 }
 
+/** The policy does not say what a port serves, so this accepts the usual SSH ports, such as 22, 2222 and 8022. */
 function mayBeSshServer(target: TargetPattern): boolean {
   return (
     includesPort(target, SSH_PORT) ||

@@ -58,7 +58,7 @@ export function describeMachineState(machine: MachinePresence): string {
   const restrictions = [...Map.groupBy(nodes, ({ restriction }) => restriction)].flatMap(([restriction, { length }]) =>
     restriction === undefined ? [] : `${length < nodes.length ? 'partly ' : ''}${restriction}`,
   );
-  return restrictions.length === 0 ? state : `${state}, ${restrictions.join(' and ')} by its owner`;
+  return restrictions.length === 0 ? state : `${state} (${restrictions.join(' and ')} by its owner)`;
 }
 
 /** Returns the names of the first few nodes. */
