@@ -23,7 +23,7 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/features/ssh/src/ssh2-internals/limits.ts', 'ssh2'],
   ['libs/core/net/src/file-descriptors.ts', 'Linux'],
   ['libs/core/store/src/etcd/maintenance.ts', 'etcd'],
-  ['libs/core/store/src/etcd/outcome.ts', 'etcd and grpc-js'],
+  ['libs/core/store/src/etcd/classify-error.ts', 'etcd and grpc-js'],
   ['libs/core/store/src/etcd/requests.ts', 'grpc-js'],
 ]);
 

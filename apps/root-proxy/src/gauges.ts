@@ -3,7 +3,7 @@ import type { RootTunnelStatus } from '@xylem/discovery';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
 import type { DialRouter } from './routing/router.ts';
-import type { RegistryChannel } from './registry/link.ts';
+import type { RegistryChannel } from './registry/registry-channel.ts';
 import type { PeerRelays } from './peers/relays.ts';
 import type { TunnelServer } from './tunnels/tunnel-server.ts';
 

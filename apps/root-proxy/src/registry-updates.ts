@@ -20,7 +20,7 @@ import type { TunnelServer } from './tunnels/tunnel-server.ts';
 import { answerApiCall } from './registry/api-calls.ts';
 import type { UserMethods } from './registry/api-calls.ts';
 import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import type { RegistryChannel, SilenceReason } from './registry/link.ts';
+import type { RegistryChannel, SilenceReason } from './registry/registry-channel.ts';
 import { parseSessionReply } from './registry/messages.ts';
 import { RegistrySession } from './registry/session.ts';
 

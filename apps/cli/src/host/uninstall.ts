@@ -8,7 +8,7 @@ import { nameServerAccounts } from '@xylem/client/host/server-unit';
 import { hasUnitWithTwoAccounts } from '@xylem/client/host/systemd';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { planOwnAccount, planOwnLogins, planSudoAccount } from './uninstall-account.ts';
-import { isPurgeable, planPurge } from './uninstall-data.ts';
+import { isPurgeable, planPurge } from './purge-plan.ts';
 
 export interface UninstallPlan {
   /** The steps in the user's account, which need no privileges. */

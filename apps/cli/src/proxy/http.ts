@@ -16,8 +16,8 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { PasswordError, formatErrorResponse, toErrorReply } from '@xylem/client/local/error-reply';
 import { isProxyPasswordValid, isUntrustedOrigin, readProxyPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import { forwardCheckedConnection, openTunnel, untrustedOriginError } from './shared.ts';
-import type { LocalProxyDeps } from './shared.ts';
+import { forwardCheckedConnection, openTunnel, untrustedOriginError } from './open-tunnel.ts';
+import type { LocalProxyDeps } from './open-tunnel.ts';
 import { resolveProxyTarget } from './target.ts';
 
 /** Splits an absolute-form request target into its authority, without a user name, and the rest. */

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { listenOnLoopback } from '@xylem/client/local/local-port';
 import type { LocalListener } from '@xylem/client/local/local-port';
 import { httpProxy } from './http.ts';
-import type { LocalProxyDeps } from './shared.ts';
+import type { LocalProxyDeps } from './open-tunnel.ts';
 import { SOCKS_VERSION, serveSocks } from './socks.ts';
 
 /** Idle timeout before a client sends its request. Browsers open connections ahead of time. */

@@ -8,8 +8,8 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { LOOPBACK } from '@xylem/client/local/local-port';
 import { isProxyPasswordValid } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import { forwardCheckedConnection, openTunnel } from './shared.ts';
-import type { LocalProxyDeps } from './shared.ts';
+import { forwardCheckedConnection, openTunnel } from './open-tunnel.ts';
+import type { LocalProxyDeps } from './open-tunnel.ts';
 import { resolveProxyTarget } from './target.ts';
 
 /** SOCKS 5 (RFC 1928) with CONNECT and UDP ASSOCIATE, and user name and password (RFC 1929). */

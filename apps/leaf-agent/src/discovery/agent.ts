@@ -28,7 +28,7 @@ import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.t
 import { attach, createRootChannel } from '../tunnel/attach.ts';
 import type { AttachedTunnel, AttachResult, AttachScheduler } from '../tunnel/attach.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
-import { verifyGossip } from '../trust/gossip-admission.ts';
+import { verifyGossip } from '../trust/gossip-verification.ts';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';

@@ -1,7 +1,7 @@
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { applyStatementPatch } from '@xylem/pki/statements';
 import type { tunnel } from '@xylem/wire';
-import { VerificationBackoff } from './gossip-admission.ts';
+import { VerificationBackoff } from './gossip-verification.ts';
 
 export type PolicyMessage = Extract<tunnel.AttachResponse['kind'], { $case: 'leafPolicy' | 'revocations' }>;
 type Kind = PolicyMessage['$case'];

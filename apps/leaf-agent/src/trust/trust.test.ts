@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
-import { VerificationBackoff } from './gossip-admission.ts';
+import { VerificationBackoff } from './gossip-verification.ts';
 
 const MINUTE_MS = 60_000;
 const SIGNED_MS = 1_700_000_000_000;

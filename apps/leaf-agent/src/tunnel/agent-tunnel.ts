@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
-import { VerificationBackoff } from '../trust/gossip-admission.ts';
+import { VerificationBackoff } from '../trust/gossip-verification.ts';
 import { GossipRepeater } from '../trust/gossip-repeater.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import type { AttachedTunnel } from './attach.ts';

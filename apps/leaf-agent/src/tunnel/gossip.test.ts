@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { membershipDigest, StatementSigner, StatementVerifier } from '@xylem/pki/statements';
-import { readGossip, verifyGossip } from '../trust/gossip-admission.ts';
+import { readGossip, verifyGossip } from '../trust/gossip-verification.ts';
 
 const revision = 2n ** 64n - 1n;
 const proxy = { id: 'p1', incarnation: 2n ** 64n - 1n, state: 1 as const };

@@ -10,7 +10,7 @@ import { StatusError } from '@xylem/grpc';
 import { replaceFile } from '@xylem/platform';
 import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import type { upgrade } from '@xylem/wire/upgrade';
-import type { StoredBuild, UpgradeDirectory } from './state.ts';
+import type { StoredBuild, UpgradeDirectory } from './upgrade-directory.ts';
 
 /** A root proxy from which release files can be read. */
 export interface ReleaseSource {

@@ -1,5 +1,5 @@
 /** Decides when a build that passed its trial has crashed often enough to be rolled back. It performs no I/O. */
-import type { StoredBuild, UpgradeState } from './state.ts';
+import type { StoredBuild, UpgradeState } from './upgrade-directory.ts';
 
 /** After this time crashes no longer roll a build back, so that whoever can crash an agent cannot downgrade it. */
 const PROBATION_MS = 604_800_000;

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { VERSION } from '@xylem/service/version';
-import { UpgradeDirectory } from './state.ts';
+import { UpgradeDirectory } from './upgrade-directory.ts';
 
 const MAIN = join(import.meta.dirname, '../main.ts');
 

@@ -8,8 +8,8 @@ import type { TestContext } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import { eventually } from '@xylem/testkit/eventually';
 import { markRunning } from './probation.ts';
-import { UpgradeDirectory } from './state.ts';
-import type { StoredBuild, UpgradeState } from './state.ts';
+import { UpgradeDirectory } from './upgrade-directory.ts';
+import type { StoredBuild, UpgradeState } from './upgrade-directory.ts';
 import { AgentSupervisor } from './supervisor.ts';
 
 /** Each stand-in for an agent exits with its own status, which shows which one the supervisor ran last. */

@@ -11,8 +11,8 @@ import type { TestContext } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import { eventually } from '@xylem/testkit/eventually';
 import { startProbation } from './probation.ts';
-import { UpgradeDirectory } from './state.ts';
-import type { StoredBuild, UpgradeState } from './state.ts';
+import { UpgradeDirectory } from './upgrade-directory.ts';
+import type { StoredBuild, UpgradeState } from './upgrade-directory.ts';
 
 const MAIN = join(import.meta.dirname, '../main.ts');
 const LIMIT = { timeout: 120_000 };

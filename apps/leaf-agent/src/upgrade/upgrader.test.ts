@@ -17,7 +17,7 @@ import { eventually } from '@xylem/testkit/eventually';
 import type { tunnel } from '@xylem/wire';
 import type { upgrade } from '@xylem/wire/upgrade';
 import { startProbation } from './probation.ts';
-import { UpgradeDirectory } from './state.ts';
+import { UpgradeDirectory } from './upgrade-directory.ts';
 import { AgentUpgrader } from './upgrader.ts';
 import type { UpgraderDeps } from './upgrader.ts';
 

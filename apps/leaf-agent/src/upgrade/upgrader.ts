@@ -13,11 +13,11 @@ import type { StatementVerifier, UpgradeOrderStatement } from '@xylem/pki/statem
 import { makeDirectory } from '@xylem/platform';
 import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES, MAX_SESSION_EXAMPLES, ReleaseFileService } from '@xylem/wire/upgrade';
-import { VerificationBackoff } from '../trust/gossip-admission.ts';
+import { VerificationBackoff } from '../trust/gossip-verification.ts';
 import { downloadBuild } from './download.ts';
 import type { ReleaseSource } from './download.ts';
-import { UpgradeDirectory } from './state.ts';
-import type { UpgradeState } from './state.ts';
+import { UpgradeDirectory } from './upgrade-directory.ts';
+import type { UpgradeState } from './upgrade-directory.ts';
 
 export interface UpgraderDeps {
   readonly leaf: string;

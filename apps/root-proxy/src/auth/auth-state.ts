@@ -5,7 +5,7 @@ import type { TlsSource } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { ProxyConfig } from '../config.ts';
 import { WebCertificateSource } from './web-certificate.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { BrowserSessions } from './browser-sessions.ts';
 import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { RevocationChecker } from './revocation-checker.ts';

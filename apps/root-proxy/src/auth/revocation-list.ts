@@ -1,6 +1,6 @@
 import { RegistryService } from '@xylem/wire/registry';
 import { now } from '@xylem/proxy/clock';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { FETCH_TIMEOUT_MS } from './statement-cache.ts';
 
 /** Holds the registry's signed revocation list. It is never renewed, because the policies that lack it expire with it. */

@@ -27,7 +27,7 @@ import type { BuildContext } from './context.ts';
 import type { TunnelCore } from './tunnel-core.ts';
 import type { ProxyServices } from './services.ts';
 import type { Gateway } from '@xylem/proxy/feature';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 
 export interface Listeners {
   readonly ports: { readonly public: PublicPortDemux; readonly peer: TcpListener };

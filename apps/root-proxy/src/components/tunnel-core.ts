@@ -8,7 +8,7 @@ import type { DialRouterDeps } from '../routing/deps.ts';
 import { DialQuotas } from '../routing/quotas.ts';
 import { MachineHistory } from '../tunnels/machine-history.ts';
 import { PeerPool } from '../peers/peers.ts';
-import { RegistryChannel } from '../registry/link.ts';
+import { RegistryChannel } from '../registry/registry-channel.ts';
 import { ProxyAuthState } from '../auth/auth-state.ts';
 import { TunnelServer } from '../tunnels/tunnel-server.ts';
 import { AgentLanePool } from '../tunnels/lane-pool.ts';

@@ -5,7 +5,7 @@ import type { TlsSource } from '@xylem/pki';
 import { health } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
-import type { RegistryChannel } from './link.ts';
+import type { RegistryChannel } from './registry-channel.ts';
 import type { RegistrySession } from './session.ts';
 
 interface RegistryMonitorOptions {

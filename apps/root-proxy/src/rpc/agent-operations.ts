@@ -6,7 +6,7 @@ import { RateQuota } from '@xylem/base';
 import { RenewalService, TunnelService } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { operation, streamOperation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
 

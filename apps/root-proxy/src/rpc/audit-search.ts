@@ -8,7 +8,7 @@ import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { PeerPool } from '../peers/peers.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 
 export interface ClusterAuditSearchDeps {
   readonly proxy: string;

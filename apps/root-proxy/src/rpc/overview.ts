@@ -17,7 +17,7 @@ import { truncateAgents, fitsInResponse, truncateStatuses } from './response-siz
 import { now } from '@xylem/proxy/clock';
 import type { DialRouter } from '../routing/router.ts';
 import type { PeerPool } from '../peers/peers.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';

@@ -3,7 +3,7 @@ import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { now } from '@xylem/proxy/clock';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 

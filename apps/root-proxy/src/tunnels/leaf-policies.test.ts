@@ -3,7 +3,7 @@ import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { EVERY_LEAF } from '../auth/leaf-policy-changes.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { LeafPolicyFeed } from './leaf-policies.ts';
 import type { Tunnel } from './tunnel.ts';
 

@@ -3,7 +3,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { LeafFilter } from '../auth/leaf-policy-changes.ts';
 import { RevocationListSource } from '../auth/revocation-list.ts';
 import { StatementCache } from '../auth/statement-cache.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { PolicySender, predates } from './policy-sender.ts';
 import type { ListEncodings } from './policy-sender.ts';
 import type { Tunnel } from './tunnel.ts';

@@ -21,7 +21,7 @@ import type { tunnel as wire } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
-import type { RegistryChannel } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { LeafPolicyFeed } from './leaf-policies.ts';
 import type { AgentLanePool } from './lane-pool.ts';
 import { IdleProbes } from './idle-probes.ts';

@@ -24,7 +24,7 @@ export type {
   LeafStatus,
   PoolEntryStatus,
 } from './agent/types.ts';
-export { HandshakeRateLimiter } from './proxy/admission.ts';
+export { HandshakeRateLimiter } from './proxy/handshake-rate-limiter.ts';
 export { RegistryLink } from './proxy/registry-link.ts';
 export type {
   ClaimKey,
@@ -81,5 +81,5 @@ export type { LivenessConfig } from './shared/liveness.ts';
 export { derivePlacement, rankProxies } from './shared/placement.ts';
 export { PingRunner } from './shared/pings.ts';
 export type { PingHost } from './shared/pings.ts';
-export { routeByServerName, parseProxyServerName, serverNameFor } from './shared/steering.ts';
+export { routeByServerName, parseProxyServerName, serverNameFor } from './shared/server-names.ts';
 export { ROLLBACK_REMEDY } from './registry/reactor.ts';

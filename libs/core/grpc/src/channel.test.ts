@@ -9,7 +9,7 @@ import { ConnectError, readHostPort } from '@xylem/net';
 import { GrpcChannel } from './channel.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
-import type { GrpcChannelOptions } from './api.ts';
+import type { GrpcChannelOptions } from './types.ts';
 import { makeAuthority, createRenewableSource } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';

@@ -6,7 +6,7 @@ import { assert, errorMessage, toPrintableAscii } from '@xylem/base';
 import { toConnectError, ConnectError, connectTimeoutError, serverClosedError, stopKeepalives } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
-import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
+import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './types.ts';
 import { ArrivalWatch } from './arrivals.ts';
 import type { ArrivalListener } from './arrivals.ts';
 import { createClientOnSocket, startSession } from './client.ts';

@@ -11,7 +11,7 @@ import type {
 } from '@grpc/grpc-js';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
-import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
+import type { HandlerContext, MethodBinding, UnaryContext } from './types.ts';
 import { REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import { guardStream, readRequest, TOO_LARGE } from './request-guard.ts';

@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import { health } from '@xylem/wire';
-import type { MethodBinding } from './api.ts';
+import type { MethodBinding } from './types.ts';
 import { StatusError } from './errors.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import type { MessageStream } from './message-stream.ts';

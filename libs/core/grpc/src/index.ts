@@ -2,7 +2,7 @@
  * gRPC clients and servers over mutual TLS, built on @grpc/grpc-js. This package adds single-connection channels, async
  * handlers, message streams with bounded queues, HTTP/2 flood limits, session expiry, health checks and reflection.
  */
-export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
+export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './types.ts';
 export { ArrivalWatch } from './arrivals.ts';
 export { GrpcChannel, TIMEOUT_HEADER } from './channel.ts';
 export { StatusError } from './errors.ts';

@@ -8,7 +8,7 @@ import type { StreamPeer } from '@xylem/connection';
 import type { TlsMaterial } from '@xylem/pki';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
-import type { SessionLifetimeOptions } from './api.ts';
+import type { SessionLifetimeOptions } from './types.ts';
 import { makeAuthority, createRenewableSource } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';

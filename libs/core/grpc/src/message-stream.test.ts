@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import type { GrpcChannel } from './channel.ts';
 import { handleStream } from './handlers.ts';
 import type { MessageStream } from './message-stream.ts';
-import type { GrpcServerOptions, StreamEnd } from './api.ts';
+import type { GrpcServerOptions, StreamEnd } from './types.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, createGrpcFixture, SERVER_NAME, startServer } from './testing/pair.ts';

@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { errorMessage } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import type { StreamEnd } from './api.ts';
+import type { StreamEnd } from './types.ts';
 import { Signal } from './signal.ts';
 
 /** The part of a grpc-js duplex stream that is read from; its messages are Buffers. */

@@ -1,6 +1,6 @@
 import type { ChannelOptions as GrpcOptions } from '@grpc/grpc-js';
 import type { ServerOptions as Http2Options } from 'node:http2';
-import type { GrpcChannelOptions, GrpcServerOptions } from './api.ts';
+import type { GrpcChannelOptions, GrpcServerOptions } from './types.ts';
 
 /**
  * The options that are passed to grpc-js and to Node's HTTP/2 module. Most set limits, because grpc-js has none by

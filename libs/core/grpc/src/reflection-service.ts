@@ -1,4 +1,4 @@
-import type { MethodBinding } from './api.ts';
+import type { MethodBinding } from './types.ts';
 import { handleStream } from './handlers.ts';
 
 /** The reflection API versions that are served. Both use the same messages, but older clients support only v1alpha. */

@@ -6,7 +6,7 @@ import { constants } from 'node:http2';
 import type { Readable } from 'node:stream';
 import { status as Status } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
-import type { HandlerContext } from './api.ts';
+import type { HandlerContext } from './types.ts';
 import { StatusError } from './errors.ts';
 import { getHttp2Stream } from './grpc-internals.ts';
 

@@ -4,7 +4,7 @@ import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { UNKNOWN_PEER } from '@xylem/connection';
 import type { StreamPeer, SessionPeer } from '@xylem/connection';
-import type { StreamEnd } from './api.ts';
+import type { StreamEnd } from './types.ts';
 import { StatusError } from './errors.ts';
 import { getHttp2Stream } from './grpc-internals.ts';
 import type { StreamTransport } from './message-stream.ts';

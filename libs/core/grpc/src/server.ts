@@ -5,7 +5,7 @@ import { CountQuota } from '@xylem/base';
 import { bindServer, checkDescriptorReserve, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
 import { HTTP1_PROTOCOL, HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
 import type { StreamPeer, SecuredConnection } from '@xylem/connection';
-import type { HandlerContext, ServerFault, GrpcServerOptions } from './api.ts';
+import type { HandlerContext, ServerFault, GrpcServerOptions } from './types.ts';
 import { addHttp2Options } from './grpc-internals.ts';
 import { Health } from './health.ts';
 import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';

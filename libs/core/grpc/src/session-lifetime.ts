@@ -1,6 +1,6 @@
 import { MAX_TIMER_MS } from '@xylem/base';
 import type { PeerRefusal, SessionPeer } from '@xylem/connection';
-import type { SessionLifetimeOptions } from './api.ts';
+import type { SessionLifetimeOptions } from './types.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 

@@ -6,7 +6,7 @@ import { ServerCredentials } from '@grpc/grpc-js';
 import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import type { StreamPeer, SessionPeer, SecuredConnection } from '@xylem/connection';
 import { getHttp2Server } from './grpc-internals.ts';
-import type { ServerFault, GrpcServerOptions } from './api.ts';
+import type { ServerFault, GrpcServerOptions } from './types.ts';
 import { DEFAULTS, WIDE_WINDOW_BYTES } from './options.ts';
 import { setSessionPeer } from './server-stream.ts';
 import { SessionLifetime } from './session-lifetime.ts';

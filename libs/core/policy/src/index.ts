@@ -96,7 +96,7 @@ export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
-export { formatDenial, permitsConnection } from './rules/reason.ts';
+export { formatDenial, permitsConnection } from './rules/explain.ts';
 export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
 export { listExpiringPrivileges, listRequestablePorts } from './rules/privileges.ts';
 export type { OfferedPorts, RequestablePort } from './rules/privileges.ts';

@@ -43,6 +43,6 @@ export { startTelemetry } from './telemetry/telemetry.ts';
 export type { Telemetry, TelemetryOptions } from './telemetry/telemetry.ts';
 export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
 export { observeWebCertificate } from './telemetry/web-certificate-metrics.ts';
-export { formatLogLine } from './telemetry/text-format.ts';
+export { formatLogLine } from './telemetry/log-format.ts';
 export { descriptorProblems } from './telemetry/descriptors.ts';
 export { toEnvVariable, toFlagName } from './config/key.ts';

@@ -22,7 +22,7 @@
 import { assert, unreachable, randomDelayMs, Deadlines, Queue } from '@xylem/base';
 import type { MembershipSnapshot } from '../shared/gossip.ts';
 import type { DialId, ProxyId, TunnelId, Instant, Random } from '@xylem/base';
-import { TunnelAssigner } from './attachments.ts';
+import { TunnelAssigner } from './tunnel-assigner.ts';
 import { ClaimResponseHandler } from './claim-responses.ts';
 import { MEMBERSHIP_EXPIRY_MS } from './types.ts';
 import { DialPlanner } from './dial-planner.ts';

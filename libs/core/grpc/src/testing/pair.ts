@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test';
-import type { GrpcChannelOptions, ServerFault, GrpcServerOptions } from '../api.ts';
+import type { GrpcChannelOptions, ServerFault, GrpcServerOptions } from '../types.ts';
 import { GrpcChannel } from '../channel.ts';
 import { GrpcServer } from '../server.ts';
 import { makeAuthority, createRenewableSource } from './certificates.ts';

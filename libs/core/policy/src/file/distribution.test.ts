@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CAPABILITIES } from '../rules/capabilities.ts';
 import { evaluatePolicy } from '../rules/decide.ts';
-import { permitsConnection } from '../rules/reason.ts';
+import { permitsConnection } from '../rules/explain.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from './distribution.ts';
 import { readPolicy } from './read-policy.ts';

@@ -18,7 +18,7 @@ import {
   explainOtherNodeKind,
   explainInactiveRule,
   explainMissingLabels,
-} from './reason.ts';
+} from './explain.ts';
 import { findRequestableRules } from './requests.ts';
 import { findCandidateRules } from './rule-index.ts';
 import type {

@@ -1,6 +1,6 @@
 /** Why a dial was denied: a code for programs, and a message for the user. */
 import type { Target } from '@xylem/base';
-import { formatDenial } from './reason.ts';
+import { formatDenial } from './explain.ts';
 import type { PolicyDecision, PolicyQuery } from './types.ts';
 
 /** The values of `denial_reason` (docs/reference/protocol.md). `other` also stands for the codes of later releases. */

@@ -11,7 +11,7 @@ import type { Denial } from './denial.ts';
 import { isClusterTarget } from './kubernetes.ts';
 import { evaluatePolicyWithAliases } from './network-access.ts';
 import type { TargetAlias } from './network-access.ts';
-import { permitsConnection } from './reason.ts';
+import { permitsConnection } from './explain.ts';
 import { mayAgentRecord } from './recording.ts';
 import { getRequestOfRule } from './requests.ts';
 import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';

@@ -7,7 +7,7 @@ import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '@xylem/pki/statements';
 import { allowedPublishLocations, allowedSshLogins, evaluatePolicy } from './decide.ts';
 import { evaluateGrant, listPrivileges } from './grant.ts';
 import { KUBERNETES_NODE } from './kubernetes.ts';
-import { permitsConnection } from './reason.ts';
+import { permitsConnection } from './explain.ts';
 import { buildApprovedRule, findRequestableRules } from './requests.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy } from './types.ts';

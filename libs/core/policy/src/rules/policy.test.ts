@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
-import { formatDenial, permitsConnection } from './reason.ts';
+import { formatDenial, permitsConnection } from './explain.ts';
 import { isAdmin, resolvePrincipals } from './principals.ts';
 import { matchesPattern } from './pattern.ts';
 import { slicePolicyForLeaf, mergeGroupMembers } from './rule-index.ts';

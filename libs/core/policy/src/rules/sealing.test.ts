@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { canonicalPolicy } from '../file/canonical.ts';
 import { readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, findSealRule, mayPublish } from './decide.ts';
-import { formatDenial, permitsConnection } from './reason.ts';
+import { formatDenial, permitsConnection } from './explain.ts';
 import { readDenialReason, toDenial } from './denial.ts';
 import type { Policy } from './types.ts';
 

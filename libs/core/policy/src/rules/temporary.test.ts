@@ -4,7 +4,7 @@ import { canonicalPolicy } from '../file/canonical.ts';
 import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
 import { decodeExpiringRules, encodeExpiringRules } from '@xylem/pki/statements';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
-import { formatDenial } from './reason.ts';
+import { formatDenial } from './explain.ts';
 import { buildApprovedRule, findRequestableRules, findUnapprovableRules } from './requests.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy } from './types.ts';

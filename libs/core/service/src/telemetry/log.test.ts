@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { createLog } from './log.ts';
 import type { Log } from './log.ts';
 import { EVENT } from './names.ts';
-import { formatLogLine } from './text-format.ts';
+import { formatLogLine } from './log-format.ts';
 
 function capture(level: 'debug' | 'info' | 'warn' = 'info'): { readonly log: Log; readonly lines: string[] } {
   const lines: string[] = [];

@@ -4,8 +4,8 @@ import type { DestinationStream, Logger } from 'pino';
 import { RateQuota } from '@xylem/base';
 import { EVENT } from './names.ts';
 import type { EventName } from './names.ts';
-import { formatLogLine } from './text-format.ts';
-import type { LogFormat } from './text-format.ts';
+import { formatLogLine } from './log-format.ts';
+import type { LogFormat } from './log-format.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 

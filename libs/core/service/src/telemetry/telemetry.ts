@@ -8,7 +8,7 @@ import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
 import type { Metrics } from './metrics.ts';
 import { EVENT, METRIC } from './names.ts';
-import type { LogFormat } from './text-format.ts';
+import type { LogFormat } from './log-format.ts';
 import { NOOP_TRACING } from './tracing.ts';
 import type { Tracing } from './tracing.ts';
 

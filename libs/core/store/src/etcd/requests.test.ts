@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startEtcd, startEtcdCluster } from '@xylem/testkit';
 import { parseEndpoints } from './endpoints.ts';
-import { classifyEtcdError } from './outcome.ts';
+import { classifyEtcdError } from './classify-error.ts';
 import { expectDone, put, Recorder } from '../testing/recorder.ts';
 
 const A = '/xylem/v1/a';

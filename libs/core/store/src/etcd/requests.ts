@@ -4,7 +4,7 @@ import type { Etcd3, IOptions } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { clientOptions, EndpointRing, isSecure } from './endpoints.ts';
 import type { EtcdEndpoint, EtcdTls } from './endpoints.ts';
-import { classifyEtcdError } from './outcome.ts';
+import { classifyEtcdError } from './classify-error.ts';
 import { toStoreHeader, toKeyValue, toTxnRequest, toTxnResult } from './translate.ts';
 
 const FIRST_PAGE_KEYS = 100;

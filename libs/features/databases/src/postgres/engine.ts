@@ -28,7 +28,7 @@ import { encodePostgresRefusal } from './refusal.ts';
 import { Relay } from './relay.ts';
 import { readStartup } from './startup.ts';
 import type { StartupRequest } from './startup.ts';
-import { tryAccount } from './trial.ts';
+import { tryAccount } from './try-account.ts';
 
 const INVALID_PASSWORD = '28P01';
 const STARTUP_TIMEOUT_MS = 15_000;

@@ -10,7 +10,7 @@ import { addExportCommand, formatPlainText } from './export.ts';
 import { withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 import { addListCommands } from './list.ts';
-import { assertWhole, describeSession, fetchRecording, formatVerdict, recordingToJson } from './open.ts';
+import { assertWhole, describeSession, fetchRecording, formatVerdict, recordingToJson } from './fetch-recording.ts';
 import { addPlayCommand } from './play.ts';
 
 /** Registers `xylem recordings`. */

@@ -16,7 +16,7 @@ import { PlainTextFilter } from './output-filter.ts';
 import { outputOf } from './player.ts';
 import { withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
-import { assertWhole, fetchRecording, formatVerdict, isLocked, recordingToJson } from './open.ts';
+import { assertWhole, fetchRecording, formatVerdict, isLocked, recordingToJson } from './fetch-recording.ts';
 import { formatStatementCsv, formatStatementTable } from './statements.ts';
 
 interface ExportOptions extends KeyOptions, JsonFlag {

@@ -5,7 +5,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { append } from '@xylem/client/options/common';
 import { isAgeIdentity } from '../index.ts';
-import type { RecordingKeys } from './source.ts';
+import type { RecordingKeys } from './recordings-client.ts';
 
 export interface KeyOptions {
   readonly identity?: readonly string[];

@@ -22,8 +22,8 @@ import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../
 import type { OpenedRecording } from '../index.ts';
 import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines } from '../view.ts';
 import type { ListedRecording, MatchingLine } from '../view.ts';
-import { RecordingsClient } from './source.ts';
-import type { RecordingKeys, RecordingPage } from './source.ts';
+import { RecordingsClient } from './recordings-client.ts';
+import type { RecordingKeys, RecordingPage } from './recordings-client.ts';
 import { readKeys, withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 

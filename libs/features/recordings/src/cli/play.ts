@@ -13,7 +13,7 @@ import type { PlayerOptions } from './player.ts';
 import { formatPlainText } from './export.ts';
 import { withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
-import { assertWhole, describeSession, fetchRecording, formatVerdict, isLocked } from './open.ts';
+import { assertWhole, describeSession, fetchRecording, formatVerdict, isLocked } from './fetch-recording.ts';
 
 interface PlayOptions extends KeyOptions {
   readonly speed?: string;

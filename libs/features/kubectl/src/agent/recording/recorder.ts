@@ -14,7 +14,7 @@ import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent'
 import { RefusedRequestError, viewExchange } from '../exchange.ts';
 import { classifyRequest, isObservableSwitch, restrictProtocols } from './request.ts';
 import type { SessionRequest } from './request.ts';
-import { RecordedExec } from './session.ts';
+import { RecordedExec } from './recorded-exec.ts';
 
 export interface KubectlRecorderDeps extends AgentRecordingsDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate'>;

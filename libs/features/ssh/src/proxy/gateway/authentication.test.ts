@@ -16,7 +16,7 @@ import type { SshdProcess } from '@xylem/testkit';
 import { sshString } from '@xylem/pki';
 import { encodeSshMessage } from '../../index.ts';
 import type { FilesLogin } from '../files/messages.ts';
-import { RegistryChannel } from '@xylem/root-proxy/registry/link';
+import { RegistryChannel } from '@xylem/root-proxy/registry/registry-channel';
 import { answerInBrowser, answerWithSsh } from '../testing/login-dialogue.ts';
 import { startPromptingNode } from '../testing/prompting-node.ts';
 import type { PromptingNode } from '../testing/prompting-node.ts';

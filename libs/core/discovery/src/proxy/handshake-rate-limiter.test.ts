@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import fc from 'fast-check';
-import { HandshakeRateLimiter } from './admission.ts';
+import { HandshakeRateLimiter } from './handshake-rate-limiter.ts';
 
 /** Returns the handshake start time for each arrival, or undefined for those that are shed. */
 function begins(arrivals: readonly number[], handshakesPerSecond: number, maxWaitMs: number): (number | undefined)[] {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ProxyId } from '@xylem/base';
-import { routeByServerName } from './steering.ts';
-import type { Destination } from './steering.ts';
+import { routeByServerName } from './server-names.ts';
+import type { Destination } from './server-names.ts';
 
 const OWN = 'p1' as ProxyId;
 /** One of the members uses a reserved name. */

@@ -8,7 +8,7 @@ import { RECORDING_ID, timeOfId } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { explainLoss, isDatabaseSession, listActivities, listStatements, periodOfFirstFile } from '../view.ts';
 import type { RecordingStatus } from '../view.ts';
-import { RecordingsClient } from './source.ts';
+import { RecordingsClient } from './recordings-client.ts';
 import { readKeys } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 import { formatStart } from './list.ts';
