@@ -83,7 +83,10 @@ const HANDOVER_GOODBYE_MS = 200;
 /** Timeout for a renewal call. It exceeds the 6 s that a root proxy waits for its registry. */
 const RENEWAL_MS = 7_000;
 const PROBE_CONNECT_MS = 15_000;
-/** After a dial that took longer, a node list above this size follows the hello, which has a fixed deadline. */
+/**
+ * If the previous dial took longer than `SLOW_DIAL_MS`, a node list larger than `SLOW_HELLO_BYTES` is sent after the
+ * hello instead of inside it, because the hello has a fixed deadline.
+ */
 const SLOW_DIAL_MS = 1_500;
 const SLOW_HELLO_BYTES = 8_192;
 
@@ -178,7 +181,7 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #refreshAddresses(): void {
-    // A metered agent gets its policy with a dial, which must cause no lookup at a closed site.
+    // A metered agent gets its policy along with a dial, and a dial to a closed site must not cause a DNS lookup.
     if (this.#deps.metered === true && this.#deps.dialDeps.owner.state.open.length === 0) return;
     const policy = this.#deps.policy.latest()?.policy;
     if (policy !== undefined) void this.#deps.dialDeps.networks.refreshAddresses(policy);
@@ -203,7 +206,10 @@ export class DiscoveryAgent implements AgentHost {
     this.#deps.telemetry.log.info(EVENT.drainFinished);
   }
 
-  /** Closes all tunnels without resetting their connections. Resolves once the root proxies have answered, or soon after. */
+  /**
+   * Closes all tunnels without resetting their connections. Resolves once the root proxies have answered, or after
+   * `HANDOVER_GOODBYE_MS`.
+   */
   async closeForHandover(): Promise<void> {
     const left = Promise.withResolvers<void>();
     this.#left = left.resolve;
@@ -389,7 +395,12 @@ export class DiscoveryAgent implements AgentHost {
     return this.#gossip(tunnel, request, true);
   }
 
-  /** A list that has become invalid while the agent repeated it is not held against the root proxy. */
+  /**
+   * Verifies and applies a list of root proxies.
+   *
+   * @param isRepeat Set if the agent is applying an earlier list again. If that list has since become invalid, the root
+   *   proxy is not penalized.
+   */
   async #gossip(tunnel: AgentTunnel, request: wire.DiscoveryRequest, isRepeat = false): Promise<void> {
     const { statements, finder } = this.#deps;
     const { id } = tunnel;
@@ -432,8 +443,9 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   /**
-   * A renewal may have brought the root CA that signed a refused policy, or removed the one whose policy outranked the
-   * others. The next policy can be five minutes away.
+   * Checks the root proxies and their refused policies again after a certificate renewal, because the next policy may
+   * be five minutes away. The renewal may have added the root CA that signed a refused policy, or removed the root CA
+   * whose policy took precedence.
    */
   #trustChanged(): void {
     this.#dropRevoked();

@@ -65,9 +65,15 @@ export interface AttachOptions {
 const PERMISSION_DENIED = 7;
 /** Fraction of the timeout allowed for connecting. The rest is left for the root proxy's welcome. */
 const CONNECT_SHARE = 0.75;
-/** The wait for the cause of a stalled handshake, relative to the connect timeout. Both fit into the dial's timeout. */
+/**
+ * Time allowed for diagnosing a stalled handshake, as a fraction of the connect timeout. Connecting and diagnosing
+ * together fit in the dial's timeout.
+ */
 const PROBE_SHARE = 0.3;
-/** A load balancer that terminates TLS and has no certificate for the name may send the same alert. */
+/**
+ * The message does not claim overload as certain, because a load balancer that terminates TLS may send the same alert
+ * if it has no certificate for the name.
+ */
 const BUSY = 'the TLS handshake was refused with an internal error, as by an overloaded root proxy; retrying later';
 /**
  * Retry delay after a root proxy reports overload, jittered up to 2x. An overloaded root proxy has 5 s of handshakes

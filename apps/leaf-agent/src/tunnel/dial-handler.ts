@@ -1,4 +1,4 @@
-/** Serves the dials of one tunnel: checks each, has it authorized, and hands it to the protocol of its target. */
+/** Serves the dials of one tunnel. Each dial is validated, authorized and passed to the protocol of its target. */
 import { randomUUID } from 'node:crypto';
 import { decodeOpen } from '@xylem/agent/dials/request';
 import type { DialRequest } from '@xylem/agent/dials/request';
@@ -58,7 +58,7 @@ export interface DialHandlerDeps {
   readonly connections: OpenConnections;
   /** Resolves with false while the agent has yet to take over from its previous process. */
   readonly admitsDials?: (() => Promise<boolean>) | undefined;
-  /** A dial whose target needs any other protocol is refused. */
+  /** The protocols that this agent serves. A dial whose target needs another protocol is refused. */
   readonly protocols: readonly NodeProtocol[];
   /** Resolves when the recordings that have started so far are stored or given up. */
   readonly recordingsFinished: () => Promise<unknown>;
@@ -200,7 +200,7 @@ export class TunnelDialHandler {
     for (const sealed of this.#sealed) sealed.retire();
   }
 
-  /** Like `abortAll`, but leaves the lanes of open connections for the exit of this process to close. */
+  /** Like `abortAll`, but does not close the lanes of open connections. They close when this process exits. */
   abandon(detail: string): void {
     this.#open.clear();
     this.abortAll('tunnel-lost', detail);
@@ -286,12 +286,15 @@ export class TunnelDialHandler {
       return nodeDialFailure('invalid', 'the dial has a missing or invalid target');
     const { leaf, maxConnectionsPerTunnel: limit } = this.#deps;
     if (target.leaf !== leaf) return nodeDialFailure('denied', `this agent belongs to site ${leaf}`);
-    // Whether a new connection may exceed the limit depends on who asks for it.
+    // This is only the hard limit. `#connect` applies the configured limit once it knows who is dialling.
     const isFull = this.size > limit + RESUME_HEADROOM || (purpose.kind === 'sealed-lane' && !this.#sealed.hasRoom);
     return isFull ? nodeDialFailure('overloaded', `the agent ${describeLimit(limit)}`) : undefined;
   }
 
-  /** Authorizes the dial and connects. The agent's own nodes and networks come first, so no policy can grant others. */
+  /**
+   * Authorizes the dial and connects. The target is first looked up among the agent's own nodes and networks, so no
+   * policy can grant a target that the agent does not offer.
+   */
   async #connect(
     request: DialRequest,
     observer: DialObserver,
@@ -318,7 +321,8 @@ export class TunnelDialHandler {
     observer.judged(issued, target.port);
     if (issued.kind === 'failed') return issued;
     if (issued.kind === 'refused') {
-      // After a pause of this process, or once a clock is corrected, a newly signed request can still resume.
+      // A request can look stale because this process was paused or a clock is wrong. Report a timeout, so that the
+      // client tries to resume again with a newly signed request.
       if (issued.cause === 'stale' && resume !== undefined) return nodeDialFailure('timed-out', issued.detail);
       const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
       return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };
@@ -330,7 +334,7 @@ export class TunnelDialHandler {
       return nodeDialFailure('denied', `this build of the agent does not serve ${target.protocol} connections`);
     if (purpose.kind === 'resume') return this.#resume(id, issued, purpose.attempt);
     const [{ shares }, principal] = [connections, principalOf(issued.requester)];
-    // A connection that resumes has its socket and its memory already.
+    // A resuming connection skips admission, because it already has its socket and its memory.
     const share =
       resume === undefined ? admitDial(shares, principal, this.#proxy, overLimit) : shares.take(principal, this.#proxy);
     if ('kind' in share) return share;
@@ -340,7 +344,7 @@ export class TunnelDialHandler {
         return { kind: 'sealed', issued, protocol, share };
       case 'standby': {
         const side = new AgentStandbyChannel(this.#deps.resumable, issued.requester.owner, idOf);
-        // The user chooses nonces, and must not be able to give two grants one ID.
+        // Use a random ID instead of the nonce. The user chooses the nonce, and could give two grants the same ID.
         return { ...withoutNode, side, id: `standby ${randomUUID()}` };
       }
       case 'grant-only':

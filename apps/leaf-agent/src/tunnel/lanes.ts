@@ -31,7 +31,10 @@ export interface AgentLanePoolOptions {
   readonly proxy: HttpProxy | undefined;
   /** Chooses between direct TLS and a WebSocket. Without it, connections are direct. */
   readonly transport?: TransportSelector | undefined;
-  /** Set if every handshake costs money, so that a relayed lane is better than a search for a direct one. */
+  /**
+   * Set if traffic is charged by volume. The agent then accepts a relayed lane to save the handshakes of finding a
+   * direct one.
+   */
   readonly metered?: boolean;
   readonly domain: string;
   readonly tls: TlsSource;
@@ -49,7 +52,7 @@ interface ProxyLanes {
   window: HandshakeWindow;
   /** Number of requested lanes that the agent has not started to open. */
   wanted: number;
-  /** How many of them are for a dial that asks for a sealed lane. */
+  /** How many of the `wanted` lanes are for dials that request a sealed lane. */
   wantedSealed: number;
 }
 
@@ -67,7 +70,10 @@ const IDLE_TIMEOUT_MS = 180_000;
 
 /** Opens lanes when root proxies request them, and serves the dials on each lane one at a time. */
 export class SpareLanePool {
-  /** Set while the agent connects to only some root proxies, so that a lane without a server name is mostly wasted. */
+  /**
+   * Set while the agent has tunnels to only some root proxies. A lane without a server name would then usually reach a
+   * root proxy that cannot use it.
+   */
   hasTunnelLimit = false;
   readonly #options: AgentLanePoolOptions;
   readonly #reached = new Map<string, ProxyLanes>();
@@ -107,7 +113,10 @@ export class SpareLanePool {
     for (const lane of reached.free) lane.close();
   }
 
-  /** Fails the lanes whose certificate is no longer acceptable. It need not be the certificate of their tunnel. */
+  /**
+   * Fails the lanes whose root proxy presented a certificate that is no longer acceptable. Each lane is checked
+   * separately, because its certificate may differ from the tunnel's.
+   */
   closeRefused(): void {
     for (const [lane, peer] of [...this.#peers]) {
       const detail = this.#options.refusal(peer);
@@ -163,7 +172,8 @@ export class SpareLanePool {
     if (this.#reached.get(proxy) !== reached) return;
     const { free, opening, window } = reached;
     while (reached.wanted > 0 && opening.size < window.size && free.size + opening.size < MAX_FREE) {
-      // Near the limit on file descriptors, one lane is enough to refuse the waiting dials in turn.
+      // Near the file descriptor limit, the waiting dials will be refused anyway, and one lane can carry all the
+      // refusals.
       if (free.size + opening.size > 0 && checkDescriptorReserve('dial', opening.size) !== undefined) return;
       reached.wanted -= 1;
       const isSealed = reached.wantedSealed > 0;
@@ -173,7 +183,7 @@ export class SpareLanePool {
       const attempt: Promise<void> = opened.then((isOpen) => {
         opening.delete(attempt);
         if (isOpen) window.record(performance.now() - startedAt);
-        // The dial arrives one round trip from now, which is as long as the sealed lane's TCP handshake takes.
+        // Start the sealed lane's TCP handshake now. It takes one round trip, so it completes just as the dial arrives.
         if (isOpen && isSealed) this.#preconnector.start();
         // After a failure, only a new request or dial starts another attempt, so an outage is not retried forever.
         if (isOpen) this.#openWanted(proxy, reached);
@@ -193,7 +203,8 @@ export class SpareLanePool {
     for (let attempt = 0; attempt < MAX_ATTEMPTS && this.#reached.has(proxy); attempt += 1) {
       const leftMs = giveUpAt - performance.now();
       if (leftMs < 1) return false;
-      // An agent that is limited to one tunnel alternates, because relaying fails where root proxies cannot reach each other.
+      // An agent that is limited to one tunnel omits the server name on every second attempt. A named lane may need a
+      // relay, which fails where root proxies cannot reach each other.
       const usesName = isNamed || ((this.hasTunnelLimit || this.#options.metered === true) && attempt % 2 === 0);
       const reached = await this.#openOne(usesName ? proxy : undefined, leftMs, silentMs);
       if (reached === proxy) return true;
@@ -265,7 +276,7 @@ export class SpareLanePool {
     } else if (await dials.dial(lane, message.value)) {
       return done;
     }
-    // The root proxy gives this lane to its next waiting dial, which therefore needs no new one.
+    // The root proxy reuses this lane for its next waiting dial, so open one lane fewer if file descriptors are scarce.
     if (reached.wanted > 0 && checkDescriptorReserve('dial') !== undefined) reached.wanted -= 1;
     // Yield to the event loop after each rejected dial, because a single read can contain thousands of them.
     await yieldToEventLoop();

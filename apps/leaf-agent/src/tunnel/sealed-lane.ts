@@ -63,7 +63,7 @@ export class AgentSealedLane {
   #isDraining = false;
   /** The lane's byte counters at the start of the current connection, and the last reported byte count. */
   #open: { readonly sent: number; readonly received: number; reported: bigint } | undefined;
-  /** The previous connection's final report, while it is held back for the next dial. */
+  /** The previous connection's final report, while it is delayed so that the next dial can start first. */
   #unsentClose: carry.SealedCloseReport | undefined;
 
   constructor(controlLane: Lane, grant: SealedLaneGrant, deps: AgentSealedLaneDeps) {
@@ -236,7 +236,9 @@ export class AgentSealedLane {
   }
 }
 
-/** Closes a lane between connections. A client whose dial is on its way learns that it may repeat the dial elsewhere. */
+/**
+ * Closes a lane that has no connection. The reset tells a client whose dial is in flight that it may retry elsewhere.
+ */
 function closeUnanswered(lane: Lane): void {
   lane.reset('tunnel-lost', 'the agent closed the sealed lane');
 }

@@ -127,7 +127,10 @@ export class ProxyHttpServer {
   readonly #latest = new WeakMap<Duplex, ServerResponse>();
   readonly #http2 = new AppHttp2Sessions();
   readonly #starts = new FairScheduler(START_BUDGET);
-  /** The certificate for clients without a server name, and while that is set, the root proxy's own for the others. */
+  /**
+   * The certificate for clients that send no server name. While it is the TLS server's default, `#ownContext` holds the
+   * root proxy's own certificate, for server names that have no web certificate.
+   */
   #forAddress: WebCertificateSource['forAddress'];
   #ownContext: SecureContext | undefined;
 

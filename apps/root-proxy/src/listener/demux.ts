@@ -137,7 +137,7 @@ export class PublicPortDemux {
       );
     switch (first.value.kind) {
       case 'tls': {
-        // This comes first, so that the node also answers its own ACME challenges.
+        // Check for TLS passthrough before ACME, so that the node answers the ACME challenges for its own host name.
         const name = foldHostName(first.value.name ?? '');
         if (this.#isApp(name) && this.#deps.published.passThrough(name, incoming, destination)) return;
         return this.#steer(incoming, first.value);

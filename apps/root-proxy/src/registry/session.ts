@@ -126,7 +126,10 @@ export class RegistrySession implements ProxySession {
     return this.#channel.unary(method, request, deadlineMs);
   }
 
-  /** Resolves to false if the registry sends nothing within the time, even when asked. Callers share one check. */
+  /**
+   * Resolves to false if the registry sends nothing for `withinMs`, despite a health check. Concurrent callers share
+   * one check.
+   */
   async responds(withinMs: number): Promise<boolean> {
     if (now() - this.#heardAt < FRESH_MS) return true;
     this.#check ??= this.#checkHealth(withinMs).finally(() => (this.#check = undefined));
@@ -169,7 +172,8 @@ export class RegistrySession implements ProxySession {
     try {
       await this.#channel.connect();
     } catch (error) {
-      // The CA may have been rotated while this root proxy was away. A renewal follows the rotation.
+      // The CA may have been rotated while this root proxy was offline. Renewing the certificate also fetches the new
+      // CA.
       if (error instanceof ConnectError && error.reason === 'untrusted-ca') this.#tls.trustChanged(Infinity);
       return this.#ended(errorMessage(error));
     }

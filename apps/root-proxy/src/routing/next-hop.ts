@@ -38,7 +38,7 @@ export class NextHopDialler {
     const { leaf, node } = pending.request;
     pending.port = port;
     tunnel.use(1);
-    // Only now are the port, the kind of node and the agent's capabilities certain.
+    // Check the policy again, because the port, the kind of node and the agent's capabilities depend on the tunnel.
     const dial = describeDialThrough(tunnel, pending.request, port);
     const denial = this.#deps.authorizer.refusal(dial);
     if (denial !== undefined) return { outcome: 'denied', ...denial };
@@ -142,7 +142,11 @@ function deadlineMargin(leftMs: number): number {
   return Math.min(500, leftMs / 4);
 }
 
-/** @param tunnel Undefined if another root proxy holds it, and checks the agent's capabilities. */
+/**
+ * Adds to a request what the policy check needs to know about the agent and its node.
+ *
+ * @param tunnel Undefined if another root proxy holds the tunnel. That root proxy then checks the agent's capabilities.
+ */
 export function describeDialThrough(
   tunnel: Tunnel | undefined,
   request: RouterDialRequest,

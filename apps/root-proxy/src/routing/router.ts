@@ -283,7 +283,7 @@ export class DialRouter implements ConnectionOwner {
     const timeoutMs = Math.min(request.timeoutMs || this.#limits.defaultTimeoutMs, MAX_TIMEOUT_MS);
     pending.deadline = now() + timeoutMs;
     const late = (): void => {
-      // The agent's lane may have been refused, which is not the fault of the agent or the node.
+      // This root proxy may have refused the agent's lane for lack of sockets. Do not blame the agent or the node then.
       const shortage = recentSocketRefusal(timeoutMs);
       if (shortage !== undefined) return end({ outcome: 'overloaded', detail: `root proxy ${this.#self} ${shortage}` });
       // The user chooses the timeout, so the agent is marked as unresponsive only if the timeout was long enough.

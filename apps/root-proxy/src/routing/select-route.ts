@@ -42,7 +42,9 @@ export type RouteQuery = Pick<RouterDialRequest, 'leaf' | 'node' | 'port' | 'hop
 /** A route with its port, which is resolved if the route is a tunnel. */
 type SelectedRoute = LaneRoute & { readonly port: number };
 
-/** Maximum peers to try for a node that one of them does not know. SiteLocator then asks all of them at once. */
+/**
+ * Maximum number of peers to try once a peer has reported the node as unknown. SiteLocator then asks all peers at once.
+ */
 const MAX_PEERS_TRIED = 3;
 const MAX_CONNECTIONS_PER_TUNNEL = 10_000;
 /** Paths this close to the shortest count as equal, so that jitter does not send all dials the same way. */
@@ -88,13 +90,13 @@ export function selectRoute(
     : noRoute('no-such-leaf', `no site named ${leaf} is known`);
 }
 
-/** Picks one of the tunnels. Returns undefined if a new dial's node and port are offered by none. */
+/** Picks one of the tunnels. Returns undefined if the dial is new and no tunnel offers its node and port. */
 function chooseTunnel(
   tunnels: readonly Tunnel[],
   { leaf, node, port, resume }: RouteQuery,
 ): SelectedRoute | NoRoute | undefined {
   const listing = tunnels.flatMap((tunnel) => {
-    // Only the agent can tell whether a connection to a node that it does not list is over.
+    // Route a resume even if the agent no longer lists the node. Only the agent knows whether the connection has ended.
     const real = resolvePort(tunnel, node, port) ?? (resume === undefined ? undefined : port);
     return real === undefined ? [] : [{ kind: 'tunnel', tunnel, port: real } as const];
   });

@@ -188,7 +188,7 @@ export class ProxyLaneServer {
   #keep(lane: Lane, peer: SecuredConnection['peer'], kind: ServedLane['kind']): void {
     const ending = {
       retire: () => undefined,
-      // A peer that has a newer certificate resumes its connection on another lane.
+      // With `tunnel-lost`, a peer that has a newer certificate can resume its connection on another lane.
       destroy: (isExpired: boolean) =>
         lane.fail(isExpired || this.#deps.revoked.isDistrusted(peer) ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
@@ -241,11 +241,13 @@ function identifyForwardedCaller(
   // dial as coming from that user.
   if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
     return { refused: 'denied', detail: 'a forwarded dial must be signed by its user' };
-  // A publication's connections outlast its user's password change, and end with it. The agent verifies the statement.
+  // Track a publication's connections under the publication's own login, so that they survive the user's password
+  // change and close when the publication is removed. The session is only read here; the agent verifies it.
   const { who } = userRequest;
   const login = who?.$case === 'session' ? readUnverifiedPublicationLogin(who.value) : undefined;
   const [der] = who?.$case === 'certificate' ? who.value.certificates : [];
-  // The agent verifies the certificate too. Parsing is costly, and the text shows which ones need it.
+  // The agent also verifies the certificate. Parsing is costly, so parse only a certificate whose bytes suggest a
+  // delegated login.
   const uris = der?.includes('/delegate/') === true ? readUriSansFromPem(derToPem(der)) : undefined;
   const holder = uris === undefined || 'kind' in uris ? undefined : parseIdentity(uris, domain);
   const delegation = holder?.kind === 'delegate' ? holder.delegation : undefined;
@@ -268,7 +270,10 @@ export function readOpenRequest(
   return undefined;
 }
 
-/** Dials and starts forwarding. Returns false if the dial failed, which is reported, or the requester disconnected. */
+/**
+ * Dials and starts forwarding. Returns false if the requester disconnected, or if the dial failed, in which case the
+ * requester has been sent the error.
+ */
 export async function serveDial(
   requester: DialTransport,
   open: ValidOpenRequest,

@@ -28,7 +28,10 @@ import type { RecentOverloads } from '../telemetry/overloads.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
-/** Number of concurrent fan-outs for single leaf clusters. Further callers share the one for all of them. */
+/**
+ * Limit on concurrent queries that ask every peer about a single leaf cluster. Beyond the limit, callers share one
+ * query for all leaf clusters.
+ */
 const MAX_SITE_QUERIES = 4;
 const AUDIT_PROBLEM = {
   component: 'audit',
@@ -87,7 +90,7 @@ export class DeploymentOverview {
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
-      // Dials ask for one site, and need not pay for parsing the certificate.
+      // Skip parsing the certificate in queries for a single site, because a dial may be waiting for the answer.
       ...(leaf === '' && {
         notBeforeMs: BigInt(Date.parse(new X509Certificate(this.#deps.tls.current().cert).validFrom)),
       }),
@@ -282,7 +285,10 @@ export class DeploymentOverview {
   }
 }
 
-/** A tunnel outlives the certificate with which it was opened, so only a registry knows whether the agent has renewed. */
+/**
+ * Replaces each tunnel's certificate dates with those that the registry knows. A tunnel outlives the certificate with
+ * which it was opened, so only a registry knows whether the agent has renewed.
+ */
 function withLatestCertificates(
   statuses: readonly access.ProxyStatus[],
   agents: readonly access.KnownAgent[],

@@ -1,4 +1,7 @@
-/** The operations with which users see the deployment, and those with which root proxies ask each other for them. */
+/**
+ * The operations that show users the state of the deployment, and those with which root proxies collect that state from
+ * each other.
+ */
 import { AccessService, selectPage } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import type { ClusterAuditSearch } from './audit-search.ts';

@@ -6,7 +6,10 @@ import type { Tunnel } from './tunnel.ts';
 interface Agent {
   tunnels: number;
   readonly idle: IdleLanePool;
-  /** Dials that are waiting for a lane, by user or publication. These take turns, so that nobody waits behind a crowd. */
+  /**
+   * Dials that are waiting for a lane, in one queue per user or publication. The queues are served round-robin, so that
+   * a long queue does not delay the others.
+   */
   readonly waiting: Map<string, Set<(lane: Lane) => void>>;
 }
 

@@ -73,7 +73,10 @@ const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
   overloaded: Reason.REASON_OVERLOADED,
 };
 
-/** An agent that is refused as a duplicate tries again well within this time. */
+/**
+ * How long a tunnel is reported as contested after another agent with the same name was refused. If that agent is still
+ * running, it retries well within this time.
+ */
 const CONTESTED_MS = 60_000;
 const HELLO_TIMEOUT_MS = 5_000;
 /** Time allowed for final messages between the end of Attach and closing its connection. */
@@ -265,7 +268,8 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         `root proxy ${proxy} has reached its limit of ${maxTunnels} tunnels`,
         RETRY_AFTER_MS.overloaded,
       ];
-    // Connections never keep a tunnel out, because they may need it to resume.
+    // Count only the memory of tunnels here. Open connections must not keep a tunnel out, because they may need it to
+    // resume.
     if (!hasMemoryForTunnel(this.#tunnels.size))
       return [
         Reason.REASON_OVERLOADED,
@@ -426,7 +430,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         return tunnel.goodbye(REASON_OF_CLOSE[effect.reason], effect.reason, effect.detail);
       case 'announceDrain':
         tunnel.isDraining = true;
-        // The agent's next root proxy may be unable to reach a registry.
+        // Send the current policy now, because the agent's next root proxy may be unable to reach a registry.
         this.leafPolicies.catchUp(tunnel, false);
         return tunnel.send({ $case: 'drain', value: { spreadMs: effect.spreadMs, deadlineMs: effect.deadlineMs } });
       default:
@@ -435,7 +439,10 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 }
 
-/** The port is all that shows which address an agent of 0.5 or earlier uses. */
+/**
+ * Adds the local port on which the tunnel arrived. For an agent of 0.5 or earlier, that port is the only evidence of
+ * which address the agent uses.
+ */
 function withAcceptedPort({ hello, connection: { port = 0 } }: Tunnel): AcceptedHello {
   return { ...hello, root: { configured: '', inUse: '', known: [], learns: false, ...hello.root, acceptedPort: port } };
 }

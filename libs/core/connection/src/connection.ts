@@ -13,7 +13,9 @@ import type { Principal, Share } from './fair-shares.ts';
 
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
-/** TLS keeps an output buffer as large as a lane's largest write. */
+/**
+ * Batch size while memory is low. It is small because TLS keeps an output buffer as large as a lane's largest write.
+ */
 const LOW_MEMORY_BATCH_BYTES = 30_000;
 const QUIET_WRITE_BYTES = 4_096;
 
@@ -77,7 +79,9 @@ export class Connection {
     return this.#visitor !== undefined;
   }
 
-  /** Sets the owner, and charges less for an anonymous visitor until it transfers. */
+  /**
+   * Sets the owner. An anonymous visitor's connection counts for less in the memory budget until its first large write.
+   */
   assignTo({ name, isAnonymous }: Principal, share: Share): void {
     this.owner = name;
     if (!isAnonymous || this.#finished) return;
@@ -89,11 +93,11 @@ export class Connection {
   transferred(): void {
     if (this.#finished) return;
     this.#memory.set(MEMORY_COST.connection);
-    // More quiet visitors are admitted than can transfer at once.
+    // Visitors are admitted at a reduced cost, so memory can run out if many of them start to transfer data.
     if (isMemoryExhausted()) this.#visitor?.shedLoad();
   }
 
-  /** Forwards what has been read in this tick now, so that the connection itself holds no data. */
+  /** Immediately forwards the data that was read in this tick, so that the connection itself holds none. */
   flush(): void {
     this.#user.forward();
     this.#node.forward();
@@ -203,7 +207,7 @@ class Direction {
     const open = this.#batch;
     const fits = open !== undefined && open.length + piece.length <= maxPooledBytes();
     const batch = fits ? open : new PooledBuffer(this.#expectedBytes(piece));
-    // The piece is borrowed, so it is copied before anything is written.
+    // `piece` is valid only until the next use of any socket, so copy it before writing anything.
     batch.append(piece);
     this.#batch = batch;
     if (piece.length > TLS_RECORD_BYTES && this.#connection.isVisitor) this.#takeTurn();
@@ -216,7 +220,7 @@ class Direction {
   }
 
   #takeTurn(): void {
-    // Pausing a lane would also hold back its acknowledgements.
+    // Lanes, which have `confirm`, do not take turns, because pausing a lane would also delay its acknowledgements.
     if (this.endpoint.confirm !== undefined || takeReadTurn(this.#onTurn)) return;
     this.#awaitsTurn = true;
     this.endpoint.pause();
@@ -227,7 +231,10 @@ class Direction {
     this.#resumeIfReady();
   };
 
-  /** Estimates the size of the batch that starts with `piece`. More follows a TLS record or a full read. */
+  /**
+   * Estimates the size of the batch that starts with `piece`. If `piece` fits in one TLS record or filled the read
+   * buffer, more data probably follows in this tick.
+   */
   #expectedBytes(piece: Buffer): number {
     const isWhole = piece.length > TLS_RECORD_BYTES && !isFullRead(piece.length);
     return isWhole ? piece.length : Math.max(piece.length, this.#lastBatchBytes);

@@ -8,14 +8,14 @@ import { EVENT_CODE, formatEvent, MAX_BODY_BYTES, SegmentChain } from './segment
 import type { SegmentBatch, SegmentChainDeps, SegmentStore } from './segment.ts';
 import { STATEMENTS_EVENT } from './statement-format.ts';
 
-/** The storage was reached and cannot take the segments, so that waiting would not help the session. */
+/** The storage is reachable but refuses the segments, so the session is closed without waiting for a retry. */
 export class SegmentsRefusedError extends Error {}
 
 export interface RecorderDeps extends SegmentChainDeps {
   readonly store: SegmentStore;
   /** Called if the recorder gives up segments that were never stored. */
   readonly onLost: (detail: string) => void;
-  /** Without it, `committed` waits for the store. */
+  /** Keeps statements on the local disk until they are stored. Without a journal, `committed` waits for the store. */
   readonly journal?: Journal | undefined;
   readonly limits?: Partial<typeof RECORDER_LIMITS>;
 }
@@ -24,12 +24,12 @@ const RECORDER_LIMITS = {
   /** How long output is collected before it is sent. */
   flushMs: 500,
   retryMs: 200,
-  /** The session pauses when this much is not stored, or a segment has waited for `pauseMs`. */
+  /** The session pauses when this many bytes are waiting to be stored, or a segment has waited for `pauseMs`. */
   waitingBytes: 1_048_576,
   pauseMs: 10_000,
   /**
-   * Without a journal, it also pauses when storing the rest would take this much longer than a round trip. The output
-   * shares the link with its recording, so this keeps the link's queue short.
+   * Without a journal, the session also pauses when storing the waiting bytes would take this much longer than a round
+   * trip. The session's output and its recording share one network link, so this keeps the link's queue short.
    */
   backlogMs: 500,
   minBacklogBytes: 4_096,
@@ -37,11 +37,19 @@ const RECORDER_LIMITS = {
   closeMs: 120_000,
   giveUpMs: 900_000,
 };
-/** A piece and its exact bytes fit in a segment, although JSON may write a character as six bytes. */
+/**
+ * Splits output into pieces that fit in a segment together with their `x-bytes` event, even if JSON needs six bytes for
+ * every character.
+ */
 const OUTPUT_PIECES = /[^]{1,4096}/gu;
-/** Statements share a pair of events up to this size, because each event costs time here and at the root proxy. */
+/**
+ * Database statements are combined into one output event and one statements event up to this size, because each event
+ * costs CPU time here and at the root proxy.
+ */
 const STATEMENT_BATCH_CHARACTERS = 4_096;
-/** The bodies that are stored together. Unless they are encrypted, they fit in one message. */
+/**
+ * Size limit for the segment bodies that are stored in one call. Unless they are encrypted, they fit in one message.
+ */
 const GROUP_BYTES = 2 * MAX_BODY_BYTES;
 const MICROSECONDS_PER_MS = 1_000;
 const MICROSECONDS = 1e6;
@@ -51,7 +59,7 @@ interface Body {
   bytes: number;
   readonly openedAt: number;
   isLast: boolean;
-  /** The number of the journal's last events that are in this body or an earlier one. */
+  /** The journal position up to which events are contained in this body or an earlier one. */
   through: number;
   readonly stored: PromiseWithResolvers<void>;
 }
@@ -67,7 +75,7 @@ export class Recorder implements SessionRecording {
   readonly failed: Promise<string>;
   /** Resolves when the last segment is stored, or the recorder has given up. */
   readonly finished: Promise<void>;
-  /** The size of its events so far. */
+  /** The total size of the events recorded so far. */
   bytes = 0;
   readonly #finish: () => void;
   readonly #fail: (detail: string) => void;
@@ -84,11 +92,11 @@ export class Recorder implements SessionRecording {
   #batch: StatementBatch | undefined;
   /** The end of `#batch` that is not in the journal yet. */
   #unjournaled: StatementBatch | undefined;
-  /** Set once the first segment is stored, before which no statement runs. */
+  /** Set once the first segment is stored. No statement runs before then. */
   #journal: JournalWriter | undefined;
   #through = 0;
   #waitingBytes = 0;
-  /** What the store takes in its shortest time plus `backlogMs`. */
+  /** Estimate of how many bytes can be stored in `#shortestStoreMs` plus `backlogMs`. */
   #backlogBytes = 0;
   #shortestStoreMs = Infinity;
   #sequence = 0;
@@ -97,7 +105,7 @@ export class Recorder implements SessionRecording {
   #failure: Error | undefined;
   #isEnded = false;
 
-  /** Await `drained` before the session starts, which stores the header. */
+  /** The caller must await `drained`, which stores the header, before it starts the session. */
   constructor(deps: RecorderDeps) {
     this.#deps = deps;
     this.#limits = { ...RECORDER_LIMITS, ...deps.limits };
@@ -171,7 +179,10 @@ export class Recorder implements SessionRecording {
     return Math.round((performance.now() - this.#startedAt) * MICROSECONDS_PER_MS) / MICROSECONDS;
   }
 
-  /** Players show the `o` events. Where one differs from what was sent, the `x-bytes` event after it has that. */
+  /**
+   * Records output as `o` events, which players show. If an event's text differs from the bytes that were sent, an
+   * `x-bytes` event with the exact bytes follows it.
+   */
   #text(exact: string, shown = exact.toWellFormed()): void {
     const exactPieces = exact.match(OUTPUT_PIECES) ?? [];
     const shownPieces = shown === exact ? exactPieces : (shown.match(OUTPUT_PIECES) ?? []);
@@ -264,21 +275,30 @@ export class Recorder implements SessionRecording {
     this.#isSending = false;
   }
 
-  /** The bodies that have waited share a round trip and a disk sync. A journal holds only one segment at a time. */
+  /**
+   * Returns the bodies to store next. Several are stored together, so that they share a round trip and a disk sync.
+   * With a journal, only one is returned, because the journal holds one segment at a time.
+   */
   #nextBodies(): readonly Body[] {
     const limit = this.#deps.journal === undefined ? Math.min(GROUP_BYTES, this.#backlogBytes) : 0;
     let bytes = 0;
     return this.#waiting.filter((body, index) => body !== this.#open && ((bytes += body.bytes) < limit || index === 0));
   }
 
-  /** A small segment that is stored promptly shows only a lower bound of the rate. */
+  /**
+   * Updates `#backlogBytes`. Only a slow call can lower the estimate, because a small segment that is stored promptly
+   * gives just a lower bound of the rate.
+   */
   #measure(bytes: number, tookMs: number): void {
     this.#shortestStoreMs = Math.min(this.#shortestStoreMs, tookMs);
     const allowedMs = this.#shortestStoreMs + this.#limits.backlogMs;
     this.#backlogBytes = Math.max((bytes * allowedMs) / tookMs, tookMs > allowedMs ? 0 : this.#backlogBytes);
   }
 
-  /** Keeps trying after the session is closed, because the user has seen what is waiting. */
+  /**
+   * Stores a batch. Retries continue after the session has closed, because the user has already seen the unstored
+   * output.
+   */
   async #store(batch: SegmentBatch): Promise<void> {
     const { retryMs, closeMs, giveUpMs } = this.#limits;
     let failedAt: number | undefined;
@@ -286,11 +306,11 @@ export class Recorder implements SessionRecording {
       try {
         return await this.#deps.store(batch);
       } catch (error) {
-        // The first attempt may have made slow progress for a long time, which does not count.
+        // Measure from the first failure, because the first attempt may have made slow progress for a long time.
         failedAt ??= performance.now();
         const waitedMs = performance.now() - failedAt;
         if (error instanceof SegmentsRefusedError || waitedMs > closeMs) this.#close(error);
-        // Nothing runs before the first segment is stored.
+        // The session does not start until the first segment is stored, so giving up on that segment loses nothing.
         const hasNothingToKeep = this.#failure !== undefined && this.#sequence === 0;
         if (waitedMs > giveUpMs || hasNothingToKeep) throw error;
         await delay(Math.max(retryMs, Math.min(waitedMs / 10, closeMs / 10)), undefined, { ref: false });

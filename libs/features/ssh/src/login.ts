@@ -41,7 +41,10 @@ const ALGORITHM_MISMATCHES = [
   { pattern: /no matching \S+ MAC/, kind: 'MAC', keyword: 'MACs', examples: 'hmac-sha2-256-etm@openssh.com' },
 ] as const;
 
-/** ssh2 counts only the answers to its keepalives, which may wait behind minutes of output on a slow link. */
+/**
+ * Closes the connection if the node sends no data at all. ssh2's own check counts only the answers to its keepalives,
+ * which may wait behind minutes of output on a slow link.
+ */
 function closeWhenSilent(stream: Duplex, transport: SshTransport): void {
   let silent = 0;
   const timer = setInterval(() => {

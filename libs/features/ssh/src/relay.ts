@@ -262,7 +262,8 @@ export class SshRelay {
     if (typeof node === 'string') return onRefused(OpenFailure.CONNECT_FAILED, node);
     const denial = this.#authorize(node, forward);
     if (denial !== undefined) return onRefused(OpenFailure.PROHIBITED, denial);
-    // The port numbers on the node's loopback interface need not be those that rules name, so the greeting decides.
+    // A forward to an SSH server would bypass the recording. Recognize such a server by its greeting, because the port
+    // numbers on the node's loopback interface may differ from those in the policy.
     let isChecked = !node.isRecorded;
     const onOutput = (data: Buffer): undefined => {
       if (!isChecked && data.subarray(0, SSH_GREETING.length).equals(SSH_GREETING)) {
@@ -311,7 +312,8 @@ export class SshRelay {
     const onFailed = (error: unknown): void => {
       client.report(`refused a forward: ${errorMessage(error)}`);
       this.#recordingFailed();
-      // Without a session, a client shows only why it was disconnected.
+      // A client without a session has no stderr channel, so the only message that it shows is the reason for a
+      // disconnect.
       if (this.#countSessions() === 0) end(errorMessage(error));
       else this.#showNotice(`forward denied: ${errorMessage(error)}`);
     };
@@ -319,7 +321,7 @@ export class SshRelay {
     return undefined;
   }
 
-  /** Sessions close themselves, with the message. */
+  /** Closes all forwards. Sessions are left to close themselves, so that they show the error to the user. */
   #recordingFailed(): void {
     this.#requested.clear();
     for (const { channel, forward } of this.#channels.values()) if (forward !== undefined) channel.close();
@@ -343,7 +345,7 @@ export class SshRelay {
     node?.transport.send(SshMessage.GLOBAL_REQUEST, name, wantsReply, rest);
     if (!wantsReply) return;
     const reply: { data: Buffer | false | undefined } = { data: node === undefined ? false : undefined };
-    // These replies need no window, so they arrive while the client is paused.
+    // Pausing the client cannot deadlock: replies to global requests need no channel window, so they still arrive.
     if (this.#replies.push(reply) >= MAX_PENDING_REQUESTS)
       this.#deps.client.holdUntil(new Promise<void>((resolve) => (this.#onReplied = resolve)));
     if (node === undefined) return this.#sendReplies();
@@ -362,7 +364,10 @@ export class SshRelay {
     }
   }
 
-  /** A client without a session has no stderr, and prints the debug message only with `ssh -v`. */
+  /**
+   * Shows a message in every session. A client without a session has no stderr, and prints the debug message only with
+   * `ssh -v`.
+   */
   #showNotice(text: string): void {
     this.#deps.client.send(SshMessage.DEBUG, true, `xylem: ${text}`, '');
     for (const { channel } of this.#channels.values()) channel.notify(text);

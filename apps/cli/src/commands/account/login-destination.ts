@@ -116,7 +116,7 @@ export function saveLogin(selected: LoginSelection, destination: LoginDestinatio
   return profile === undefined ? replaced : replaced + activateProfile(selected, profile, before, login.root);
 }
 
-/** Naming the standard directory names no profile, because it can hold any profile's login. */
+/** Passing the default directory does not select a profile, because that directory can hold any profile's login. */
 function isUnnamed({ named, namesStandardDirectory }: LoginSelection): boolean {
   return named === 'nothing' || namesStandardDirectory === true;
 }

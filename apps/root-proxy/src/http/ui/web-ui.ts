@@ -37,7 +37,7 @@ const MAX_NETWORKS = 10_000;
 const CLOSE = { signedOut: 4_401, failed: 4_500 } as const;
 const MAX_REASON_BYTES = 120;
 
-/** Finds the operation for a request or WebSocket of the web UI, and checks that the client is its declared caller. */
+/** Finds the operation for a request or WebSocket of the web UI, and checks that the client may call that operation. */
 export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
   readonly #deps: Services;
   readonly #requests: readonly WebOperation<Services>[];

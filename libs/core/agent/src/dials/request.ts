@@ -7,11 +7,11 @@ export type DialPurpose =
   | { readonly kind: 'connect' }
   /** A sealed lane, on which the user then dials again. */
   | { readonly kind: 'sealed-lane' }
-  /** A standby channel, over which a client can resume its connections at once. */
+  /** A standby channel, which keeps a client's idle connections alive until they get new lanes. */
   | { readonly kind: 'standby' }
   /** A new lane for a connection that is open. */
   | { readonly kind: 'resume'; readonly attempt: number }
-  /** A decision for a root proxy, which lasts as long as its lane. */
+  /** A grant without a connection to the node, for a root proxy. The grant lasts as long as the lane is open. */
   | { readonly kind: 'grant-only' };
 
 export interface DialRequest {

@@ -13,12 +13,15 @@ export interface DialTarget extends ListedTarget {
   readonly protocol: ProtocolName;
   /** Decides which rules of the policy apply. */
   readonly hostKind: Pick<GrantRequest, 'isCluster' | 'isDatabase'>;
-  /** Whether the agent ends every connection to this target itself, and so can record any of them. */
+  /** Whether the agent terminates the protocol of every connection to this target, and so can record any of them. */
   readonly alwaysEndsInAgent: boolean;
   readonly databaseProtocol?: string;
 }
 
-/** The agent's configuration takes precedence. A client can choose only between SSH and plain forwarding. */
+/**
+ * Chooses the protocol. The agent's configuration decides which nodes are Kubernetes clusters or databases. For any
+ * other node, the client chooses between SSH and plain forwarding.
+ */
 export function identifyTarget(
   { node, open: { userRequest } }: DialRequest,
   listed: ListedTarget,

@@ -1,4 +1,4 @@
-/** Decides each dial, once and with everything that the agent knows, and returns the decision as a grant. */
+/** Makes the final access decision for each dial, and returns it as a grant. */
 import { deriveSessionId } from '@xylem/audit';
 import { formatTarget, isUdp } from '@xylem/base';
 import { evaluateGrant, findMfaDenial, listPrivileges } from '@xylem/policy';
@@ -14,7 +14,7 @@ import type { OwnerGate } from '../owner/gate.ts';
 import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
-/** The client chooses the account name, and the refusal repeats it in the audit log. */
+/** Limit on the length of an account name in refusals and the audit log, because the client chooses the name. */
 const MAX_SHOWN_ACCOUNT = 64;
 
 export interface GrantIssuerDeps {
@@ -41,7 +41,7 @@ export interface IssuedGrant {
   readonly host: DialledHost;
   /** The policy for which the aliases in `request` were looked up. */
   readonly policy: Policy;
-  /** The revocation name of the root that signed the policy which granted the dial. */
+  /** The root CA that signed the granting policy, by the name that it would have in a revocation. */
   readonly policyRoot?: string | undefined;
   readonly grant: Grant;
   /** The accounts or Kubernetes groups that the connection may be using. */
@@ -57,7 +57,7 @@ export interface IssuedGrant {
   readonly hostDatabases?: readonly carry.HostDatabase[];
   /** The agent's other nodes on the host, separated by commas. */
   readonly hostNodes?: string | undefined;
-  /** When the owner's opening of the node ends, in Unix milliseconds. */
+  /** If the site's owner has opened the node for a limited time, when that time ends, in Unix milliseconds. */
   readonly openUntilMs?: number | undefined;
   /** Set if the dial opens no new connection to the node. */
   readonly resume?: carry.Resume | undefined;
@@ -76,7 +76,10 @@ export class GrantIssuer {
     this.#deps = deps;
   }
 
-  /** Authenticates and decides a dial. DNS is queried only for a name that owner and policy allow. Never rejects. */
+  /**
+   * Authenticates and authorizes a dial. DNS is queried only for a name that both the site's owner and the policy
+   * allow. Never rejects.
+   */
   async issue(dial: OfferedDial): Promise<DialVerdict> {
     const { open, node, target, proxy, isOnSealedLane } = dial;
     const asked = {
@@ -95,10 +98,14 @@ export class GrantIssuer {
     return verdict.kind === 'granted' ? { ...verdict, openUntilMs } : { ...verdict, requester };
   }
 
-  /** Decides without using the owner's network. Call it again after each wait, during which the site may have closed. */
+  /**
+   * Checks whether the site's owner has closed or locked the node, without any DNS query. Call it again after each
+   * wait, because the site may have been closed in the meantime.
+   */
   #askOwner({ purpose, node, target }: OfferedDial, requester: DialRequester): DialRefusal | undefined {
     const { owner } = this.#deps;
-    // A sealed lane leads to no node by itself, and the login's signature is presented on it.
+    // A request for a sealed lane skips the lock. The lane reaches no node by itself, and the client presents the
+    // login's signature later, with each dial on the lane.
     const denial =
       purpose.kind === 'sealed-lane' ? owner.findClosure(node) : owner.findDenial(node, target.address, requester);
     return denial && refuseForOwner(denial, requester);
@@ -125,7 +132,8 @@ export class GrantIssuer {
     const { open, purpose, node, target, isOnSealedLane, resumed } = dial;
     const { userRequest, recorded: isRecorded = false } = open;
     const { port } = target;
-    // A metered agent's policy is sent with the dial, but on the control stream, so it may arrive second.
+    // A metered agent gets its policy along with a dial. The policy travels on the tunnel, so it may arrive after the
+    // dial.
     if (policy.current() === undefined) await policy.waitForUpdate(POLICY_WAIT_MS);
     const request: GrantRequest = {
       ...{ user: requester.user, leaf, node, port, aliases: [], isRecorded },
@@ -145,7 +153,7 @@ export class GrantIssuer {
       await policy.waitForUpdate(POLICY_WAIT_MS);
       byName = this.#decide(dial, requester, request, host);
     }
-    // Each connection on a new sealed lane or a standby channel has a grant of its own, which covers its addresses.
+    // A sealed lane or standby channel needs no address check, because each of its connections has its own grant.
     if (byName.kind === 'refused' || purpose.kind === 'sealed-lane' || purpose.kind === 'standby') return byName;
     const refusal = this.#askOwner(dial, requester);
     if (refusal !== undefined) return refusal;
@@ -170,7 +178,7 @@ export class GrantIssuer {
     const { user } = requester;
     const policy = this.#deps.policy.current()?.policy;
     if (policy === undefined) return { kind: 'refused', cause: 'no-policy', detail: NO_POLICY, user };
-    // The policy may have arrived after the user was authenticated.
+    // Check revocations again, because a new policy may have arrived since the user was authenticated.
     const revoked = this.#deps.policy.findRevocation(requester.issued);
     if (revoked !== undefined) return { kind: 'refused', cause: 'revoked', detail: revoked, user };
     const refuse = ({ reason, detail }: Denial): DialRefusal => ({
@@ -183,7 +191,8 @@ export class GrantIssuer {
     const issuedAtMs = this.#deps.policy.currentTimeMs();
     const grant = evaluateGrant(policy, asked, issuedAtMs);
     if (grant.kind === 'denied') return refuse(grant);
-    // A connection that begins unrecorded stays so, and a later record rule closes it.
+    // Recording cannot start in the middle of a connection. Mark an unrecorded connection as such, so that a `record`
+    // rule that is added later closes it.
     const isUnrecorded = grant.recordedBy === undefined && dial.open.resume === undefined;
     const request = isUnrecorded && asked.isRecordedByAgent === true ? { ...asked, isRecordedByAgent: false } : asked;
     const stale = findStaleFactor(dial, requester, request, grant, issuedAtMs);
@@ -202,24 +211,29 @@ export class GrantIssuer {
     if (databaseProtocol !== undefined) return { ...issued, account: undefined, databaseProtocol };
     if (announced === undefined || all.some(({ name }) => name === undefined)) return issued;
     const own = all.filter(({ name }) => name === announced.login);
-    // A certificate outlives the withdrawal of its account by up to five minutes.
+    // An SSH certificate stays valid for up to five minutes after the policy withdraws its account, so check the
+    // account here.
     if (own.length === 0 && announced.certificate !== '' && policy.userLogins !== undefined)
       return refuse({
         reason: 'account-not-granted',
         detail: `the policy does not let you log in to ${formatTarget(request)} as ${JSON.stringify(announced.login.slice(0, MAX_SHOWN_ACCOUNT))}`,
       });
-    // A user's own SSH client may log in to any account, whatever it announces.
+    // The account is certain only if a root proxy is the SSH client. A user's own client may announce one account and
+    // log in to another.
     const isKnown = isRootProxyLogin(requester, userRequest) && (own.length > 0 || announced.certificate === '');
     return isKnown ? { ...issued, privileges: own } : issued;
   }
 
-  /** Whether the agent may turn out to record the session, and so have to decide its forwards. */
+  /** Whether the agent might record the SSH session, in which case it must also authorize the session's forwards. */
   #mayRecordSsh({ alwaysEndsInAgent }: DialTarget, { isRecordedByAgent }: GrantRequest): boolean {
     const { rules = [] } = this.#deps.policy.current()?.policy ?? {};
     return isRecordedByAgent === true && !alwaysEndsInAgent && rules.some(({ effect }) => effect === 'record');
   }
 
-  /** A root proxy records a session only if the rule matches the dialled name, so the usual remedy would not help. */
+  /**
+   * Explains a denial by a `record` rule that matches another name or address of the host. The usual advice would not
+   * help, because a root proxy records a session only if the rule matches the name that was dialled.
+   */
   #explainRecordedHost(request: GrantRequest): string | undefined {
     const { policy } = this.#deps;
     const current = policy.current()?.policy;
@@ -234,8 +248,9 @@ function refuseForOwner(denial: Denial, { user }: DialRequester): DialRefusal {
 }
 
 /**
- * The agent can record a user's own SSH client that asks for the host key. A resume that names no open connection, such
- * as a standby channel, carries no session.
+ * Determines whether a dial is for SSH, and whether the agent can record it. The agent can record a user's own SSH
+ * client that asks for the host key. A resume that names no open connection, such as a standby channel, has no session
+ * to record.
  */
 function describeSsh(
   { open, target, resumed }: OfferedDial,
@@ -245,7 +260,8 @@ function describeSsh(
     return { isSsh: resumed.request.isSsh, isRecordedByAgent: resumed.request.isRecordedByAgent };
   if (open.resume !== undefined) return { isRecordedByAgent: proxy === undefined };
   if (open.userRequest?.wantsHostKey !== true) return {};
-  // A sealed lane needs no signature, but without its nonce the agent attests no host key and is not the SSH server.
+  // A dial on a sealed lane may omit the `signature` field. Without that field's nonce, the agent cannot attest a host
+  // key, and so cannot act as the SSH server that records the session.
   const canRecord = open.userRequest.signature !== undefined && open.grantOnly !== true && !isUdp(target.port);
   return { isSsh: true, isRecordedByAgent: proxy === undefined && canRecord };
 }
@@ -256,8 +272,8 @@ function isRootProxyLogin({ proxy }: DialRequester, request: carry.UserRequest |
 }
 
 /**
- * Returns a message if the login's second factor is too old. A connection that resumes has passed the check. If another
- * login resumes it, that login's factor must be as recent as the connection needed when it opened.
+ * Returns a message if the login's second factor is too old. A connection that the same login resumes is not checked
+ * again. If another login resumes it, that login's factor is checked as of the time when the connection opened.
  */
 function findStaleFactor(
   { open, resumed }: OfferedDial,

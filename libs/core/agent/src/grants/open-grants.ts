@@ -24,7 +24,7 @@ export interface OpenGrantsDeps {
 
 /** The connection that holds a grant. */
 export interface GrantHolder {
-  /** Whether the node is an SSH server, without which the grant's accounts do not matter. */
+  /** Whether the node is an SSH server. If it is not, withdrawing an account does not affect the connection. */
   readonly isSsh: () => boolean;
   /** Ends the connection. It is called at most once. */
   readonly cut: (detail: string) => void;
@@ -45,24 +45,24 @@ interface OpenGrant {
   issued: HeldGrant;
   /** When the access expires according to the last policy that granted it, or Infinity. */
   untilMs: number;
-  /** Likewise for each privilege that has not been withdrawn. */
+  /** The expiry time of each privilege that has not been withdrawn, in the same form as `untilMs`. */
   readonly privileges: Map<Privilege, number>;
 }
 
 /** Maximum interval between checks. Timers do not follow the wall clock when it jumps or the machine sleeps. */
 const MAX_CHECK_INTERVAL_MS = 1_000;
 const RESOLVE_TIMEOUT_MS = 10_000;
-/** Connections share the lookups of restricted names, so a batch waits for a slow name only once. */
+/** Number of grants that are rechecked at once. They share DNS lookups, so a slow name delays a batch only once. */
 const CONCURRENT_REFRESHES = 256;
 
 /**
- * Holds the grants of open connections, decides each again when the policy or the agent's offer changes or a rule
- * expires, and ends those that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a
- * root proxy.
+ * Holds the grants of open connections, and closes the connections that have lost their access. Grants are re-evaluated
+ * when the policy or the agent's nodes and networks change, and when a rule expires. This uses only the last signed
+ * policy, so it needs neither a registry nor a root proxy.
  *
- * A revocation, the withdrawal of the target, the owner's switch and lock, and the end of temporary access always close
- * a connection. Other changes do so unless the policy sets `cutOpenConnections: false`, which does not protect a
- * connection that only a distrusted root's policy has allowed.
+ * A revocation, the removal of the target, the owner's switch and lock, and the end of temporary access always close a
+ * connection. Other changes close it unless the policy sets `cutOpenConnections: false`. That setting is ignored for a
+ * connection that was allowed only by a policy whose root CA is now distrusted.
  */
 export class OpenGrants {
   readonly #deps: OpenGrantsDeps;
@@ -76,7 +76,7 @@ export class OpenGrants {
     deps.policy.onUpdate(() => this.#decideByPolicy([...this.#open.values()]));
   }
 
-  /** Decides every grant again. Call it when the agent's nodes, networks, switch or lock have changed. */
+  /** Re-evaluates every grant. Call it when the agent's nodes, networks, switch or lock have changed. */
   decideAll(): void {
     this.#decide([...this.#open.values()]);
   }
@@ -129,7 +129,10 @@ export class OpenGrants {
     };
   }
 
-  /** Like `hold`, for a grant of the agent's previous process. The current policy decides it again at once. */
+  /**
+   * Like `hold`, for a grant of the agent's previous process. The grant is immediately checked against the current
+   * policy.
+   */
   restore(id: string, { untilMs, privileges, ...issued }: GrantSnapshot, holder: GrantHolder): void {
     assert(this.#deps.policy.latest() !== undefined, 'a grant was restored before the first policy');
     const open = { id, holder, issued, untilMs, privileges: new Map(privileges) };
@@ -137,13 +140,16 @@ export class OpenGrants {
     this.#decide([open]);
   }
 
-  /** Records the login and route by which a connection was resumed. It gains no privilege by that. */
+  /** Records the login and route by which a connection was resumed. The connection's privileges do not change. */
   resume(id: string, { requester, request }: IssuedGrant): void {
     const open = this.#open.get(id);
     if (open !== undefined) open.issued = { ...open.issued, requester, request };
   }
 
-  /** Closes a connection that has turned out to reach an SSH server, if it is delegated or a record rule covers that. */
+  /**
+   * Handles the discovery that a connection leads to an SSH server. Closes the connection if its login is delegated, or
+   * if a `record` rule covers SSH on the target.
+   */
   foundSshServer(id: string): void {
     const [open, policy] = [this.#open.get(id), this.#deps.policy.latest()?.policy];
     if (open?.issued.request.delegation !== undefined) {
@@ -173,7 +179,7 @@ export class OpenGrants {
     if (policy !== undefined) void this.#refreshAliases(grants, policy);
   }
 
-  /** Closes the unsigned connections that may reach a locked host under another name. */
+  /** Closes the connections that may reach a locked host under another name, unless their login satisfies the lock. */
   async #checkLockedHosts(grants: readonly OpenGrant[]): Promise<void> {
     const { owner } = this.#deps;
     const due = grants.filter(({ issued }) => owner.needsHostCheck(issued.requester));
@@ -187,7 +193,10 @@ export class OpenGrants {
     while (due.length > 0) await Promise.all(due.splice(0, CONCURRENT_REFRESHES).map(check));
   }
 
-  /** Looks up the names that a new policy restricts. A newer policy takes over the grants that are left. */
+  /**
+   * Resolves the names that a new policy restricts, and re-evaluates the grants. Stops if an even newer policy arrives,
+   * because that policy starts its own refresh.
+   */
   async #refreshAliases(grants: readonly OpenGrant[], policy: Policy): Promise<void> {
     const { networks, policy: cache } = this.#deps;
     const due = grants.filter(({ issued }) => networks.needsAliases(issued.host, policy));
@@ -224,7 +233,8 @@ export class OpenGrants {
 
   #findRevocation({ issued: { requester, request } }: OpenGrant): string | undefined {
     if (this.#deps.policy.currentTimeMs() >= (request.delegation?.untilMs ?? Infinity)) return DELEGATION_EXPIRED;
-    // A publication outlives its user's logins, and root proxies close its connections when it is removed.
+    // For a publication, only the revocation of a root CA counts. A publication outlives its user's logins, and root
+    // proxies close its connections when it is removed.
     const { only, issued } = requester;
     return this.#deps.policy.findRevocation(
       only === undefined ? issued : issued.filter(([name]) => isRootRevocationName(name)),

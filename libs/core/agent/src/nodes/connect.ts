@@ -110,7 +110,7 @@ async function withTimeout<Result>(
 
 type NamedHost = Pick<NodeAddress, 'resolved'> & { readonly host: string };
 
-/** Returns the IP addresses to try, in order. The special addresses of a name are left out. */
+/** Returns the IP addresses to try, in order. If the host is a name, its addresses in `SPECIAL` are left out. */
 export async function resolveChecked(
   address: NamedHost,
   resolve: Resolver,

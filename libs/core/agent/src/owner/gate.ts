@@ -1,6 +1,7 @@
 /**
- * The conditions that a site's owner sets on this machine: the switch and the lock. They can only narrow a grant, and
- * depend on nothing that a registry or a root proxy can sign.
+ * The restrictions that a site's owner sets on this machine. The switch (`xylem site close` and `open`) decides which
+ * nodes accept connections at all. The lock (`xylem site lock`) admits only logins that a listed SSH key has signed.
+ * Both can only narrow a grant, and depend on nothing that a registry or a root proxy can sign.
  */
 import { statSync } from 'node:fs';
 import { BoundedMap, foldCase } from '@xylem/base';
@@ -37,7 +38,7 @@ export interface OwnerState {
   readonly open: SiteSwitch['open'];
   readonly lock: LockSettings | undefined;
   readonly problems: readonly string[];
-  /** Known only to a running agent, and not to release 0.5. */
+  /** Restrictions that exist only in the running agent's memory. Release 0.5 does not report them. */
   readonly unsaved?: UnsavedRestrictions;
 }
 
@@ -93,7 +94,7 @@ export class OwnerGate {
     this.reload();
   }
 
-  /** Applies changed settings and files, and the end of an opening. It is cheap enough to poll. */
+  /** Applies changed settings and files, and closes nodes whose time limit has passed. It is cheap enough to poll. */
   reload(settings = this.#settings): void {
     const { lock } = (this.#settings = settings);
     this.#switch = this.#unsaved.isClosed ? { open: [] } : readSwitch(findSwitchFile(settings));
@@ -118,7 +119,7 @@ export class OwnerGate {
     return Number.isFinite(endMs) ? endMs : undefined;
   }
 
-  /** Decides by the configuration alone. `checkHost` covers the names of a locked host that only DNS reveals. */
+  /** Checks the switch and the lock without DNS. `checkHost` covers other names that resolve to a locked host. */
   findDenial(node: string, address: NodeAddress, requester: DialRequester): Denial | undefined {
     const isLocked = this.#isLockedByName(node) || this.#isLockedAddress(address);
     return this.findClosure(node) ?? (isLocked ? this.#findLockDenial(requester) : undefined);
@@ -142,7 +143,10 @@ export class OwnerGate {
     );
   }
 
-  /** Returns how lists show each node. It makes no DNS query, so it can miss another name of a locked host. */
+  /**
+   * Returns a function that tells node lists whether a node is closed or locked. It makes no DNS query, so it can miss
+   * another name of a locked host.
+   */
   describeNodes(): (node: string) => 'closed' | 'locked' | undefined {
     const namesOf = (node: string): readonly string[] =>
       this.#deps.nodes.book.index.listOtherNames({ node, isListedNode: true }).map((name) => name.node);
@@ -166,13 +170,17 @@ export class OwnerGate {
     if (this.#lock.problem !== undefined) return refuse(UNUSABLE);
     if (listUnsavedWarnings(this.#unsaved).length > 0)
       return refuse("a restart would readmit a key; xylem site status on the agent's machine has the remedy");
-    // The signature of an earlier release stays valid after a vulnerability has been found in it.
+    // Refuse downgrades, because the signature of an earlier release stays valid even if that release has a known
+    // vulnerability.
     if (order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0) return refuse('accepts no downgrade');
     if (release === undefined) return refuse('no SSH signature came with the release (SHA256SUMS.sig)');
     return refuse(findReleaseProblem(this.#lock, release, order));
   }
 
-  /** The host of a node that is not offered is unknown, and so may be any. */
+  /**
+   * If the lock lists a node that the agent does not offer, that node's host is unknown, so every node counts as
+   * locked.
+   */
   #isLockedByName(node: string): boolean {
     const { lock } = this.#settings;
     return lock !== undefined && (lock.nodes?.includes(node) !== false || this.#listMissingNodes().length > 0);

@@ -38,14 +38,17 @@ interface DialRequestsDeps {
   readonly reusesLanes: boolean;
 }
 
-/** Sends the requests that open and resume connections, each signed for a root proxy or on a sealed lane. */
+/**
+ * Sends the requests that open and resume connections. A request is either signed and sent to a root proxy, or sent to
+ * the agent on a sealed lane.
+ */
 export class DialRequests {
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
   readonly #lanes: ClientLanes;
   readonly #downgrades: DowngradeGuard;
   readonly #reusesLanes: boolean;
-  /** The latest token of the agent at the other end of each sealed lane. */
+  /** The latest early data token that the agent has sent for each sealed lane. */
   readonly #earlyDataTokens = new WeakMap<Lane, string | undefined>();
   #signed: { readonly login: TlsMaterial; readonly signature: string | undefined } | undefined;
 
@@ -76,7 +79,7 @@ export class DialRequests {
       this.#lanes.put(plain.lane);
     }
     let warm = this.#lanes.sealed.take(dial.target);
-    // Another connection may have ended while this dial waited for its turn.
+    // A sealed lane may have become idle while this dial waited for its turn.
     const setUp = async (): Promise<Lane | Exchange> =>
       (warm = this.#lanes.sealed.take(dial.target)) ?? this.#openSealed(dial);
     const isNewLane = (result: Lane | Exchange): boolean => result instanceof Lane && result !== warm;
@@ -145,7 +148,7 @@ export class DialRequests {
     const credentials = this.#sign(lane, target, resume);
     if (dial.seal !== undefined) this.#lanes.preconnector.start();
     const exchange = await sendOpen(lane, dial, credentials);
-    // The configured address may lead to a root proxy that is in better health.
+    // Forget the preferred root proxy. The configured address may lead to a healthier one.
     if (isRouteAtFault(exchange)) this.#lanes.paths.forget(this.#lanes.paths.find(target.leaf));
     return exchange;
   }
@@ -164,7 +167,10 @@ export class DialRequests {
     return { ...exchange, sealedTo };
   }
 
-  /** Reads the file once for each login, because a new login's signature appears before this process has its key. */
+  /**
+   * Returns the login's SSH signature for locked nodes. The file is read only once per login, because a new login
+   * overwrites it before this process has loaded that login's key.
+   */
   #readSignature(): string | undefined {
     const login = this.#tls.current();
     if (this.#signed?.login !== login)
@@ -172,7 +178,7 @@ export class DialRequests {
     return this.#signed.signature;
   }
 
-  /** Returns the way to ask the agent, through any root proxy, to resume a connection that lost its lane. */
+  /** Returns the functions that ask the agent, through any root proxy, to resume a connection that lost its lane. */
   resumePath(target: Target, { signature }: carry.UserRequest, agent: string, isSealed: boolean): ResumePath {
     const ask = async (connection: Buffer, { attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> => {
       let isLoggedIn = false;

@@ -25,7 +25,7 @@ export class SealedLaneLostError extends Error {
 export interface ClientSealedLanesOptions {
   readonly domain: string;
   readonly tls: TlsSource;
-  /** Names the target and the path to it. Lanes are reused only under the key with which they were opened. */
+  /** Returns a key that identifies the target and the path to it. A lane is reused only for dials with the same key. */
   readonly poolKey: (target: Target) => string;
   /** Returns the options for connecting to the root cluster, starting with the address of a control lane. */
   readonly dialOptions: (controlLane: Lane, grantMs: number) => TlsDialOptions;

@@ -92,7 +92,6 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     return this.#reset !== undefined;
   }
 
-  /** The local reset, if there was one. */
   get resetCause(): ResetCause | undefined {
     return this.#reset;
   }
@@ -103,8 +102,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   }
 
   /**
-   * Whether a peer that has received `receivedBytes` lacks data, or may lack the end of the stream. A source that is held
-   * back counts as having data, because it is not read again until there is a lane.
+   * Whether a peer that has received `receivedBytes` lacks data, or may lack the end of the stream. Also true if
+   * backpressure has paused the local source, whose pending data would otherwise stay unread until there is a lane.
    */
   hasMoreThan(receivedBytes: number): boolean {
     return this.#isHeldBack || this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
@@ -144,11 +143,13 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
 
   write(pieces: readonly Buffer[], bytes: number, pooled?: PooledBuffer): boolean {
     this.#buffer.send(pieces, bytes, pooled?.retain());
-    // Without a lane to take over the caller's reference, it is never released, so the bytes stay valid.
+    // If the data is not written to a lane here, nothing releases the caller's reference to `pooled`. The buffer then
+    // never returns to the pool, so the bytes stay valid.
     if (this.#missing.length > 0) this.#missing.push(...pieces);
     else if (this.#lane?.write(pieces, bytes, pooled) === false) this.#isLaneFull = true;
     if (this.#lane === undefined) this.#events?.active();
-    // A listener that was held back may still write what it had already read. It keeps waiting for `drained`.
+    // A listener may still write data that it read before it was paused. Keep returning false until `drained` is
+    // called.
     if (this.#mustHoldBack()) this.#isHeldBack = true;
     return !this.#isHeldBack;
   }

@@ -14,7 +14,10 @@ import type { SessionPeer } from '../session-peer.ts';
 import { SessionOffer, VerifiedPeriod } from '../tls-sessions.ts';
 import { buildTicketHello, ticketProtocols } from './ticket.ts';
 
-/** An agent that resumes no sessions, as up to 0.4, sends only a session ID as its session ticket. */
+/**
+ * A TLS session ticket of at most this size is only a session ID, and cannot be resumed. Agents up to 0.4 send such
+ * tickets.
+ */
 const SESSION_ID_BYTES = 32;
 
 export interface SealedDialOptions extends TlsDialOptions {
@@ -32,7 +35,7 @@ export interface SealedClientOptions extends SealedDialOptions {
   readonly certificates: VerifiedCertificateCache;
   /** The leaf cluster that the agent must belong to. */
   readonly leaf: string;
-  /** The agent that the root proxy named. It only selects the session to offer. */
+  /** The agent's name according to the root proxy. It is not trusted, and only selects the TLS session to resume. */
   readonly agent?: string | undefined;
 }
 
@@ -56,7 +59,7 @@ export async function openSealedLane(options: SealedClientOptions): Promise<{ la
       // data is sent.
       rejectUnauthorized: false,
     });
-  // Node.js 24.18 and 24.19 return the certificate only once to a client.
+  // Cache the peer's certificate, because Node.js 24.18 and 24.19 return it only once on a client socket.
   const presented = new WeakMap<TLSSocket, Buffer | undefined>();
   const verify = (socket: TLSSocket) => {
     if (!presented.has(socket))

@@ -217,8 +217,9 @@ export class RootDiscovery {
   }
 
   /**
-   * Closes the unresponsive tunnels and passes their claim to the first waiting tunnel of the same process. Another
-   * process must retry until the keepalive has closed them, because a busy agent can miss the challenge.
+   * Closes the unresponsive tunnels and passes their claim to the first waiting tunnel of the same process. Any other
+   * process with the same agent ID must retry until the old tunnels miss their keepalives, because a busy agent can
+   * miss the challenge.
    */
   #challengeTimedOut(key: string, now: Instant): void {
     const challenge = this.#challenges.get(key);
@@ -355,7 +356,10 @@ export class RootDiscovery {
     for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
   }
 
-  /** Stores a refreshed statement for an unchanged member list. Only new addresses are sent before the next gossip. */
+  /**
+   * Stores a newly signed statement for an unchanged member list. It is sent at once if the deployment's addresses have
+   * changed, and otherwise with the next periodic gossip.
+   */
   #signedAnew(snapshot: MembershipSnapshot, now: Instant): void {
     const before = this.#membership;
     if (before === undefined || snapshot.statement === undefined) return;

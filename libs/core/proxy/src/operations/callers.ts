@@ -1,4 +1,4 @@
-/** Decides from a client certificate and the policy whether its holder is the caller that an operation declares. */
+/** Checks, from the client certificate and the policy, that a caller has the role that an operation requires. */
 import { status } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
 import { StatusError } from '@xylem/grpc';
@@ -24,7 +24,7 @@ export type Caller<Of extends Role> = Extract<
 export interface Permission<Of extends Role = Role> {
   readonly path: string;
   readonly caller: Of;
-  /** Whether a delegated login counts as a `user`. The handler must then keep to its scope. */
+  /** Whether a delegated login counts as a `user`. The handler must then enforce the delegation's scope. */
   readonly acceptsDelegation?: boolean;
   /** Tells a user who is not an `auditor` or `admin` why the call is refused. */
   readonly refusal?: string;

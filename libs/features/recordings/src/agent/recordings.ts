@@ -14,14 +14,17 @@ export type RelayRefusal = Readonly<Record<'user' | 'node' | 'detail', string>>;
 
 /** Bounds the memory for segments that no root proxy has stored. */
 const MAX_RECORDINGS = 256;
-/** The last recordings are kept for users who have fewer than their share, so that a connection pool locks nobody out. */
+/**
+ * This many of the `MAX_RECORDINGS` are reserved for users with fewer than `SHARE_PER_USER` recordings, so that one
+ * user's connection pool cannot lock the others out.
+ */
 const RESERVED_RECORDINGS = 64;
 const SHARE_PER_USER = 8;
 
 /** The recordings that the agent is making, or still has to deliver. */
 export class AgentRecordings {
   readonly #deps: AgentRecordingsDeps;
-  /** The user of each recording, by the promise of its end. */
+  /** Maps each unfinished recording's `finished` promise to its user. */
   readonly #unfinished = new Map<Promise<void>, string>();
 
   constructor(deps: AgentRecordingsDeps) {
@@ -29,7 +32,8 @@ export class AgentRecordings {
   }
 
   /**
-   * Starts a recording. Its `drained` tells whether a root proxy has taken it. Throws a user-facing error.
+   * Starts a recording. Await the recorder's `drained` to learn whether a root proxy has accepted the recording. Throws
+   * a user-facing error.
    *
    * @param proxy The root proxy to try first.
    */

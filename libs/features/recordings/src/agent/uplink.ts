@@ -13,18 +13,21 @@ const STORE_MS = 5_000;
  * not uploaded them yet.
  */
 const RETAINED_BYTES = 262_144;
-/** A root proxy regards a recording as abandoned after some minutes without a segment, so an idle one repeats its last. */
+/**
+ * Interval at which an idle recording sends its last segment again. A root proxy regards a recording as abandoned after
+ * some minutes without a segment.
+ */
 const REPEAT_MS = 60_000;
 /** The gRPC codes of a root proxy that works but does not record: invalid argument, precondition, unimplemented. */
 const REFUSALS: ReadonlySet<number> = new Set([3, 9, 12]);
 const UNIMPLEMENTED = 12;
 const MAX_REMEMBERED = 16;
 
-/** The destination of one recording. It stays with a root proxy until that fails. */
+/** Uploads one recording. It keeps using the same root proxy until that root proxy fails. */
 export class RecordingUplink {
   readonly #tunnels: () => readonly OpenTunnel[];
   #current: string;
-  /** The next segment that each root proxy needs. One that has restarted counts as another. */
+  /** The sequence number of the next segment that each root proxy needs. A restarted root proxy gets a new entry. */
   readonly #acknowledged = new BoundedMap<string, number>(MAX_REMEMBERED);
   readonly #retained: Buffer[] = [];
   #retainedBytes = 0;
@@ -40,7 +43,7 @@ export class RecordingUplink {
   /** Tries each root proxy once. Rejects with a SegmentsRefusedError if all of them refuse. */
   async store(batch: SegmentBatch): Promise<void> {
     clearInterval(this.#idle);
-    // A repetition that arrived after the last segment would reopen the recording.
+    // Wait for any repeated segment in flight. If it arrived after the final segment, it would reopen the recording.
     await this.#repeating;
     await this.#storeAnywhere(batch);
     if (batch.isLast) return;
@@ -53,7 +56,9 @@ export class RecordingUplink {
     clearInterval(this.#idle);
   }
 
-  /** A failure does not close the session, because all of its output is stored. */
+  /**
+   * Sends the last segment again. A failure does not close the session, because all of its output is already stored.
+   */
   #repeat(batch: SegmentBatch): void {
     this.#repeating ??= this.#storeAnywhere(batch)
       .catch(() => undefined)

@@ -25,7 +25,10 @@ interface RequestedHostKey {
   readonly attest: (key: Buffer) => Buffer;
 }
 
-/** Connects the client to the node's SSH server, or to the agent's own if the agent has to log in for it. */
+/**
+ * Connects the client to the node's SSH server, or to the agent's own SSH server if the agent must log in on the
+ * client's behalf.
+ */
 export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise<OpenedNode | NodeDialFailure> {
   const { hostKeys, accounts, recording } = deps;
   const { issued, address, proxy } = dial;
@@ -42,7 +45,8 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
     return nodeDialFailure('denied', 'sessions on this node are recorded, and this one cannot be; use xylem ssh');
   if (!isAsked) return PLAIN_PROTOCOL.open(dial);
   const finding = findHostKey(dial, signature, deps);
-  // Connect during a probe, but not after a cached failure, because sshd penalizes a connection without a login.
+  // If the host key is still being read from the node, connect in parallel. If the result was cached, check it first:
+  // it may be a failure, and sshd penalizes connections that never log in.
   const isProbing = (await Promise.race([finding, nextTurn()])) === undefined;
   const early = isProbing && !isUdp(port) ? connectNode(dial) : undefined;
   const hostKey = await finding;
@@ -58,7 +62,8 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
     result.socket.destroy();
     return refusal;
   }
-  // A registry issues a ticket wherever a rule may apply, and only the agent can use it.
+  // A registry issues a recording ticket instead of a certificate wherever a `record` rule might apply. Only the agent
+  // can use a ticket, so the agent may have to log in for the client even if it does not record the session.
   const endsSshInAgent =
     mustRecord ||
     issued.request.delegation !== undefined ||
@@ -74,7 +79,9 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
   return { kind: 'connected', side: new NodeEndpoint(result.socket), endsInAgent: false };
 }
 
-/** Returns the node's SSH host key. A key is attested before the server's first bytes. */
+/**
+ * Returns the node's SSH host key, and a function that signs the attestation to send before the server's first bytes.
+ */
 async function findHostKey(
   { issued, address }: GrantedDial,
   signature: { readonly port: number; readonly nonce: Buffer },

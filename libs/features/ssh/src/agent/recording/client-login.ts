@@ -34,7 +34,7 @@ const LOGIN_MS = 300_000;
 
 /**
  * Authenticates the SSH client of one dial. A root proxy relays the bytes and could answer in the user's place, so the
- * dial alone logs nobody in: the client must hold the key that signed it, or answer the node's own prompts.
+ * dial alone logs nobody in: the client must hold the key that signed the dial, or answer the node's own prompts.
  */
 export class ClientLogin {
   readonly #deps: ClientLoginDeps;
@@ -97,7 +97,10 @@ export class ClientLogin {
   }
 }
 
-/** ssh2 does not know certificates, and leaves their signatures in the SSH format (RFC 5656, 3.1.2). */
+/**
+ * Verifies the client's ECDSA signature. ssh2 does not support certificates, so it leaves the signature in the SSH
+ * format (RFC 5656, 3.1.2).
+ */
 function hasValidSignature({ blob, signature }: PublicKeyAuthContext, key: KeyObject): boolean {
   if (blob === undefined || signature === undefined) return false;
   const read = (bytes: Buffer): SshMessageReader => new SshMessageReader(Buffer.concat([Buffer.of(0), bytes]));

@@ -66,19 +66,22 @@ export interface RelayedDial {
 const LINGER_MS = 5_000;
 const MAX_ACCOUNT_CHARACTERS = 256;
 const MAX_TRIALS = 1_024;
-/** How long the outcome of trying a certificate is reused. A refusal ends when somebody installs the CA. */
+/**
+ * How long to cache whether a node accepts the certificate. A refusal is cached briefly, because somebody may install
+ * the CA on the node at any time.
+ */
 const TRIAL_MS = { accepted: 300_000, refused: 10_000 };
 
 export class RecordingSshServer {
   readonly recordings: AgentRecordings;
-  /** Each shows a line to the user of one connection. */
+  /** For each connection, a function that shows a line to its user. */
   readonly terminals = new Set<(text: string) => void>();
-  /** Each ends one connection with a cause. */
+  /** For each connection, a function that closes it and tells the user why. */
   readonly connections = new Set<(cause: string) => void>();
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
   readonly #trials = new BoundedMap<string, { readonly untilMs: number; readonly isUseful: boolean }>(MAX_TRIALS);
-  /** Each dial attests the key, so it need not outlive the process. */
+  /** The host key is not stored, because the agent attests it to the client on every dial. */
   readonly #hostKey = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
   constructor(deps: RecordingSshServerDeps) {
@@ -87,7 +90,10 @@ export class RecordingSshServer {
     this.#certificates = new LoginCertificates(deps);
   }
 
-  /** The result names no recording if the client has a ticket although the policy requires none. */
+  /**
+   * Serves a dial as its SSH server. The result has no recording ID if the policy does not require a recording, which
+   * can happen even if the client has a recording ticket.
+   */
   open(dial: RelayedDial): OpenedNode {
     const { issued, userKey, announced, node, attest } = dial;
     const recording = issued.grant.recordedBy === undefined ? undefined : createRecordingId(Date.now());
@@ -133,8 +139,9 @@ export class RecordingSshServer {
   }
 
   /**
-   * Whether the server of an unrecorded dial accepts the certificate for a ticket. If it does not, or no registry answers,
-   * the client must reach the server itself, to log in with its own keys. Never rejects.
+   * For a dial that has a recording ticket but need not be recorded, reports whether the node accepts the certificate
+   * that the agent gets for the ticket. If the node refuses it, or no registry answers, the client must be connected
+   * straight to the node, so that it can log in with its own keys. Never rejects.
    */
   async isTicketUseful(
     issued: IssuedGrant,
@@ -149,7 +156,8 @@ export class RecordingSshServer {
     const known = this.#trials.get(key);
     if (known !== undefined && performance.now() < known.untilMs) return known.isUseful;
     const wanted = { user, node: `${node}.${leaf}`, port, address: issued.host.address, login, certificate: own.line };
-    // The relay tells the user what is wrong with the account.
+    // If the account has a problem, let the agent's SSH server take the dial, because it can explain the problem to the
+    // user.
     if ((await this.#deps.accounts.check(wanted)) !== undefined) return true;
     const result = await connect();
     if (result.kind === 'failed') return true;
@@ -159,14 +167,18 @@ export class RecordingSshServer {
     return isUseful;
   }
 
-  /** Resolves to undefined if the grant lacks the account, which the node may still admit by a password. */
+  /**
+   * Exchanges a ticket for a certificate. Resolves to undefined if there is no ticket or the grant does not include the
+   * account. The node may still accept a password for that account.
+   */
   async #certify(
     { request, privileges }: IssuedGrant,
     ticket: string,
     login: string,
   ): Promise<LoginCertificate | undefined> {
     if (ticket === '' || !privileges.some(({ name }) => name === undefined || name === login)) return undefined;
-    // The comment of the ticket's line names the delegate for the audit log. Older registries refuse a new field.
+    // Pass the delegated login's name for the audit log as the ticket's comment, because older registries reject
+    // unknown fields.
     const comment = request.delegation === undefined ? 'ticket' : `delegate=${request.delegation.name}`;
     const line = [...ticket.split(' ', 2), comment].join(' ');
     return this.#certificates.get(formatTarget(request), line, login).catch((error: unknown) => {
