@@ -10,7 +10,10 @@ import type { GrpcChannel } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import type { AgentTunnel } from './agent-tunnel.ts';
 
-/** Spreads the probes of agents that reconnect together, and saves them on a link that keeps failing. */
+/**
+ * Maximum delay before the first probe. It spreads out agents that reconnect together, and avoids probing a link that
+ * keeps failing.
+ */
 const START_SPREAD_MS = 20_000;
 /** How long after its idle time the response to a probe may arrive. */
 const RESPONSE_MS = 10_000;
@@ -51,7 +54,10 @@ export class AdaptiveKeepalive {
     void this.#run(this.#probing.signal);
   }
 
-  /** The last tunnel may have been lost because the agent has moved to another network. */
+  /**
+   * Stops probing when the last tunnel closes. The last tunnel may have been lost because the agent has moved to
+   * another network.
+   */
   tunnelClosed(tunnel: AgentTunnel): void {
     if (!this.#tunnels.delete(tunnel) || this.#tunnels.size > 0) return;
     this.#probing?.abort();
@@ -84,7 +90,10 @@ export class AdaptiveKeepalive {
   }
 }
 
-/** The root proxy ends the silence, because many NATs restore a forgotten mapping for a packet from the inside. */
+/**
+ * Tests whether a connection survives `idleMs` of silence. The root proxy sends the first packet afterwards, because a
+ * packet from the agent would make many NATs restore a mapping that they had forgotten.
+ */
 async function probe(channel: GrpcChannel, idleMs: number, signal: AbortSignal): Promise<ProbeOutcome> {
   const close = (): void => channel.close();
   signal.addEventListener('abort', close);

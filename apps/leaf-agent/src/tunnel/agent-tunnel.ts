@@ -52,7 +52,7 @@ const { Reason } = carry;
 const LAST_DIALS_MS = 500;
 /** Time allowed for GOODBYE and resets to be flushed before the connection is closed. */
 const GOODBYE_GRACE_MS = 1_000;
-/** How long an agent that is stopping keeps its tunnels for the ends of its recordings. */
+/** How long an agent that is stopping keeps its tunnels open to upload the last segments of its recordings. */
 export const LAST_SEGMENTS_MS = 1_000;
 
 const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
@@ -81,7 +81,7 @@ export class AgentTunnel implements PingHost {
   readonly #recordingsFinished: DialHandlerDeps['recordingsFinished'];
   readonly #lanes: SpareLanePool;
   readonly #arrivals: ArrivalWatch | undefined;
-  /** Set while the control stream is congested. Only the latest offer waits for it. */
+  /** Set while the control stream is congested. It holds the latest offer, which is sent when the congestion ends. */
   #congestion: { offer?: tunnel.Offer } | undefined;
   #goodbye: TunnelCloseInfo | undefined;
   /** Outstanding barrier PING. Its PONG confirms that the root proxy has read all earlier messages. */

@@ -3,7 +3,10 @@ import { randomBytes } from 'node:crypto';
 /** Entries remain only if a route is lost during a dial, so few ever accumulate. */
 const MAX_ENTRIES = 4_096;
 
-/** The connections whose early data a process has delivered, and whose user's end may not know it. */
+/**
+ * The connections whose early data a process has delivered to the node, although the user's endpoint may not know that
+ * yet.
+ */
 export interface EarlyDataSnapshot {
   readonly token: string;
   readonly delivered: readonly string[];
@@ -13,10 +16,16 @@ export interface EarlyDataSnapshot {
 export class EarlyDataLedger {
   #token = createToken();
   readonly #entries = new Map<string, 'delivered' | 'cancelled'>();
-  /** Its token admits nothing any more, so the snapshot stays true however often it is restored. */
+  /**
+   * The ledger of the agent's previous process. No more early data is accepted under its token, so the snapshot stays
+   * accurate however often it is restored.
+   */
   #previous: EarlyDataSnapshot | undefined;
 
-  /** Names the period for which the ledger is complete. It changes when the agent restarts or the ledger overflows. */
+  /**
+   * Identifies the current period, during which the ledger has recorded every delivery. A new period starts when the
+   * agent restarts or the ledger overflows.
+   */
   get token(): string {
     return this.#token;
   }
@@ -34,7 +43,10 @@ export class EarlyDataLedger {
     this.#entries.delete(id);
   }
 
-  /** Refuses the connection's early data from now on, and returns the tokens under which none was delivered. */
+  /**
+   * Refuses the connection's early data from now on. Returns the space-separated tokens of the periods in which the
+   * data was certainly not delivered, or undefined if this process has delivered it.
+   */
   cancel(id: string): string | undefined {
     this.#makeRoom();
     if (this.#entries.get(id) === 'delivered') return undefined;
@@ -42,7 +54,10 @@ export class EarlyDataLedger {
     return this.#previous?.delivered.includes(id) === false ? `${this.#token} ${this.#previous.token}` : this.#token;
   }
 
-  /** Ends the period, so that the agent's next process can answer for the dials that the restart interrupts. */
+  /**
+   * Ends the period and returns its deliveries, so that the agent's next process can tell clients whether an
+   * interrupted dial delivered its early data.
+   */
   handOver(): EarlyDataSnapshot {
     const delivered = [...this.#entries].flatMap(([id, state]) => (state === 'delivered' ? id : []));
     const snapshot = { token: this.#token, delivered };

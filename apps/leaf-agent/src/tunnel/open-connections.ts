@@ -41,7 +41,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
     return this.#open.values();
   }
 
-  /** The connections that end in this process or a retired one. */
+  /** The connections whose protocol the agent terminates, in this process or in a retired process. */
   get sessions(): readonly OpenConnection[] {
     return [...this.#open].filter(({ endsInAgent }) => endsInAgent);
   }
@@ -52,7 +52,10 @@ export class OpenConnections implements Iterable<OpenConnection> {
     this.#grants.release(connection.id);
   }
 
-  /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */
+  /**
+   * Starts forwarding. The caller must register a grant for the returned connection at once. The grant is released when
+   * the connection ends.
+   */
   start(parts: ConnectionParts, principal: Principal, share = this.shares.take(principal)): OpenConnection {
     const { id, user, node, observer } = parts;
     if (node instanceof NodeEndpoint) node.onSsh = () => this.#grants.foundSshServer(id);
@@ -93,7 +96,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
     lane.watchEarlyData(({ token, payload }) => {
       if (!node.acceptsEarlyData) return;
       if (!(token === SSH_EARLY_DATA_TOKEN ? isSshIdentification(payload) : this.earlyData.admit(id, token))) return;
-      // The bytes count even if the client never repeats them.
+      // Count the bytes now, because the connection may end before the client sends them again as ordinary payload.
       lane.countReceived(payload.length);
       node.writeEarlyData(payload, () => this.earlyData.settle(id));
     });

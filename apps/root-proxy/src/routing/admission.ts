@@ -32,7 +32,9 @@ export class DialAdmission {
     this.#options = options;
   }
 
-  /** @param isAllowed Asks the policy, because a dial that it denies must not evict anyone. */
+  /**
+   * @param isAllowed Checks the policy, so that a dial that is going to be denied does not evict another connection.
+   */
   admit(request: RouterDialRequest, isAllowed: () => boolean): Admitted | Refusal {
     const { sealed, count } = this.#options;
     const principal = principalOf(request);
@@ -48,7 +50,8 @@ export class DialAdmission {
     }
     if (result.kind === 'refused' && result.limit !== undefined && isAllowed()) {
       const site = result.limit === 'site' ? request.leaf : undefined;
-      // Checking the counts uses up the site's dial rate, which a crowd that is refused anyway must not do.
+      // First find out whether an eviction is possible. Checking the quotas counts against the site's dial rate, which
+      // a flood of dials that are refused anyway must not use up.
       const evict = this.#shares.planEviction(principal, site);
       if (evict !== undefined) result = this.#admitByEviction(request, evict) ?? result;
     }
@@ -64,7 +67,7 @@ export class DialAdmission {
     return { ...granted, share, leave };
   }
 
-  /** Admits a dial only if there is room without the reserve. */
+  /** Admits a dial only if there is room without using the reserve for signed-in users. */
   check(request: RouterDialRequest): QuotaAdmission {
     const { self, requiredAudit, authorizer, count } = this.#options;
     if (requiredAudit?.healthy === false)
@@ -77,7 +80,10 @@ export class DialAdmission {
     return { kind: 'refused', detail: `root proxy ${self} ${shortage}`, limit: 'resources' };
   }
 
-  /** The user's own limits are checked first. An evicted connection releases its counts a moment later. */
+  /**
+   * Checks the user's own limits, and evicts only if they allow the dial. The check allows some headroom, because an
+   * evicted connection releases its quota a moment later.
+   */
   #admitByEviction(request: RouterDialRequest, evict: () => void): QuotaAdmission | undefined {
     const result = this.#checkCounts(request, true);
     if (result.kind === 'refused') return undefined;

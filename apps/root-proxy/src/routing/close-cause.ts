@@ -1,4 +1,7 @@
-/** Words the cause when this root proxy, ahead of the agent, closes a connection that an access request had allowed. */
+/**
+ * Builds the message for a connection that an access request had allowed, when this root proxy closes it before the
+ * agent does.
+ */
 import { formatTarget } from '@xylem/base';
 import { formatAccessEnd } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -6,7 +9,10 @@ import type { DialAccessRequest, DialAuthorizer } from '@xylem/proxy/auth/author
 
 type Authorizer = Pick<DialAuthorizer, 'refusal' | 'findExpiry'>;
 
-/** When the access expired under the last policy that allowed it. An extension moves that beyond the grant's time. */
+/**
+ * Each grant's expiry under the last policy that allowed it. If the access was extended, this is later than the time in
+ * the grant.
+ */
 const latestExpiries = new WeakMap<carry.Grant, number>();
 
 /** Returns why an open connection must close under the current policy, or undefined if it may stay open. */

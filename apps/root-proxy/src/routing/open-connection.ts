@@ -87,7 +87,7 @@ export class OpenConnection {
   lane: Lane;
   /** The byte counts that the router has already reported as traffic. */
   reported = { upBytes: 0, downBytes: 0 };
-  /** Set if the dial resumed a connection whose own outcome was lost. */
+  /** Set if the answer to the original dial was lost, and the connection was recovered by resuming it. */
   isRecovered = false;
   readonly #router: ConnectionOwner;
   #carried: Connection | undefined;

@@ -40,7 +40,10 @@ export interface PendingDial {
   lane: Lane | undefined;
   /** The last response of an agent or peer. */
   response: carry.Outcome | undefined;
-  /** Set from sending a request until the agent answers or resets it, or a peer says that no node got its early data. */
+  /**
+   * Whether the node may have received the dial's early data. It is set when the request is sent, and cleared when the
+   * agent answers or resets the request, or a peer reports that no node received the data.
+   */
   isInDoubt?: boolean;
   /** The ticket that was sent to an agent with the request for a sealed lane. */
   ticket?: string | undefined;

@@ -90,7 +90,10 @@ export function principalOf({ login = '', user }: RouterDialRequest): Principal 
   return { name: isAnonymous ? login : `user ${user}`, isAnonymous };
 }
 
-/** Sites take turns at the CPU. Their visitors queue separately, so that no user waits behind a crowd. */
+/**
+ * Returns the dial's group for fair scheduling. Each site has one group for users and another for anonymous visitors,
+ * so that many visitors cannot delay a user.
+ */
 export function turnKey(request: RouterDialRequest): string {
   return principalOf(request).isAnonymous ? `${request.leaf} visitors` : request.leaf;
 }

@@ -67,7 +67,7 @@ export class RouteFinder {
       if (found.isKnown) this.rememberLeaves([request.leaf]);
       if (found.isOffered) tried = { peers: new Set(), unlisted: undefined };
       result = await this.#tryRoutes(pending, tried);
-      // A connection that resumes has retries of its own.
+      // A resume does not wait here, because the user's endpoint retries it.
       const mayWait = this.#mayBeOffline(request.leaf, result) && request.resume === undefined && now() < waitUntil;
       if (!mayWait || !this.#locator.areAgentsMoving) break;
       await delay(MOVING.intervalMs, undefined, { ref: false });
@@ -82,7 +82,10 @@ export class RouteFinder {
     return noRoute('no-such-node', `${detail}, or no longer offers it`);
   }
 
-  /** Where claims are not broadcast, the only root proxy that knew of a site may be the one that has failed. */
+  /**
+   * Whether the site may exist but be offline. With `tunnelsPerAgent`, claims are not broadcast, so even `no-such-leaf`
+   * can mean that the only root proxy that knew of the site has failed.
+   */
   #mayBeOffline(leaf: string, { outcome }: AttemptResult): boolean {
     if (outcome !== 'no-such-leaf') return outcome === 'leaf-offline';
     return (this.#deps.runner.link.view()?.selectedFor(leaf).length ?? 0) > 0;
@@ -109,7 +112,8 @@ export class RouteFinder {
       const answer = await this.#nextHop.sendOpenRequest(pending, route, open);
       if (answer === undefined || answer.outcome === 'tunnel-lost' || NOT_DIALLED.has(answer.outcome))
         this.#locator.forget(request, route.proxy);
-      // A peer whose path ends at itself has not asked an agent, and the user cannot choose another peer.
+      // If `via` names only the peer, the peer itself is overloaded and has not asked an agent. Try the next peer,
+      // because the user has no way to choose one.
       if (answer?.outcome === 'overloaded' && pending.response?.via.length === 1) overload = answer;
       else if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
       if (answer?.outcome === 'no-such-node') tried.unlisted = noRoute('no-such-node', answer.detail);

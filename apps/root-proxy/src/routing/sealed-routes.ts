@@ -76,8 +76,9 @@ export class SealedRoutes {
   }
 
   /**
-   * Call it when the policy changes. An agent that has yet to learn of the change would otherwise use its permit, and
-   * pass early data to the node before this root proxy hears of the dial.
+   * Withdraws the permits that the policy now denies. Call it when the policy changes. An agent that has yet to learn
+   * of the change would otherwise use its permit, and pass early data to the node before this root proxy hears of the
+   * dial.
    */
   retireDenied(): void {
     for (const route of this.#all) route.retireIfDenied();

@@ -13,21 +13,30 @@ import { selectRoute } from './select-route.ts';
 import type { RouteQuery } from './select-route.ts';
 
 const LOCATE_MS = 1_000;
-/** A dial to a target whose answers are older refreshes them in the background. */
+/** Age after which a dial refreshes the peers' answers for its target in the background. */
 const REFRESH_MS = 5_000;
 const MAX_LOCATIONS = 10_000;
 /** Number of sites that may be searched for at once. */
 const MAX_SEARCHES = 256;
-/** A user with fewer searches than this may use as many places again, so that one user's scan does not stop the others. */
+/**
+ * A user with fewer running searches than this may exceed `MAX_SEARCHES`, up to twice that limit, so that one user's
+ * scan does not block the others.
+ */
 const RESERVED_SEARCHES = 8;
-/** The pause after a search for the same target, or a fruitless one for the same site, is this long for each peer. */
+/**
+ * Multiplied by the number of peers, this is the minimum pause after a search for the same target, or after an
+ * unsuccessful search for the same site.
+ */
 const PAUSE_MS_PER_PEER = 5;
 /** For this long after a peer is lost, agents that depended on it may still be reconnecting. */
 const RECONNECT_MS = 10_000;
 /** Minimum interval between the pings that peers can cause on a tunnel whose round-trip time is not known yet. */
 const MEASURE_MS = 1_000;
 
-/** Stands in for the answer of a root proxy that predates Locate. Only a dial can tell what it reaches. */
+/**
+ * The assumed answer of a root proxy that is too old to support Locate. Only a dial shows whether it reaches the
+ * target.
+ */
 const MAYBE: wire.LocateResponse = { isKnown: false, isConnected: true, isOffered: true, isReady: false };
 
 interface Location {
@@ -38,7 +47,10 @@ interface Location {
   isKnown: boolean;
 }
 
-/** One question to every peer. Dials to the site's other targets ask only the peers that turn out to have a tunnel. */
+/**
+ * A search that sends one Locate call to every peer. Dials to the site's other targets ask only the peers that turn out
+ * to have a tunnel.
+ */
 interface SiteSearch {
   readonly user: string;
   readonly location: Location;

@@ -37,7 +37,10 @@ function hasSpare({ hello }: Tunnel, ofSite: ReadonlySet<Tunnel>): boolean {
   return [...ofSite].some((other) => other.hello.agent !== hello.agent && !other.isUnresponsive);
 }
 
-/** Ends the dials as a lost tunnel would. Their users' ends repeat them, unless early data may have been delivered. */
+/**
+ * Fails the stalled tunnel's pending dials as if the tunnel were lost. The users' endpoints then retry them, unless
+ * early data may have been delivered.
+ */
 function divert(stalled: Tunnel, tunnels: readonly Tunnel[], { pending, open }: RouterTables): void {
   const hasOtherRoute = (request: RouterDialRequest): boolean => {
     const route = selectRoute(
@@ -51,7 +54,7 @@ function divert(stalled: Tunnel, tunnels: readonly Tunnel[], { pending, open }: 
   for (const { route, request, end } of pending.values())
     if (route.kind === 'tunnel' && route.tunnel === stalled && hasOtherRoute(request))
       end({ outcome: 'tunnel-lost', detail });
-  // A client sends its next dial on an idle sealed lane without asking the router.
+  // Close idle sealed lanes too, because a client would send its next dial on one without passing through the router.
   for (const each of [...open.values()]) {
     const isIdle = each.tunnel === stalled && each.snapshot() === undefined;
     if (isIdle && hasOtherRoute({ ...each.dial.request, resume: undefined })) each.cut('tunnel-lost', detail);

@@ -22,7 +22,10 @@ interface PendingReport {
 /** Reports are delayed this long, so that an agent that reconnects quickly causes no write. */
 const REPORT_MS = 5_000;
 const MAX_REPORTED = 500;
-/** A report ends with the agent that exceeds this size, so that it stays within the registry's limit on values. */
+/**
+ * No more agents are added to a report once it exceeds this size, so that it stays within the registry's limit on
+ * values.
+ */
 const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
 /** Failed dials share one registry query for this long, and wait no longer for its answer. */

@@ -13,8 +13,9 @@ import type { Tunnel } from './tunnel.ts';
 const ROTATION_MS = 900_000;
 
 /**
- * Sends the member list to agents. A tunnel loses no message, so an agent that can repeat the list to itself gets it
- * once, and afterwards only new signatures: for a higher revision, or when the last is halfway to its expiry.
+ * Sends the member list to agents. Tunnels are reliable, so an agent that can reapply a list by itself receives each
+ * list only once. After that, the agent receives only a new signature, when the revision increases or the last
+ * signature is halfway to its expiry.
  */
 export class GossipSender {
   readonly #sent = new WeakMap<Tunnel, MembershipSnapshot>();
@@ -36,7 +37,8 @@ export class GossipSender {
       sent !== undefined &&
       addressStatement === addressesIn(previous) &&
       isDeepStrictEqual([sent.proxies, sent.placement], [snapshot.proxies, snapshot.placement]);
-    // A higher revision can outrank a list from another tunnel, which a metered agent does not have.
+    // An agent needs each new revision to compare this list with those from its other tunnels. A metered agent has no
+    // other tunnel.
     const isNews = sent?.revision !== snapshot.revision && tunnel.hello.metered !== true;
     if (isSame && !isNews && !this.#needsRenewal(previous, next)) return false;
     const renewal = isSame ? createRenewal(previous, next, snapshot.revision) : undefined;

@@ -43,7 +43,7 @@ export interface AcceptedHello {
   readonly addresses?: wire.AddressReport | undefined;
   /** Like `addresses`. */
   readonly root?: wire.RootAddressReport | undefined;
-  /** Set until an offer has brought the nodes. */
+  /** Set if the agent left its nodes out of the hello, until an offer message delivers them. */
   readonly isOfferDeferred?: boolean;
   readonly software: string;
   /** Undefined for older agents. */
@@ -120,7 +120,8 @@ export function parseOfferedNodes(
   nodes: readonly wire.Node[],
   { upgrade }: Pick<wire.AgentHello, 'upgrade'> = {},
 ): readonly wire.Node[] | string {
-  // An older agent does not say what `xylem-kubernetes` is. The release that reserved the name added `upgrade`.
+  // An older agent does not report whether its node `xylem-kubernetes` is a cluster. Infer that from the `upgrade`
+  // field, which was added in the same release that reserved the node name.
   const isLegacyCluster = upgrade !== undefined;
   try {
     return (

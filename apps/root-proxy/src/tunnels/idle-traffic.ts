@@ -1,7 +1,7 @@
 import type { Instant } from '@xylem/base';
 
 const MONTH_MS = 30 * 24 * 3_600_000;
-/** What carries each message: a TLS record, and the IPv4 and TCP headers of its packet and of the acknowledgement. */
+/** Overhead of each message: a TLS record, and the IPv4 and TCP headers of its packet and of the acknowledgement. */
 const MESSAGE_OVERHEAD_BYTES = 22 + 2 * 52;
 /** A second TLS record and a frame header. */
 const WEBSOCKET_OVERHEAD_BYTES = 22 + 4;
@@ -40,12 +40,15 @@ export class IdleTraffic {
     this.#messages += 1;
   }
 
-  /** Leaves the current period out. */
+  /** Excludes the current period from the estimate. */
   markUsed(): void {
     this.#wasUsed = true;
   }
 
-  /** A latency measurement cuts the current period short. Until there is an estimate, it stands in for a keepalive. */
+  /**
+   * Handles a latency measurement, which cuts the current period short. The period is excluded, unless there is no
+   * estimate yet, in which case it counts as a whole keepalive interval.
+   */
   markWatched(keepaliveMs: number): void {
     if (this.bytesPerMonth === undefined) this.#minPeriodMs = keepaliveMs;
     else this.markUsed();

@@ -35,8 +35,9 @@ export class LeafPolicyFeed {
   }
 
   /**
-   * Sends a new tunnel the current policy and every later one. A cached policy that is due for renewal is only a fallback,
-   * because a restarted agent decides by its first policy which connections to take over.
+   * Sends a new tunnel the current policy and every later one. A cached policy that is due for renewal is only a
+   * fallback, because a restarted agent uses the first policy that it receives to decide which connections to take
+   * over.
    */
   add(tunnel: Tunnel): void {
     const key = keyOf(tunnel);
@@ -81,7 +82,8 @@ export class LeafPolicyFeed {
   }
 
   #broadcast(list: string | undefined): void {
-    // Policies list the revocations too, and their requests are repeated until a registry responds.
+    // Without a list, renew the policies instead. They contain the revocations too, and are requested until a registry
+    // responds.
     if (list === undefined) return this.#statements.renewAll();
     const encodings: ListEncodings = new Map();
     for (const readers of this.#readers.values())

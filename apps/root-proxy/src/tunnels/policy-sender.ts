@@ -26,12 +26,15 @@ export class PolicySender {
     return this.#policy !== undefined;
   }
 
-  /** Makes the agent need the next policy, whatever it says. */
+  /** Records that the agent asked for its policy, so that the next policy is sent even if nothing has changed. */
   markRequested(): void {
     this.#isRequested = true;
   }
 
-  /** An idle metered agent needs only changes. It has accounts and detached connections to judge, but no dials. */
+  /**
+   * Whether the policy must be sent. An idle metered agent has no dials, so it needs no renewals. It does need changes,
+   * because they can affect its accounts and its detached connections.
+   */
   needs(policy: string): boolean {
     const { hello, uses, isDraining } = this.#tunnel;
     if (hello.metered !== true || !this.readsUpdates || this.#policy === undefined || this.#isRequested) return true;
@@ -70,7 +73,7 @@ function encode(previous: string | undefined, statement: string): wire.LeafPolic
   return patch === undefined ? { statement } : { statement: '', patch };
 }
 
-/** Returns the claims by which an agent decides. */
+/** Returns the policy's claims without the timestamps and revisions, which do not affect access decisions. */
 function readTerms(policy: string): object {
   return { ...readClaims(policy), iat: 0, exp: 0, rev: 0, pol: 0 };
 }

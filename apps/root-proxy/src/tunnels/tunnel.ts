@@ -179,7 +179,10 @@ export class Tunnel implements PingHost {
     return this.#isStalled || this.clock.isWrong || now() < this.#unresponsiveUntil;
   }
 
-  /** Sends frequent PINGs. Returns true once if one is overdue; the tunnel is then unresponsive until its answer. */
+  /**
+   * Sends frequent PINGs. Returns true at the moment when a PING becomes overdue. The tunnel then counts as
+   * unresponsive until the agent answers.
+   */
   probeForStall(): boolean {
     if (this.#unansweredPings === 0) this.measureRoundTrip(STALL.intervalMs);
     if (this.#isStalled || this.#unansweredPings === 0) return false;
@@ -247,7 +250,8 @@ export class Tunnel implements PingHost {
     switch (message?.$case) {
       case 'poolReport':
         this.#pool = readPool(message.value);
-        // An agent that cannot reach another root proxy reports so often that no keepalive carries its clock.
+        // Ping the agent to read its clock. An agent that cannot reach another root proxy sends reports so often that
+        // no keepalive, which would carry its clock, is ever due.
         if (!this.#hello.metered) this.measureRoundTrip(CLOCK_READING_MS);
         return;
       case 'offer': {

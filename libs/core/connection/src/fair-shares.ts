@@ -4,11 +4,14 @@ export interface Principal {
   readonly isAnonymous: boolean;
 }
 
-/** The place of one dial, and then of its connection. */
+/** The slot that a dial occupies, and that its connection keeps. */
 export interface Share {
-  /** Lets another principal take the place of an anonymous visitor. `close` receives the reason. */
+  /**
+   * Lets this slot be evicted for another principal, if it belongs to an anonymous visitor. `close` receives the
+   * reason.
+   */
   allowEviction(close: (detail: string) => void): void;
-  /** Closes the oldest visitor of the publication that has the most, which may be the holder of this place. */
+  /** Closes the oldest visitor of the publication that has the most visitors. That may be the holder of this slot. */
   shedLoad(): void;
   /** Idempotent. */
   release(): void;
@@ -23,15 +26,21 @@ interface Holder {
   readonly evictable: Map<string | undefined, Visitors>;
 }
 
-/** Connections beyond the memory budget. The first user gets half of them, the next half of the rest, and so on. */
+/**
+ * Number of connections that signed-in users may open beyond the memory budget. The first user can take half of them,
+ * the next user half of the rest, and so on.
+ */
 const RESERVED_CONNECTIONS = 64;
-/** A sealed connection takes as much as this many visitors. */
+/**
+ * Number of visitors to evict for one user's connection. A sealed connection uses as much memory as this many visitors.
+ */
 const VISITORS_PER_USER = 2;
 const EVICTED = 'the connection was closed to make room for others, because its publication has the most connections';
 
 /**
- * Decides who still gets a connection when a resource has run out. Until then anyone may use all of it. Signed-in users
- * have a reserve and are never evicted, and the publication with the most visitors makes room for those who have fewer.
+ * Decides who still gets a connection when a resource has run out. Until then, anyone may use the whole resource.
+ * Signed-in users have a reserve and are never evicted. Visitors of the busiest publication are evicted to make room
+ * for principals that have fewer connections.
  */
 export class FairShares {
   readonly #holders = new Map<string, Holder>();
@@ -69,7 +78,10 @@ export class FairShares {
     return this.take(principal, '', () => (this.#reserved -= 1));
   }
 
-  /** Closes visitors of the publication that has the most, if it then still has more. Returns whether it did. */
+  /**
+   * Closes visitors of the busiest publication, provided that it is left with more connections than `principal` has.
+   * Returns whether any were closed.
+   */
   evictFor(principal: Principal, group?: string): boolean {
     const evict = this.planEviction(principal, group);
     evict?.();

@@ -366,7 +366,7 @@ export class Lane implements DialTransport {
     if (this.#unread === undefined) this.#stream.resume();
   }
 
-  /** Handles one read. Only bytes that are all payload of one frame are passed on without a copy. */
+  /** Handles one read. It avoids a copy only if the read consists entirely of payload from a single frame. */
   #readBorrowed(bytes: Buffer): void {
     this.#hasReceived = true;
     if (this.#isClosed) return;
@@ -403,7 +403,10 @@ export class Lane implements DialTransport {
     }
   }
 
-  /** Early data is read while the dial is pending, so that it can be forwarded and a close behind it is noticed. */
+  /**
+   * Whether the next frame is early data. Such a frame is read while the dial is still pending, so that it can be
+   * forwarded and a close that follows it is noticed.
+   */
   #isAtEarlyData(bytes: Buffer, at: number): boolean {
     if (this.#earlyData !== 'expected') return false;
     return this.#messageLeft > 0 || (bytes[at] === MESSAGE && bytes[at + HEADER_BYTES] === EARLY_DATA_TAG);

@@ -1,6 +1,6 @@
 /**
- * The memory budget of this process. It adds up estimates instead of reading the resident size, which stays high after a
- * load although the memory is free for the next one.
+ * The memory budget of this process. It adds up estimates instead of reading the resident size, which stays high after
+ * a burst of traffic although the memory can be reused.
  */
 import { detectMemoryLimit } from './memory-limit.ts';
 
@@ -20,28 +20,38 @@ export function setMemoryLimit(mebibytes: number | undefined): void {
   if (mebibytes !== undefined) limitBytes = mebibytes * MIB;
 }
 
-/** Leaves memory to another process under the same limit, but at most a quarter. */
+/** Sets memory aside for another process that shares this process's limit, up to a quarter of that limit. */
 export function setMemoryAside(mebibytes: number): void {
   setAsideBytes = Math.min(mebibytes * MIB, limitBytes / 4);
 }
 
-/** A quarter of the memory is left for garbage, the kernel's sockets, the growth of open connections and the reserve. */
+/**
+ * A quarter of the memory is left for garbage, the kernel's sockets, the growth of open connections and the reserve for
+ * signed-in users.
+ */
 export function memoryBudgetBytes(memoryBytes = availableMemoryBytes()): number {
   return Math.max(16 * MIB, 0.75 * memoryBytes - IDLE_PROCESS_BYTES);
 }
 
 /**
- * Bytes that each object takes without buffered payload. A connection includes 96 KiB by which TLS buffers grow when it
- * transfers, as all may do at once. A pending dial counts as the sealed connection it may become.
+ * Estimated size of each object in bytes, without buffered payload. A connection includes the 96 KiB by which TLS
+ * buffers grow during a transfer, because all connections may transfer at once. A pending dial is counted as a sealed
+ * connection, which it may become.
  */
 export const MEMORY_COST = { connection: 163_840, lane: 98_304, tunnel: 131_072, dial: 360_448 } as const;
-/** Replaces the cost of a connection while an anonymous visitor has transferred little, as most never do. */
+/**
+ * Used instead of `MEMORY_COST.connection` until an anonymous visitor transfers bulk data, which most visitors never
+ * do.
+ */
 export const QUIET_VISITOR_BYTES = 98_304;
 
-/** Tunnels leave the rest of the budget to connections. */
+/** The largest share of the budget that tunnels may use. The rest is left for connections. */
 const TUNNEL_SHARE = 0.9;
 
-/** Tunnels do not grow as connections do, so they need no headroom, and memory that is set aside does not reduce them. */
+/**
+ * Whether one more tunnel fits. Tunnels do not grow as connections do, so they need no headroom, and this check ignores
+ * the memory that is set aside for another process.
+ */
 export function hasMemoryForTunnel(openTunnels: number): boolean {
   return openTunnels * MEMORY_COST.tunnel < TUNNEL_SHARE * memoryBudgetBytes(limitBytes);
 }
@@ -63,7 +73,7 @@ export function chargeMemoryDuring<Result>(bytes: number, work: Promise<Result>)
   return work.finally(() => chargeMemory(-bytes));
 }
 
-/** An amount that changes. Its owner must set it to zero in the end. */
+/** An adjustable charge against the budget. Its owner must set it to zero when done. */
 export class MemoryCharge {
   #bytes = 0;
 

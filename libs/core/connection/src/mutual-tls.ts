@@ -64,7 +64,7 @@ export async function openMutualTls(options: MutualTlsOptions, protocol: string)
   return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket), certificate, true) };
 }
 
-/** Starts a handshake, and saves its session if it is a full one. Resuming therefore never extends a session's life. */
+/** Starts a handshake. Only a full handshake saves its session, so resuming never extends a session's life. */
 function startClientHandshake(
   tcp: Socket,
   {

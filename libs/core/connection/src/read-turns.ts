@@ -1,6 +1,6 @@
 /**
  * Limits how many visitors read bulk data in one iteration of the event loop. A handshake needs many iterations, so it
- * would time out if each of them emptied the sockets of a whole crowd.
+ * would time out if every iteration read from the sockets of all visitors.
  */
 const READERS_PER_ITERATION = 16;
 

@@ -35,7 +35,10 @@ export function reclaimWhenQuiet(): void {
   }, SAMPLE_INTERVAL_MS).unref();
 }
 
-/** An ordinary collection keeps empty pages in a pool, which V8's heap statistics do not show. */
+/**
+ * Forces a collection that also releases empty pages. An ordinary collection keeps empty pages in a pool, which V8's
+ * heap statistics do not show.
+ */
 function shrinkHeap(): void {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('globalThis.gc') as NodeJS.GCFunction | undefined;

@@ -27,7 +27,7 @@ export function grantToWire({
   const names = (wanted: Privilege['kind']): string[] =>
     privileges.flatMap(({ kind, name }) => (kind === wanted ? (name ?? []) : [])).slice(0, MAX_NAMES);
   const aliases = host.allowsSshForwards && requester.proxy !== undefined ? request.aliases : [];
-  // Addresses are last in the list, and matter most.
+  // Keep the end of the list, because the addresses are there and they matter most.
   const distinct = [...new Map(aliases.map((alias) => [`${alias.node}:${alias.port}`, alias])).values()].slice(
     -MAX_ALIASES,
   );
@@ -68,7 +68,9 @@ export function grantToWire({
   };
 }
 
-/** Returns the grant for the other end of its lane, which is the user if the lane is sealed. */
+/**
+ * Removes the names of the host's other nodes if the lane is sealed, because the grant then goes straight to the user.
+ */
 export function hideHostNodes(grant: carry.Grant, { request }: IssuedGrant): carry.Grant {
   return request.isSealed ? { ...grant, hostNodes: undefined } : grant;
 }

@@ -13,7 +13,7 @@ export interface NodeProtocol {
   open(dial: GrantedDial): Promise<OpenedNode | NodeDialFailure>;
 }
 
-/** Pass it to `connectNode` to reach the address that the grant covers. */
+/** A dial that the agent has authorized. Pass it to `connectNode` to reach the address that the grant covers. */
 export interface GrantedDial extends DialRequest, NodeConnectOptions {
   /** The ID under which the connection's grant is held. */
   readonly id: string;

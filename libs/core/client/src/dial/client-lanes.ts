@@ -18,7 +18,10 @@ import { ShortestPaths } from './shortest-paths.ts';
  * route to the root proxy that failed.
  */
 const SILENT_MS = 200;
-/** The same wait if no root proxy has gone silent lately. After a restart, all clients' handshakes are slow. */
+/**
+ * Replaces `SILENT_MS` if no root proxy has missed its heartbeats lately. It is longer because a root proxy that has
+ * just restarted is slow to complete the handshakes of all its clients.
+ */
 const BUSY_SILENT_MS = 1_000;
 const MAX_SILENT_MS = 2_000;
 const FROZEN_MEMORY_MS = 60_000;
@@ -30,7 +33,7 @@ const MAX_MISSED_HEARTBEATS = 2;
 interface LaneEntry {
   readonly proxy: string;
   readonly address: string;
-  /** The address again if it was chosen as a shortest path, and otherwise undefined. */
+  /** Equals `address` if that was chosen as the shortest path to a site, and is otherwise undefined. */
   readonly path: string | undefined;
 }
 
@@ -65,7 +68,7 @@ export class ClientLanes {
       // Each address is tried again, because the load balancer may pick an unresponsive root proxy more than once.
       dialOptions: (control, grantMs) => ({
         ...this.#dialOptions(this.#entries.get(control)?.address, [...rootProxies(config), ...rootProxies(config)]),
-        // The handshake takes the path of the grant, and a few more round trips.
+        // The handshake travels the same path as the request that granted the lane, but needs a few more round trips.
         silentMs: Math.min(TICKET_TTL_MS / 2, Math.max(BUSY_SILENT_MS, 4 * grantMs)),
       }),
       release: (lane) => this.put(lane),
@@ -158,7 +161,10 @@ export class ClientLanes {
     };
   }
 
-  /** If handshakes are slow because the root proxies are busy, a second one in parallel would only add to the load. */
+  /**
+   * Returns how long a resume waits for a handshake before it starts a second one. The wait grows when handshakes are
+   * slow, because a second handshake would only add to the load of a busy root proxy.
+   */
   #resumeSilentMs(): number {
     const mayBeFrozen = performance.now() - this.#silenceSeenAt < FROZEN_MEMORY_MS;
     return Math.min(MAX_SILENT_MS, Math.max(mayBeFrozen ? SILENT_MS : BUSY_SILENT_MS, 2 * this.#latestOpenMs));

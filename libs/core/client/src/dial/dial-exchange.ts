@@ -36,8 +36,8 @@ export interface Exchange {
 /**
  * Sends the `open` message of a dial and waits for the answer.
  *
- * @param token The agent's token, without which no early data is sent, because a root proxy could read it on an
- *   unsealed lane. SSH's identification string needs none.
+ * @param token The agent's early data token. It is given only on a sealed lane, where root proxies cannot read the
+ *   data. Without a token, only SSH's identification string is sent early.
  */
 export async function sendOpen(
   lane: Lane,

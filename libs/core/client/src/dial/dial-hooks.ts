@@ -1,4 +1,4 @@
-/** Where a feature takes part in the connections that a Dialler opens. */
+/** The hooks through which a feature takes part in the connections that a Dialler opens. */
 import type { Duplex } from 'node:stream';
 import type { Target } from '@xylem/base';
 import type { Endpoint } from '@xylem/connection';
@@ -9,14 +9,20 @@ export interface FailedDial {
   readonly target: Target;
   readonly error: unknown;
   readonly socket: Duplex;
-  /** A proxy's reply of success, without which the program would not start its own protocol. */
+  /** The local proxy's success reply, which the program must receive before it starts to speak its own protocol. */
   readonly preamble?: Buffer | string;
 }
 
 export interface DialHooks {
-  /** Returns the endpoint for a local program's socket, if the grant is for a protocol that needs more than its bytes. */
+  /**
+   * Returns the endpoint for a local program's socket, if the grant is for a protocol that needs more than plain
+   * forwarding.
+   */
   readonly wrapClient?: (socket: Duplex, grant: carry.Grant | undefined) => Endpoint | undefined;
-  /** Takes the socket over and tells the program why its dial failed. Otherwise leaves it alone and returns false. */
+  /**
+   * Either takes over the socket and tells the program why its dial failed, or leaves the socket alone and returns
+   * false.
+   */
   readonly refuseClient?: (identityDir: string, failed: FailedDial) => boolean;
   /** Drops what is cached for a target to which the user's approved access has ended. */
   readonly onAccessEnded?: (identityDir: string, target: Target) => void;

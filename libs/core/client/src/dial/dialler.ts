@@ -81,7 +81,10 @@ export interface DiallerOptions {
   readonly mustSeal?: boolean;
   /** Whether the user waits at this terminal, and can be asked for a second factor there. Defaults to `dialsOnce`. */
   readonly isWatched?: boolean;
-  /** Replaces the prompt for a second factor. Unless it dials once, the caller then warns before the login expires. */
+  /**
+   * Replaces the prompt for a second factor. Unless `dialsOnce` is set, the caller must then also warn before the login
+   * expires.
+   */
   readonly factorPrompt?: Pick<DialFactorPrompt, 'renew'>;
   readonly hooks?: readonly DialHooks[];
   /** Lanes that outlive this Dialler. By default it opens its own. */
@@ -100,7 +103,7 @@ export class Dialler {
   readonly #lanes: ClientLanes;
   readonly #ownsLanes: boolean;
   readonly #requests: DialRequests;
-  /** A command with one connection may share its terminal with a full-screen program. */
+  /** Prints nothing if `dialsOnce` is set, because such a command may share its terminal with a full-screen program. */
   readonly #outages = new OutageNotices((text) => void (this.#dialsOnce || this.#note(text)));
   readonly #dialsOnce: boolean;
   readonly #hooks: readonly DialHooks[];
@@ -194,7 +197,7 @@ export class Dialler {
         if (error instanceof MfaDeniedError && !hasPrompted) {
           hasPrompted = true;
           const isRenewed = await this.#factorPrompt.renew(target, error.proof);
-          // The factor may have come with a new login.
+          // The user may have presented the second factor by logging in again.
           this.reloadLogin();
           if (isRenewed) continue;
         }
@@ -250,7 +253,8 @@ export class Dialler {
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
     const message = `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`;
     if (isDeniedFor(answer, 'approval-required')) {
-      // Only this list says whether a node on request is a database, whose client can be told the cause.
+      // Refresh the node list. For a node that needs an access request, only that list shows whether it is a database,
+      // whose client can be told the cause in its own protocol.
       if (!this.#dialsOnce) await fetchNodes(this.#config, target.leaf).catch(() => undefined);
       throw new ApprovalDeniedError(STATUS.denied, message);
     }

@@ -1,7 +1,7 @@
 import { RESUME_TIMEOUT_MS } from '@xylem/connection';
 import type { ResumePath } from '@xylem/connection';
 
-/** A restart or a failover is over by then, and needs no message. */
+/** Outages shorter than this, such as a restart or a failover, are not reported. */
 const QUIET_MS = 10_000;
 
 /** Says why connections hang while they have no route, because programs such as psql just wait. */

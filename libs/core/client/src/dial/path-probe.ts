@@ -11,7 +11,7 @@ import { proxyTo, rootProxies } from '../cluster/root-proxy-client.ts';
 
 const MAX_PROBED = 8;
 const PROBE_TIMEOUT_MS = 3_000;
-/** The fastest of these calls counts, because the first one shares the CPU with the other handshakes. */
+/** Number of calls per measurement. The fastest call counts, because the first shares the CPU with other handshakes. */
 const SAMPLES = 3;
 /** A smaller gain does not justify bypassing the load balancer. */
 const MIN_GAIN_MS = 10;
@@ -51,7 +51,7 @@ export async function findShortestPath(
 export function selectPath(usual: PathProbe | undefined, others: readonly PathProbe[]): string | undefined {
   const holders = [...(usual === undefined ? [] : [usual]), ...others].filter(({ hasTunnel }) => hasTunnel);
   const isMeasured = holders.every(({ tunnelRoundTripMs }) => tunnelRoundTripMs !== undefined);
-  // A load balancer that has picked a holder by chance may not do so again.
+  // A load balancer may have picked a root proxy with the site's tunnel by chance, and pick another next time.
   const isReliable = usual?.isOnAll === true || usual?.holders.includes(usual.address) === true;
   const handicapMs = isReliable ? -MIN_GAIN_MS : MIN_GAIN_MS;
   const lengthOf = (probe: PathProbe): number =>

@@ -79,7 +79,10 @@ export class SharedLanePools {
   }
 }
 
-/** The certificate is read for every connection, so that a logout or another user's login takes effect at once. */
+/**
+ * Returns the key of a login's lane pool. The certificate is read for every connection, so that a logout or another
+ * user's login takes effect at once.
+ */
 function describeLogin(config: ClientConfig): string {
   const certificate = readForeignFile(identityFiles(config.identityDir).cert);
   return JSON.stringify([resolve(config.identityDir), describeSettings(config), config.timeoutMs, certificate]);

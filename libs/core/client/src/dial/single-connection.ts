@@ -39,7 +39,7 @@ export async function connectTo(
     );
   const dialler = new Dialler(config, note, { ...options, dialsOnce: true });
   try {
-    // The connection reports a socket that has failed in the meantime.
+    // Ignore socket errors during the dial. The connection reports the failed socket once it starts.
     socket.on('error', () => undefined);
     const earlyData = onHostKey && peekEarlyData(socket, isSshIdentification);
     const dialled = await dialler.dial(target, { onHostKey, sshLogin, earlyData });
