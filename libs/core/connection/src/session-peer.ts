@@ -25,7 +25,7 @@ export interface StreamPeer {
   onEnding(listener: (detail: string) => void): () => void;
 }
 
-/** A message for a rejected peer, and a code for its program. */
+/** Why a peer is rejected: a message for people, and a reason code for programs. */
 export interface PeerRefusal {
   readonly detail: string;
   readonly reason?: string;

@@ -8,8 +8,8 @@ import { memoryBudgetUsed } from './memory-budget.ts';
 /** Size of the shared buffer. Two reads fill the largest pooled buffer, and one fits into the next smaller. */
 const maxReadBytes = (): number => (maxPooledBytes() - HEADROOM_BYTES) / 2;
 /**
- * Backpressure acts only after a read, so one read of every socket must fit in memory. Sockets that open beyond this
- * share of the memory budget therefore read less at a time.
+ * Backpressure acts only after a read, so one read of every socket must fit in memory. Sockets that open while more
+ * than this share of the memory budget is in use therefore read less at a time.
  */
 const LARGE_READS_SHARE = 0.05;
 const SMALL_READ_BYTES = 32_768 - HEADROOM_BYTES;

@@ -9,7 +9,10 @@ export function finishesWithWrittenBytes(stream: Duplex): boolean {
   return stream instanceof Socket || stream instanceof WebSocketStream;
 }
 
-/** Returns the size of a stream's write queue, if it is so long that 'drain' or 'close' will report its end. */
+/**
+ * Returns the size of a stream's write queue if the stream is waiting to drain, and otherwise 0. No event would report
+ * that a shorter queue has emptied.
+ */
 export function backlogBytes(stream: Duplex): number {
   return stream.writableNeedDrain ? stream.writableLength : 0;
 }

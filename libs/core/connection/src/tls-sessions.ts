@@ -70,7 +70,10 @@ export interface TlsClientSession {
   readonly period: VerifiedPeriod;
   /** When a hybrid key exchange last showed that the server can resume the session. */
   acceptedAt?: number | undefined;
-  /** Final, because a load balancer may keep alternating between the server that accepts it and one that does not. */
+  /**
+   * Set once a server has declined the session. It is never cleared, because a load balancer may keep alternating
+   * between a server that accepts the session and one that does not.
+   */
   wasDeclined?: true;
 }
 

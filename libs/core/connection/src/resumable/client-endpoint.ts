@@ -16,7 +16,8 @@ export class ResumableClientEndpoint extends ResumableEndpoint implements Detach
     if (recovered !== undefined) buffer.takeAttempt(recovered.attempt);
     super(lane, { detached: (detail) => scheduler.add(this, detail), active: () => scheduler.wake(this) }, buffer);
     this.path = path;
-    // After a handover, the agent counts early data as received. Only a resume that follows its reading here can skip it.
+    // After a handover, the agent counts early data as received, so this endpoint must skip those bytes. It can skip
+    // them only in a resume, after it has read them from its socket, so force another resume.
     if ((recovered?.receivedBytes ?? 0) > 0)
       lane.reset('tunnel-lost', 'the connection is being resumed on another lane');
   }

@@ -24,7 +24,8 @@ export type EarlyDataSource = (listener: (bytes: Buffer) => void) => () => void;
 /**
  * Reads the first bytes of a paused socket, and leaves them in place for its next reader.
  *
- * @param isAllowed Withholds bytes that a check of the connection would block.
+ * @param isAllowed Returns false for bytes that must not be sent early, because a check on the connection would block
+ *   them.
  */
 export function peekEarlyData(socket: Duplex, isAllowed: (bytes: Buffer) => boolean = () => true): EarlyDataSource {
   return (listener) => {
@@ -60,7 +61,8 @@ export type DialRecovery<Connected> =
   | { readonly kind: 'unknown'; readonly detail: string };
 
 /**
- * Asks the agent to resume the connection of such a dial, until it answers or the time is up.
+ * Asks the agent to resume a connection whose dial lost its route after sending early data. Retries until the agent
+ * answers or the time is up.
  *
  * @param token The token that was sent with the early data.
  */

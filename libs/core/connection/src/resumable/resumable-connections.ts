@@ -98,7 +98,10 @@ export class ResumableConnections {
     return this.#add(id, owner, lane).side;
   }
 
-  /** Stops using all lanes, for a process whose exit will close them far more quickly than it could itself. */
+  /**
+   * Stops using all lanes without closing them. The process is about to exit, which is much faster than closing each
+   * lane.
+   */
   abandonLanes(): Endpoint[] {
     return [...this.#all.values()].flatMap(({ side }) => side.abandonLane() ?? []);
   }

@@ -6,9 +6,15 @@ import type { DetachedConnection, ResumeFailure } from './resume-path.ts';
 
 /** Up to this many idle connections simply resume, which is quicker than waiting for a standby channel first. */
 const MAX_IDLE_WITHOUT_STANDBY = 16;
-/** With more connections than this, the last in the queue might outwait the agent, even if none is idle. */
+/**
+ * With more connections than this, a standby channel is opened even if none is idle, because the agent might give up on
+ * the last connections in the queue before their turn.
+ */
 const MAX_QUEUED_WITHOUT_STANDBY = 256;
-/** A connection that was reset counts against no quota, so the agent is told only if that is possible soon. */
+/**
+ * How long to keep trying to tell the agent of a reset. It is short because no quota limits the number of reset
+ * connections.
+ */
 const RESET_NOTICE_MS = 3_000;
 
 interface Member {
@@ -61,7 +67,10 @@ export class ResumeGroup {
     return true;
   }
 
-  /** Returns an attempt that data is waiting for. The standby channel comes first, as only it reveals the node's data. */
+  /**
+   * Returns the next attempt for a connection that has data. Opening the standby channel comes first, because only that
+   * channel reveals which connections have data at the node's end.
+   */
   nextUrgent(): ResumeAttempt | undefined {
     const [member] = this.#busy.size > 0 ? this.#busy : this.#idle;
     if (member === undefined) return undefined;
@@ -80,7 +89,10 @@ export class ResumeGroup {
     return this.#standby === 'open' ? this.#nextIdle() : undefined;
   }
 
-  /** Resets the connections that have needed a lane for too long since `succeededAt`. Queueing alone never does that. */
+  /**
+   * Resets the connections that have needed a lane for too long since `succeededAt`. Time in the queue does not count
+   * while other attempts succeed.
+   */
   expire(succeededAt: Instant, { detail }: ResumeFailure): void {
     const now = this.#clock.now();
     for (const member of [...this.#busy, ...(this.#standby === 'open' ? [] : this.#idle)]) {
@@ -164,7 +176,7 @@ export class ResumeGroup {
     this.#changed();
   }
 
-  /** A reset of the channel means what it would on each connection's own lane. */
+  /** A reset of the standby channel affects each of its connections as a reset of that connection's own lane would. */
   #standbyClosed(reason: ResetReason | undefined, detail: string): void {
     const wasOpen = this.#standby === 'open';
     this.#channel = undefined;

@@ -19,7 +19,7 @@ export type ResumeFailure =
       readonly kind: 'over';
       readonly reason: ResetReason;
       readonly detail: string;
-      /** Set if a new login would help. An idle connection on standby then stays, as it would on a lane. */
+      /** Set if a new login would help. An idle connection on standby then stays open, as it would if it had a lane. */
       readonly needsLogin?: boolean;
       /** The agent's promise that the node received no early data with any of these space-separated tokens. */
       readonly earlyDataToken?: string;

@@ -5,7 +5,10 @@ import type { ResumeAttempt } from './resume-group.ts';
 import { ResumePacer } from './resume-pacer.ts';
 import type { DetachedConnection } from './resume-path.ts';
 
-/** Minimum pause before an idle connection on standby resumes. It also waits four times as long as the last attempt took. */
+/**
+ * Minimum pause before the next idle connection on standby resumes. The pause is also at least `STANDBY_PAUSE_FACTOR`
+ * times the duration of the last attempt.
+ */
 const STANDBY_PAUSE_MS = 100;
 const STANDBY_PAUSE_FACTOR = 4;
 /** The same pause after a failed attempt. */

@@ -1,6 +1,9 @@
 /** The smallest window. It keeps a short link busy while the receiver delays its acknowledgement. */
 const MIN_WINDOW_BYTES = 2 * 1_048_576;
-/** The window as a multiple of the bandwidth-delay product. The margin lets a window that limits the rate grow. */
+/**
+ * The window as a multiple of the bandwidth-delay product. The margin lets the window grow when the window itself is
+ * what limits the rate.
+ */
 const GAIN = 3;
 
 /**

@@ -7,8 +7,9 @@ import type { Endpoint, EndpointListener } from '../endpoint.ts';
 import type { ResetReason } from '../outcome.ts';
 
 /**
- * Resuming this connection opens a standby channel. It cannot be a nonce, which has 16 bytes. The user's signature covers
- * it, root proxies of any release forward it, and an older agent refuses it like any unknown connection.
+ * The reserved connection ID that a client resumes in order to open a standby channel. It cannot collide with a nonce,
+ * which has 16 bytes. Because the request is an ordinary resume, the user's signature covers it, root proxies of any
+ * release forward it, and an older agent refuses it as an unknown connection.
  */
 export const STANDBY_CONNECTION: Buffer = Buffer.from('standby');
 
