@@ -147,13 +147,13 @@ const keys = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      'delegated logins per user that have not expired, including revoked ones; default: only valid ones are limited',
+      'maximum number of unexpired delegated logins per user, including revoked ones; by default, revoked logins count towards no limit',
     ),
   stopAfterRollback: z
     .boolean()
     .optional()
     .describe(
-      'refuse logins and changes after any rollback of the store until it is accepted; default: only if etcd repeats revisions',
+      'refuse logins and changes after any rollback of the store until you run xylem restore --accept-rollback; by default, they are refused only if the rollback makes etcd reuse revision numbers',
     ),
   authority: z
     .strictObject({
@@ -167,11 +167,11 @@ const keys = z.strictObject({
         .describe('lifetime of agent, root proxy and registry certificates; they are renewed halfway through'),
       userTtlMs: durationMs({ min: MINUTE_MS, max: 30 * 24 * HOUR_MS })
         .default(12 * HOUR_MS)
-        .describe('lifetime of user certificates; users must log in again after it'),
+        .describe('lifetime of user certificates; users must log in again when theirs expires'),
       absenceMs: durationMs({ min: 0, max: 365 * 24 * HOUR_MS })
         .default(30 * 24 * HOUR_MS)
         .describe(
-          'grace period during which a service can still renew an expired certificate, unless its identity was revoked; after it, an administrator must approve',
+          'grace period during which a service can still renew an expired certificate, unless its identity was revoked; after this period, an administrator must approve the renewal',
         ),
     })
     .prefault({}),

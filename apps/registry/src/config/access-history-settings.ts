@@ -16,7 +16,9 @@ export const accessHistoryKeys = z
       .min(64 * 1_024)
       .max(3 * MAX_HISTORY_BYTES)
       .default(MAX_HISTORY_BYTES)
-      .describe('space that the history may take in the store; beyond it, the oldest part is deleted early'),
+      .describe(
+        'maximum size of the access history in the store; above this size, the oldest entries are deleted before their retention ends',
+      ),
   })
   .describe('History of the policy, users, labels, nodes and approved requests, for access reports');
 

@@ -23,7 +23,7 @@ const webhook = z
     format: z
       .enum(WEBHOOK_FORMATS)
       .optional()
-      .describe('payload format; default: slack, which also has the fields for your own receiver'),
+      .describe('payload format; default: slack, whose payload also has the fields that a custom receiver needs'),
     webUrl,
   })
   .describe('Webhook that announces access requests, decisions and expiries');
@@ -37,6 +37,6 @@ export type AccessWebhookSettings = z.output<typeof webhook>;
 export const notificationKeys = z.strictObject({
   intervalMs: durationMs({ min: 100, max: 3_600_000 })
     .optional()
-    .describe('time between checks for problems, to which all delays of notifications are proportional; default: 30 s'),
+    .describe('time between checks for problems; all notification delays scale with this value; default: 30 s'),
   webUrl,
 });

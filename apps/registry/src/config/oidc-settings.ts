@@ -56,7 +56,7 @@ const keys = z.strictObject({
   webClientId: clientId
     .optional()
     .describe(
-      'separate client for the web UI, so that a root proxy cannot obtain CLI logins; the secret, key and redirectUrl then apply only to it',
+      'separate client for the web UI, so that a root proxy cannot obtain CLI logins; the secret, key and redirectUrl then apply only to the web UI client',
     ),
   caFile: readableFile().optional().describe('PEM file with additional CA certificates to trust for the provider'),
   userClaim: claimName.default('email').describe('claim that contains the user name, or a path into nested claims'),

@@ -69,7 +69,9 @@ const schema = z.strictObject({
   learnAddresses: z
     .boolean()
     .default(true)
-    .describe('learn the other addresses of the deployment, and use them if it leaves root or root fails'),
+    .describe(
+      'learn the other addresses of the deployment, and use them if the address in root fails or the deployment moves away from that address',
+    ),
   metered: z
     .boolean()
     .default(false)
@@ -102,7 +104,9 @@ const schema = z.strictObject({
       signersFile: z
         .string()
         .min(1)
-        .describe("SSH keys in OpenSSH's allowed_signers format; logins and upgrades need the signature of one"),
+        .describe(
+          "SSH keys in OpenSSH's allowed_signers format; logins and upgrades must be signed by one of these keys",
+        ),
       revokedKeysFile: z.string().min(1).optional().describe('public keys whose signatures are refused, one per line'),
       touchRequired: z
         .boolean()

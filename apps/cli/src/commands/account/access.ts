@@ -96,7 +96,7 @@ function addRequestCommands(group: Command, terminal: Terminal): void {
   const request = addClientCommand(
     group,
     'request [node.site[:port]...]',
-    'request nodes, labels or a rule, and wait for the decision; exits with 77 if denied',
+    'request access by node, label or rule, and wait for the decision; exits with 77 if denied',
   )
     .requiredOption('--for <duration>', 'how long you need access after approval, such as 30m or 2h')
     .requiredOption('--reason <text>', 'why you need access; shown to approvers and audited')
@@ -105,7 +105,10 @@ function addRequestCommands(group: Command, terminal: Terminal): void {
       'request the nodes with this label, such as env=prod (repeatable; all must match)',
       append,
     )
-    .option('--rule <name>', 'request all that this rule covers; with nodes or --label, use this rule for them');
+    .option(
+      '--rule <name>',
+      'request everything that this rule covers; with nodes or --label, request only those nodes under this rule',
+    );
   withWaitOptions(request).action(async (typed: string[], flags: RequestFlags, self: Command) => {
     const { for: duration, reason, rule } = flags;
     const targets = flags.label === undefined ? await completeTargets(self, typed) : typed;

@@ -46,7 +46,7 @@ interface DelegateFlags extends JsonFlag {
 const WATCHDOG_COMMAND = 'delegate-watchdog';
 
 const EXAMPLES = `
-A program under your own account can also read your full login. Run one that you do not trust as another account or in a container.
+A program under your own account can also read your full login. Run an untrusted program under another account or in a container.
 
 Examples:
   xylem delegate orders.berlin --role reader --for 1h --out ./login
@@ -54,17 +54,24 @@ Examples:
 
 /** Registers `xylem delegate`. */
 export function addDelegateCommand(program: Command, terminal: Terminal): void {
-  const command = addClientCommand(program, 'delegate', 'give a program a short login for part of your access')
+  const command = addClientCommand(program, 'delegate', 'give a program a short-lived login for part of your access')
     .usage('[options] <[account@]node.site[:port]...> [-- command...]')
     .argument('<target...>')
     .option(
       '--role <name>',
-      'a database role or Kubernetes group (repeatable; default: those that you have now)',
+      'limit the delegated login to this database role or Kubernetes group (repeatable; default: all that you have now)',
       append,
     )
-    .option('--database <name>', 'a database on the node (repeatable; default: all of yours)', append)
-    .option('--for <duration>', 'how long it lasts, at most as long as your own login', '1h')
-    .option('--name <name>', "its name in the audit log and in recordings (default: the command's, or script)")
+    .option(
+      '--database <name>',
+      'limit the delegated login to this database on the node (repeatable; default: every database in which you have its roles)',
+      append,
+    )
+    .option('--for <duration>', 'lifetime of the delegated login, which cannot outlast your own login', '1h')
+    .option(
+      '--name <name>',
+      "name of the delegated login in the audit log and in recordings (default: the name of the command, or 'script')",
+    )
     .option('--out <directory>', 'a new or empty directory for the login (default: a temporary one)')
     .option(...JSON_OPTION)
     .helpCommand(false)

@@ -281,7 +281,7 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
     .option('--code-file <file>', CODE_FILE_HELP)
     .option(
       '--sign-with <file>',
-      'sign this and later logins for locked nodes with an SSH key, its .pub file or its certificate',
+      'sign this and later logins with an SSH key, to reach locked nodes; give the key, its .pub file or its certificate',
     )
     .addOption(new Option('--no-sign', 'stop signing logins').conflicts('signWith'))
     .addOption(

@@ -44,7 +44,9 @@ export function addProfilesCommand(program: Command, terminal: Terminal): void {
     });
   profiles
     .command('use <profile>')
-    .description('make a profile the current one; saved kubectl contexts and SSH configuration keep their own')
+    .description(
+      'make a profile the current one; saved kubectl contexts and SSH configuration keep using the profile that they were created for',
+    )
     .action((name: string) => useProfile(requireProfile(name), terminal));
   profiles
     .command('rm <profile>')

@@ -54,11 +54,17 @@ export function addAccessReportCommand(group: Command, terminal: Terminal): void
     .option('--user <name>', 'only this user or service account')
     .option('--at <time>', 'a past day, such as 2026-03-01 or yesterday, or a moment, such as "2026-03-01 14:30"')
     .option('--since <time>', 'the start of a past period, such as 90d or 2026-01-01')
-    .option('--until <time>', 'the end of that period, which is not part of it (default: now)')
-    .option('--all', `list every user and node, instead of ${LISTED} for each rule; JSON and CSV always do`)
+    .option('--until <time>', 'the end of the --since period, exclusive (default: now)')
+    .option(
+      '--all',
+      `list every user and node, instead of ${LISTED} for each rule; JSON and CSV output is always complete`,
+    )
     .option(...JSON_OPTION)
     .addOption(new Option('--csv', 'print as CSV that is safe to open in a spreadsheet').conflicts('json'))
-    .option('--summary', 'with --csv, print one line for each rule and user, instead of one for each node as well')
+    .option(
+      '--summary',
+      'with --csv, print one line for each rule and user, instead of one for each rule, user and node',
+    )
     .addHelpText('after', EXAMPLES)
     .action((flags: ReportFlags, self: Command) => printReport(terminal, self, flags));
 }

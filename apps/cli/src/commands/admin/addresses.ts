@@ -25,7 +25,7 @@ import type { AddressUsage } from '../../admin/address-usage.ts';
 export function addAddressesCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'addresses', 'manage the addresses at which machines look for the server');
   withAdminOptions(group.command('ls'))
-    .description('list the addresses, and the machines that have not followed a move')
+    .description('list the addresses, and the machines that still use an old address')
     .option(...JSON_OPTION)
     .action(({ json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async (registry) => formatUsage(await fetchAddressUsage(registry), json)),

@@ -39,7 +39,7 @@ export function addApiCommand(program: Command, terminal: Terminal): void {
     .option('-f, --raw-field <name=value>', 'send a string; name[]=value adds to a list (repeatable)', append)
     .option(
       '-F, --field <name=value>',
-      'like -f, but reads true, false and whole numbers as such, and @FILE as its text',
+      'like -f, but sends true, false and integers as JSON values, and @FILE as the contents of that file',
       append,
     )
     .option('--input <file>', 'send this file as the body; - reads standard input')

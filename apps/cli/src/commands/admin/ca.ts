@@ -175,7 +175,9 @@ export function addCaCommand(program: Command, terminal: Terminal): void {
       await printFromRegistry(terminal, self, (registry) => rotateAuthority(registry, 'back', options.force === true));
     });
   withAdminOptions(ca.command('distrust <root>'))
-    .description('declare the key of an old root compromised, by its fingerprint in "ca status"; cannot be undone')
+    .description(
+      'declare that the key of an old root CA is compromised; give the fingerprint shown in "ca status"; cannot be undone',
+    )
     .option('--force', 'proceed even if identities will lose access')
     .action(async (root: string, options: { force?: boolean }, self: Command) => {
       await printFromRegistry(terminal, self, (registry) => distrustAuthority(registry, root, options.force === true));

@@ -142,7 +142,7 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
   const devices = addCommandGroup(
     program,
     'devices',
-    'list and approve devices that join with a fleet token or return',
+    'list and approve devices that join with a fleet token or return after a long absence',
   );
   withAdminOptions(devices.command('ls'))
     .description('list the devices that have presented a fleet token, or that return after a long absence')
@@ -153,7 +153,9 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
     });
   addDecisionCommands(devices, terminal);
   withAdminOptions(devices.command('rm <device...>'))
-    .description('remove devices that have not joined, or were revoked, from the list; one that still waits asks again')
+    .description(
+      'remove devices that have not joined, or were revoked, from the list; a device that is still waiting will ask again and reappear',
+    )
     .option(...JSON_OPTION)
     .action(async (ids: readonly string[], _: unknown, self: Command) => {
       await decide(ids, admin.DeviceDecision.DEVICE_DECISION_REMOVE, self, terminal);
@@ -165,7 +167,7 @@ export function addDecisionCommands(parent: Command, terminal: Terminal): void {
   withAdminOptions(parent.command('approve [device...]'))
     .description('let waiting devices join; give each ID, or a unique prefix of at least 4 characters')
     .option('--all', 'approve every new device that is waiting, except re-flashed ones')
-    .option('--returning', 'with --all, approve the machines that return after a long absence instead')
+    .option('--returning', 'with --all, approve the machines that return after a long absence instead of new devices')
     .option('--yes', 'with --all, do not ask for confirmation')
     .option('--replace', 'give the device the site that it asked for, and revoke the machine that has that site')
     .option(...JSON_OPTION)

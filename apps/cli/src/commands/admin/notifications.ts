@@ -24,7 +24,7 @@ export function addNotificationsCommand(program: Command, terminal: Terminal): v
     .description('add a receiver; its webhook URL is a secret, so it is asked for or read from standard input')
     .option(
       '--format <format>',
-      "slack, teams, discord, google-chat or ntfy; default: by the URL's host, or else slack",
+      "slack, teams, discord, google-chat or ntfy; default: detected from the URL's host, or else slack",
     )
     .addOption(
       new Option('--only <topic>', 'send only problems, or only access requests').choices(['problems', 'requests']),
@@ -34,7 +34,7 @@ export function addNotificationsCommand(program: Command, terminal: Terminal): v
     .allowExcessArguments()
     .action((name: string, flags: AddFlags, self: Command) => addReceiver(name, flags, self, terminal));
   withAdminOptions(group.command('ls'))
-    .description('list the receivers, and the cause if one has failed')
+    .description('list the receivers, with the cause of any failed delivery')
     .option(...JSON_OPTION)
     .action(({ json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {

@@ -202,7 +202,10 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     )
     .option('--source <cidr>', 'accept the token only from this IP address or network (repeatable)', append)
     .option('--label <key=value>', 'give the site this label, which the policy trusts (repeatable)', append)
-    .option('--unattended-return', 'let the machine return without approval after its disk went back in time')
+    .option(
+      '--unattended-return',
+      'let the machine reconnect without approval after its disk is rolled back, for example to a snapshot',
+    )
     .option('--uses <count>', 'create a fleet token, with which this many devices can join, each as its own site')
     .option('--require-approval', 'with --uses, make each device wait for xylem machines approve')
     .option('--ephemeral [duration]', 'with --uses, remove a device after it has been offline this long (default: 10m)')

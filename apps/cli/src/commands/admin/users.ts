@@ -309,7 +309,11 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
     .description("change a user's groups, SSH logins, SSH keys or password, and leave the rest alone")
     .option('--add-group <name>', 'add the user to a group (repeatable)', append)
     .option('--remove-group <name>', 'remove the user from a group (repeatable)', append)
-    .option('--add-login <account>', 'add an SSH account name that {user} in a rule includes (repeatable)', append)
+    .option(
+      '--add-login <account>',
+      "add a Unix account that the user may log in to wherever a policy rule grants '{user}' (repeatable)",
+      append,
+    )
     .option('--remove-login <account>', 'remove an SSH account name (repeatable)', append)
     .option('--add-ssh-key <file>', 'add a public key, such as ~/.ssh/id_ed25519.pub (repeatable)', append)
     .option('--remove-ssh-key <file|fingerprint>', "remove a public key and end the user's logins (repeatable)", append)

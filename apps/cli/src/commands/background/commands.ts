@@ -67,7 +67,7 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
     .description(
       'stop the background client and reset its connections except SSH sessions; logins and saved forwards are kept',
     )
-    .option('--no-autostart', 'also no longer start with the desktop session')
+    .option('--no-autostart', 'also stop starting automatically with the desktop session')
     .option(...JSON_OPTION)
     .action((flags: UpFlags) => down(flags, terminal));
 }

@@ -39,7 +39,7 @@ const APP_OPTIONS = {
     '--form-post-origin <origin|hidden>',
     "identity provider that may post the app's own login form (repeatable)",
   ],
-  formPostPaths: ['--form-post-path <path>', 'accept that form only at this path (repeatable)'],
+  formPostPaths: ['--form-post-path <path>', 'accept posts from --form-post-origin only at this path (repeatable)'],
   corsOrigins: ['--cors-origin <origin>', 'origin whose pages may call the app as the user (repeatable)'],
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
@@ -77,9 +77,11 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
   add('show <host>', 'check an app, and show its options, users and keys', (registry, self) =>
     showApp(registry, self, 0),
   );
-  withAppOptions(add('set <host> [node.site:port]', 'change an app; another node or port revokes its keys', put))
+  withAppOptions(
+    add('set <host> [node.site:port]', "change an app; changing its node or port revokes the app's keys", put),
+  )
     .option('--disallow <user|group:name>', 'undo an --allow (repeatable)', append)
-    .option('--unset <option>', 'remove an option by the name that show prints (repeatable)', append);
+    .option('--unset <option>', 'remove an option, named as in the output of xylem apps show (repeatable)', append);
   add('rm <host>', 'remove an app and revoke its keys', async ({ channel, deadlineMs }, self) => {
     const host = readHost(self);
     const { change } = await channel.unary(AdminService.removeApp, { host }, deadlineMs);
@@ -113,7 +115,11 @@ function explainOldRegistry(error: unknown): never {
 }
 
 function withAppOptions(command: Command): Command {
-  command.option('--allow <user|group:name>', 'add a rule that lets them open the app (repeatable)', append);
+  command.option(
+    '--allow <user|group:name>',
+    'add a policy rule that lets this user or group open the app (repeatable)',
+    append,
+  );
   for (const [flags, description] of Object.values(APP_OPTIONS)) command.option(flags, description, append);
   return command;
 }

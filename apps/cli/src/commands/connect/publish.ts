@@ -177,7 +177,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
     isDefault: true,
   })
-    .option('--key <name>', 'require a key for the host name, and print a new one with this name', once)
+    .option('--key <name>', 'require a key for the host name, and create and print a key with this name', once)
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option('--path <prefix>', 'limit the key to this path and those below it')
     .option(

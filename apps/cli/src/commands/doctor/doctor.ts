@@ -346,7 +346,7 @@ export function addDoctorCommand(program: Command, terminal: Terminal, features:
     .addOption(
       new Option(
         '--production',
-        'check second factors, wildcard rules, retention, backups and redundancy; other problems only warn',
+        'check second factors, wildcard rules, retention, backups and redundancy; other problems are reported only as warnings',
       ).conflicts('dir'),
     )
     .option(...JSON_OPTION)

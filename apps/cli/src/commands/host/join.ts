@@ -562,7 +562,10 @@ export function addJoinCommand(program: Command, terminal: Terminal, features: r
     .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--metered', 'minimize idle traffic, for an agent on a mobile or satellite data plan')
     .option('--closed', 'refuse all connections until you run xylem site open')
-    .option('--keep-setup', "continue the existing agent's setup under a new name or on new hardware, or else fail")
+    .option(
+      '--keep-setup',
+      "keep the existing agent's setup when joining under a new name or on new hardware; fail if that is not possible",
+    )
     .option('--no-start', 'join and write the configuration, but do not start the service')
     .option('--update-service', 'instead of joining, update and restart the systemd unit of an agent that has joined')
     .action(async (_: unknown, self: Command) => {

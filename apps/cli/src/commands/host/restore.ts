@@ -18,18 +18,18 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     .option('--passphrase-file <file>', 'read the passphrase from a file with mode 0600 (default: prompt for it)')
     .option(
       '--audit-log <path>',
-      "also replay withdrawals from this audit file or directory, such as another registry's (repeatable)",
+      "also replay revocations and other removals of access from this audit file or directory, such as another registry's (repeatable)",
       append,
     )
     .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
     .option('--policy <file>', "restore with this policy instead of the backup's")
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
     .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
-    .option('--accept-rollback', 'instead of a backup, continue from a store that was restored from a snapshot')
+    .option('--accept-rollback', 'accept a store that was rolled back to a snapshot, instead of restoring a backup')
     .addOption(
       new Option(
         '--snapshot-time <time>',
-        'with --accept-rollback, when the snapshot was taken (default: its last write)',
+        'with --accept-rollback, when the snapshot was taken (default: the time of the last write in the snapshot)',
       ).implies({ acceptRollback: true }),
     )
     .action(async (file: string | undefined, _: unknown, self: Command) => {

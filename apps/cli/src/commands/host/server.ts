@@ -12,7 +12,11 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
     .description('run a single-server root cluster and print the commands to join it')
     .option('--address <host>', 'public host name or IP address of this server (default: detected)')
     .option('--port <number>', 'public port for agents, clients and browsers (default: 7200)')
-    .option('--keep-port <number>', 'also serve this port, as --port does with the previous one (repeatable)', append)
+    .option(
+      '--keep-port <number>',
+      'also listen on this port; when --port changes, the previous port is kept automatically (repeatable)',
+      append,
+    )
     .option('--close-port <number>', 'stop serving an earlier port, unless a machine needs it (repeatable)', append)
     .option('--force', 'with --close-port, close the port even if machines need it')
     .option(

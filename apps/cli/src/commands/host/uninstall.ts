@@ -78,7 +78,9 @@ async function uninstallAccount(
 export function addUninstallCommand(program: Command, terminal: Terminal, features: readonly HostHooks[]): void {
   program
     .command('uninstall')
-    .description("remove this machine's Xylem services, names and SSH setup; keys and data are kept without --purge")
+    .description(
+      "remove this machine's Xylem services, names and SSH setup; keys and data are kept unless you add --purge",
+    )
     .option('--dir <directory>', 'uninstall only the service in this directory (default: all)')
     .option('--purge', "also delete the services' keys and data and, without --dir, your logins")
     .option('--yes', 'do not ask for confirmation')

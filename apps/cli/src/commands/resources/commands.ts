@@ -69,7 +69,7 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .option('--owner <name>', 'export only the resources of this owner')
     .option(
       '--partial',
-      'omit the Deployment document, so that any deployment accepts the files and only --prune removes what they lack (default: XYLEM_EXPORT_PARTIAL)',
+      'omit the Deployment document, so that the files can be applied to any deployment, and resources that they omit are removed only with --prune (default: XYLEM_EXPORT_PARTIAL)',
     )
     .addHelpText('after', EXAMPLE)
     .action(async ({ out, owner = '', partial = isExportPartial() }: ExportFlags, self: Command) => {
@@ -95,7 +95,7 @@ function withDesiredOptions(command: Command): Command {
       ),
     )
     .option('--release', "stop managing the owner's resources that are not in the files, and keep them")
-    .option('--take-over', 'accept resources that belong to another owner')
+    .option('--take-over', 'take over resources that belong to another owner')
     .option('--other-deployment', 'accept files that name another deployment')
     .option(...JSON_OPTION)
     .addHelpText('after', EXAMPLE);

@@ -33,23 +33,30 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
   command('status', 'show what is closed or locked').action((flags: SiteFlags) =>
     printState(flags, terminal, { isChange: false }),
   );
-  command('close [node]', 'cut open connections and refuse new ones; with a node, end only its opening').action(
-    (node: string | undefined, flags: SiteFlags) => closeSite(node, flags, terminal),
-  );
+  command(
+    'close [node]',
+    'close all connections and refuse new ones; with a node, only undo xylem site open for that node',
+  ).action((node: string | undefined, flags: SiteFlags) => closeSite(node, flags, terminal));
   command('open [node]', 'open the site, or one node of a closed site')
-    .option('--for <duration>', 'close it again after this time, such as 30m or 2h')
+    .option('--for <duration>', 'close the site or node again after this time, such as 30m or 2h')
     .action((node: string | undefined, flags: OpenFlags) => openSite(node, flags, terminal));
   command('sessions', 'list the open connections').action((flags: SiteFlags) => printSessions(flags, terminal));
   command('log', 'show who connected to what, and who was refused')
     .option('--since <duration>', 'show every entry of this period, such as 7d (default: 100 recent entries)')
     .action((flags: LogFlags) => printLog(flags, terminal));
-  command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
-    .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")
-    .option('--revoked <file>', 'public keys to add to the revoked ones, one per line')
+  command(
+    'lock [node...]',
+    'admit only logins that a listed SSH key has signed; with nodes, lock only the hosts of those nodes',
+  )
+    .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: the keys of the current lock)")
+    .option(
+      '--revoked <file>',
+      'revoke the public keys in this file, one per line, in addition to those already revoked',
+    )
     .option('--touch-required', 'refuse signatures that a FIDO key made without a touch')
-    .option('--no-touch-required', 'accept such signatures again')
+    .option('--no-touch-required', 'accept signatures made without a touch again')
     .option('--all', 'lock every node again, after only some were locked')
-    .option('--force', 'lock although no listed key has signed a recent connection')
+    .option('--force', 'lock even if no recent connection came from a login that a listed key has signed')
     .option('--yes', 'do not ask for confirmation')
     .action((nodes: readonly string[], flags: LockFlags) => lockSite(nodes, flags, terminal));
   command('unlock', 'remove the lock, so that the policy alone decides')

@@ -26,7 +26,10 @@ export function addNetworkOptions(command: Command): Command {
     ['--subnet <cidr>', 'offer the addresses of a subnet, such as 10.1.0.0/16 or fd00::/64 (repeatable)'],
     ['--dns-suffix <domain>', 'offer the names under a domain, such as corp.example.com (repeatable)'],
     ['--network-ports <ports>', 'ports of the subnets and domains, such as 22,8000-8100,53/udp (default: all TCP)'],
-    ['--discover <source>', 'offer the services that opt in as nodes: docker or kubernetes (repeatable)'],
+    [
+      '--discover <source>',
+      'discover containers or Services that are marked for Xylem, and offer them as nodes: docker or kubernetes (repeatable)',
+    ],
   ] as const;
   for (const [flags, description] of options) command.addOption(new Option(flags, description).argParser(appendList));
   return command;

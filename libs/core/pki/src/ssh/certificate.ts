@@ -88,8 +88,12 @@ export function isRecordingTicket(line: string): boolean {
 function parse(line: string) {
   const blob = Buffer.from(line.split(' ')[1] ?? '', 'base64');
   const reader = new WireReader(blob);
-  const keyFields = KEY_FIELDS.get(reader.string().toString());
-  if (keyFields === undefined) throw new RangeError('unsupported certificate type');
+  const type = reader.string().toString();
+  const keyFields = KEY_FIELDS.get(type);
+  if (keyFields === undefined)
+    throw new RangeError(
+      `unsupported certificate type ${JSON.stringify(type)}; expected ${[...KEY_FIELDS.keys()].join(' or ')}`,
+    );
   // Skip the nonce.
   reader.string();
   const keyStart = reader.offset;

@@ -61,14 +61,17 @@ export function addDatabaseCommands(program: Command, terminal: Terminal): void 
   command('add <name[:port]=address>', 'check a PostgreSQL, MySQL or MariaDB server, and expose it as a node')
     .option('--protocol <name>', 'postgres or mysql, if the address is not a URL')
     .option('--user <account>', 'account that the agent logs in as; it must be allowed to create roles')
-    .option('--database <name>', 'database for clients that name none')
+    .option('--database <name>', 'default database, for clients that do not specify one')
     .option('--password-file <file>', "read the account's password from a file, or - for standard input (default: ask)")
     .addOption(
       new Option('--password-command <command>', 'shell command with which the agent obtains the password').conflicts(
         'passwordFile',
       ),
     )
-    .option('--secret-file <file>', 'secret from which personal passwords are derived; the same at every agent')
+    .option(
+      '--secret-file <file>',
+      'secret from which personal passwords are derived; must be the same at every agent that offers this database',
+    )
     .addOption(
       new Option('--tls <mode>', 'TLS to the server (default: verify-full; off for a Unix socket)').choices(TLS_MODES),
     )
@@ -81,8 +84,11 @@ export function addDatabaseCommands(program: Command, terminal: Terminal): void 
     .option('--replace', 'replace all settings of the database with this name, for example to change the password')
     .addHelpText('after', ADD_EXAMPLES)
     .action((text: string, flags: AddFlags) => addDatabase(text, flags, terminal));
-  command('accounts [name]', "list a database's personal accounts, what they own, and the SQL that hands it over")
-    .option('--user <name>', 'show only the accounts of this user, or this account')
+  command(
+    'accounts [name]',
+    "list a database's personal accounts, what they own, and the SQL that transfers those objects to a new owner",
+  )
+    .option('--user <name>', 'show only the accounts of this Xylem user, or the database account with this name')
     .option('--to <role>', "new owner (default: one of the account's roles that can create objects)")
     .addOption(new Option('--sql', 'print only the SQL').conflicts('json'))
     .action((name: string | undefined, flags: AccountsFlags) => listDatabaseAccounts(name, flags, terminal));

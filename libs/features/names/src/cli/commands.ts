@@ -66,12 +66,13 @@ export function addNamesCommand(program: Command, terminal: Terminal): void {
       const { serveNames } = await import('../privileged/serve.ts');
       await asAdministrator('serve', () => serveNames((text) => terminal.note(`${text}\n`)));
     });
-  add('add <name>', 'list a host of a large network, if names resolve through /etc/hosts').action(
-    (text: string, flags: JsonFlag) => {
-      const name = changeAddedName(text, 'add');
-      print(flags, { name }, `added ${name}\n`);
-    },
-  );
+  add(
+    'add <name>',
+    'add the name of a host in a large subnet or under a DNS suffix; needed only if names resolve through /etc/hosts',
+  ).action((text: string, flags: JsonFlag) => {
+    const name = changeAddedName(text, 'add');
+    print(flags, { name }, `added ${name}\n`);
+  });
   add('ls', 'list the added names').action((flags: JsonFlag) => {
     const all = listProfiles().flatMap((profile) => readAddedNames(profile).map((name) => `${name}.${profile.suffix}`));
     print(flags, { names: all }, `${all.join('\n') || 'no names have been added; xylem ls lists the nodes'}\n`);

@@ -33,7 +33,9 @@ export function addExportCommand(recordings: Command, terminal: Terminal): void 
   );
   withKeyOptions(addClientCommand(recordings, 'export <id>', 'verify a recording and write it as one file'))
     .addOption(format.choices(['asciicast', 'text', 'csv', 'raw']))
-    .addOption(new Option('--json', 'write the verdict, the activities and the text as JSON').conflicts('format'))
+    .addOption(
+      new Option('--json', 'write the verification result, the activities and the text as JSON').conflicts('format'),
+    )
     .option('-o, --output <file>', 'write to this new file, which only you can read (default: standard output)')
     .action(async (id: string, options: ExportOptions, self: Command) => {
       if (options.format === 'raw' && (options.output ?? '-') === '-')

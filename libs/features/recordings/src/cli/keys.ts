@@ -19,7 +19,7 @@ export function withKeyOptions(command: Command): Command {
       'private age key for encrypted recordings, or - for standard input; repeatable',
       append,
     )
-    .option('--ca <file>', 'also trust the root certificates in this file, such as former ones of an external CA');
+    .option('--ca <file>', 'also trust the root certificates in this file, such as the former roots of an external CA');
 }
 
 export async function readKeys({ identity = [], ca }: KeyOptions): Promise<RecordingKeys> {

@@ -29,7 +29,7 @@ const WRITES_PER_TURN = 256;
 export function addPlayCommand(recordings: Command, terminal: Terminal): void {
   withKeyOptions(addClientCommand(recordings, 'play <id>', `verify a recording and replay it; ${KEYS}`))
     .option('--speed <factor>', 'play this many times faster (default: 1)')
-    .option('--idle-limit <duration>', 'shorten longer pauses to this, or none to keep them (default: 2s)')
+    .option('--idle-limit <duration>', 'longest pause to play, or none to play every pause in full (default: 2s)')
     .option('--from <time>', 'start at this offset, such as 1:30 or 90s')
     .action(async (id: string, options: PlayOptions, self: Command) => {
       const timing = readTiming(options);

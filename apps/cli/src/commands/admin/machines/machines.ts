@@ -94,8 +94,11 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
   addDecisionCommands(machines, terminal);
   withAdminOptions(machines.command('set <machine>'))
     .description('change the settings of one machine; give site/agent, or a site that has one machine')
-    .option('--unattended-return', 'let the machine return without approval after its disk went back in time')
-    .option('--no-unattended-return', 'make the machine wait for approval in that case')
+    .option(
+      '--unattended-return',
+      'let the machine reconnect without approval after its disk is rolled back, for example to a snapshot',
+    )
+    .option('--no-unattended-return', 'make the machine wait for approval after its disk is rolled back')
     .option(...JSON_OPTION)
     .action((name: string, _: unknown, self: Command) => setMachine(name, self, terminal));
   withLabelUpdateOptions(machines.command('label <site-or-node> [key=value...]'))

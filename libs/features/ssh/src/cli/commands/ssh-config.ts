@@ -39,7 +39,7 @@ interface SshConfigFlags {
 export function addSshConfigCommand(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'ssh-config [site...]', 'let ssh, scp, rsync, git and Ansible reach nodes')
     .option('--install', 'add one Include to ~/.ssh/config that covers all profiles, instead of printing entries')
-    .addOption(new Option('--uninstall', 'remove that Include').conflicts('install'))
+    .addOption(new Option('--uninstall', 'remove the Include that --install added').conflicts('install'))
     .option('--resident', 'on Linux, let one background process carry all SSH connections (the default)')
     .option('--no-resident', 'start a process for each SSH connection from now on')
     .action(async (leaves: readonly string[], flags: SshConfigFlags, self: Command) => {

@@ -22,7 +22,7 @@ function addOptions(command: Command): void {
     .option('--ssh', "configure this machine's SSH server to accept Xylem logins, without prompting")
     .option(
       '--create-accounts',
-      'with --ssh, create a missing Unix account at first login, and lock it when its user leaves',
+      'with --ssh, create a missing Unix account at first login, and lock the account when its user is removed or disabled',
     );
 }
 
