@@ -144,7 +144,7 @@ describe('reading recordings', { timeout: 540_000 }, () => {
     const { activities } = JSON.parse((await recordings('show', '--json', id)).out);
     assert.partialDeepStrictEqual(activities, [{ kind: 'upload', subject: pathOf('copy'), bytes: POLICY.length }]);
     await show(id, 'Verified');
-    await page.getByRole('cell', { name: 'upload' }).waitFor();
+    await page.getByRole('cell', { name: 'upload', exact: true }).waitFor();
     const own = JSON.parse((await as('bob', 'recordings', 'ls', '--json')).out);
     assert.partialDeepStrictEqual([own.length, own], [1, [{ user: 'bob' }]]);
     assert.equal((await as('bob', 'recordings', 'play', own[0].id)).status, 0);
