@@ -90,7 +90,7 @@ for (const [name, config] of Object.entries(SHIPPED)) {
   });
 
   test(`${name} has room for the sealed connections of a site at its limit`, () => {
-    const perSite = /Open connections per leaf cluster \| ([\d,]+)/.exec(read('docs/reference/limits.md'))?.[1] ?? '';
+    const perSite = /Open connections per site \| ([\d,]+)/.exec(read('docs/reference/limits.md'))?.[1] ?? '';
     assert.ok(Number(/maxconn (\d+)/.exec(config)?.[1]) > 4 * Number(perSite.replace(',', '') || Infinity));
   });
 }

@@ -61,6 +61,7 @@ function readRecords(proxies: readonly tunnel.ProxyInfo[]): ProxyRecord[] | stri
   return records;
 }
 
+/** How long a tunnel is ignored after invalid gossip, because verifying a signature costs 0.1 ms. */
 const PAUSE = { minMs: 1_000, maxMs: 60_000 } as const;
 
 /**

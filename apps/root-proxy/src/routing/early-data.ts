@@ -9,6 +9,7 @@ import type { ConnectionOwner, RoutedDialResult } from './open-connection.ts';
 import type { LaneRoute } from './select-route.ts';
 import type { EarlyDataRecipient, EarlyDataSender, RouterDialRequest } from '@xylem/proxy/routing/types';
 
+/** The first dial to a recipient that is not remembered takes one more round trip. */
 const MAX_RECIPIENTS = 10_000;
 const MAX_NAME_LENGTH = 64;
 

@@ -51,7 +51,10 @@ const BEAT_MS = 5_000;
 /** Maximum idle lanes per user or root proxy. Each uses about 50 KB, and excess lanes are closed. */
 const MAX_FREE = 256;
 
-/** Size limit for the user's credentials in a dial. Two certificates and a signature take 1.5 KB. */
+/**
+ * Size limit for the user's credentials in a dial. Two certificates and a signature take 1.5 KB. They cross a shared
+ * tunnel.
+ */
 const MAX_REQUEST_BYTES = 16 * 1_024;
 
 /** The identity and credentials of the caller of a dial. */

@@ -340,6 +340,7 @@ export function proxyToWire(proxy: ProxyRecord): wire.ProxyInfo {
 
 /** The most root proxies that an agent tracks. Longer reports are truncated. */
 const MAX_ENTRIES = 1_024;
+/** Longest reason in a pool report, which becomes part of the status matrix. */
 const MAX_WHY = 128;
 const STATES: ReadonlySet<string> = new Set(['seeking', 'claimed', 'backoff', 'standby', 'draining', 'gone']);
 

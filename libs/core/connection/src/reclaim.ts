@@ -3,7 +3,10 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { ReclaimSchedule, SAMPLE_INTERVAL_MS } from './reclaim-schedule.ts';
 
-/** A forced collection is not incremental, so a larger heap is left to V8. */
+/**
+ * A forced collection is not incremental, so a larger heap is left to V8. Collecting it would pause the process for too
+ * long.
+ */
 const MAX_COLLECTED_HEAP_BYTES = 128 * 1_048_576;
 /** V8 frees the contents of collected buffers on another thread. */
 const SWEEP_MS = 1_000;

@@ -20,6 +20,7 @@ export const DEFAULTS = {
   maxConcurrentStreams: 100,
   /** How much of one peer's unary requests may be arriving at a time, besides one message of the maximum size. */
   spareArrivingBytes: 16 * MIB,
+  /** A peer that leaves this much unread is considered dead. */
   queueLimitBytes: MIB,
   /** Handshakes that take longer are aborted. */
   handshakeTimeoutMs: 10_000,

@@ -1,4 +1,7 @@
-/** The maximum drains in about 30 s if the link slows down to 64 kbit/s. */
+/**
+ * The maximum drains in about 30 s if the link slows down to 64 kbit/s. The window adapts to the link, so that
+ * keepalives do not wait for long.
+ */
 const WINDOW_BYTES = { min: 2_048, initial: 4_096, max: 262_144 } as const;
 const QUEUE_DELAY_MS = 250;
 

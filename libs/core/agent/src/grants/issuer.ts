@@ -65,6 +65,7 @@ export interface IssuedGrant {
 
 export type DialVerdict = IssuedGrant | DialRefusal | (NodeDialFailure & { readonly requester: DialRequester });
 
+/** How long a denied dial waits for a newer policy, which the root proxy may have received slightly earlier. */
 const POLICY_WAIT_MS = 1_000;
 export const NO_POLICY =
   'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';

@@ -26,6 +26,7 @@ interface FoundAliases {
 /** Stands for every address of the agent's own machine, where one service may listen on all of them. */
 export const THIS_MACHINE = 'this machine';
 const CACHE_MS = 5_000;
+/** Bounds the cached addresses of restricted host names. The dialled name itself is never cached. */
 const MAX_CACHED_NAMES = 8_192;
 const LOOKUP_TIMEOUT_MS = 5_000;
 const CONCURRENT_LOOKUPS = 32;

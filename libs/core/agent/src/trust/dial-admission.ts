@@ -121,7 +121,7 @@ interface KnownSession {
 }
 
 export const DELEGATION_EXPIRED = 'the delegated login has expired';
-/** Size limit of the certificate cache and of the session cache. */
+/** Size limit of the certificate cache and of the session cache. Each entry takes milliseconds to verify. */
 const MAX_USERS = 1_024;
 /** Each connection keeps its login's signature. This is enough for a certificate with two RSA keys of 8,192 bits. */
 const MAX_SIGNATURE_CHARACTERS = 8_192;

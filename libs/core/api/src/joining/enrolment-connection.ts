@@ -35,6 +35,7 @@ const handoverChain = z.object({
 
 /** Combined timeout for DNS, TCP and TLS. */
 const TIMEOUT_MS = 10_000;
+/** An address gets several handshakes, because a load balancer may pick a frozen root proxy. */
 const ATTEMPTS = 3;
 
 /** Error text for a pin mismatch, by the source of the pin. */

@@ -16,7 +16,10 @@ const GOSSIP_STEP_MS = 1_000;
 const CHALLENGE_TIMEOUT_MS = 1_000;
 /** How long a replaced tunnel may finish its connections before it is closed. */
 const LINGER_MS = 3_600_000;
-/** Maximum number of new tunnels with one agent ID that may wait for a challenge to finish. */
+/**
+ * Maximum number of new tunnels with one agent ID that may wait for a challenge to finish. The older tunnel is pinged
+ * first, so that a machine with a copied identity cannot displace a running agent.
+ */
 const MAX_CHALLENGERS = 4;
 
 type EventOf<Type extends RootEvent['type']> = Extract<RootEvent, { type: Type }>;

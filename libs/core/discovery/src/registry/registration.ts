@@ -13,7 +13,10 @@ import type { RegisteringState, MemberSession, MemberSessionTable } from './sess
 const EAGER_ATTEMPTS = 4;
 /** Time allowed between the hello and the welcome. */
 const REGISTER_TIMEOUT_MS = 5_000;
-/** How long to wait for another instance with the same ID to disappear before the new one is rejected. */
+/**
+ * How long to wait for another instance with the same ID to disappear before the new one is rejected. A restarted root
+ * proxy may connect before its predecessor's exit is detected.
+ */
 const DUPLICATE_GRACE_MS = 1_000;
 
 /**

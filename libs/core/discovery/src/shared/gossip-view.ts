@@ -6,7 +6,10 @@ import type { ProxyRecord, MembershipSnapshot } from './gossip.ts';
 import { isProxyName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 
-/** Maximum number of root proxies in a gossip message. A larger message is rejected entirely. */
+/**
+ * Maximum number of root proxies in a gossip message. A larger message is rejected entirely. A malicious list therefore
+ * cannot exhaust memory.
+ */
 export const MAX_PROXIES = 4096;
 const MAX_UINT64 = 2n ** 64n - 1n;
 

@@ -54,6 +54,7 @@ const FILES = ['ca.pem', 'cert.pem', 'key.pem', METADATA_FILE] as const;
 const VERSION = /^v(\d{1,16})-[0-9a-f]{8}$/;
 /** The files that `link` and `writeKeyFile` leave after a crash. The directory may also hold a user's own files. */
 const TEMPORARY = /\.[0-9a-f-]{16,36}\.tmp$/;
+/** Lets another process finish reading the previous version during a renewal. */
 const RETAINED_VERSIONS = 2;
 const CRASH_AGE_MS = 60_000;
 const START_ATTEMPTS = 5;
