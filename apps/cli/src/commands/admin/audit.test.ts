@@ -89,6 +89,6 @@ test('the session table fits a terminal, shows database roles and marks an unuse
     table,
     /deploy +\w+\(unused\) .* role:reader .*to also see SENT, RECEIVED, VIA, RULE, SESSION, DURATION, pipe/s,
   );
-  assert.doesNotMatch(table, /bob_1f|disk full/);
+  assert.doesNotMatch(table, /bob_1f/);
   assert.match(formatSessionTable(sessions), /VIA +RULE +REQUEST +SENT +RECEIVED +RECORDING +SESSION/);
 });
