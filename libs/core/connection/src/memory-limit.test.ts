@@ -16,3 +16,12 @@ for (const [version, cgroup, file, unlimited] of [
       268_435_456,
     );
   });
+
+test('a reservation in cgroup v1 is no limit', (t) => {
+  t.mock.method(process, 'constrainedMemory', () => 128);
+  const files = { '/proc/self/cgroup': '4:memory:/a', '/sys/fs/cgroup/memory/a/memory.limit_in_bytes': '512' };
+  assert.equal(
+    detectMemoryLimit((file) => files[file] ?? ''),
+    512,
+  );
+});

@@ -12,7 +12,9 @@ export function detectMemoryLimit(read = readOrEmpty): number {
       version1 === undefined ? [`${path}/memory.max`, `${path}/memory.high`] : [`/memory${path}/memory.limit_in_bytes`];
     return files.map((file) => Number(read(`/sys/fs/cgroup${file}`)) || Infinity);
   });
-  return Math.min(totalmem(), process.constrainedMemory() || Infinity, ...limits);
+  // In cgroup v1, Node reports the soft limit if it is lower, although that only reserves memory.
+  const isKnown = version1 !== undefined && limits.some(Number.isFinite);
+  return Math.min(totalmem(), (isKnown ? 0 : process.constrainedMemory()) || Infinity, ...limits);
 }
 
 function readOrEmpty(file: string): string {
