@@ -1,9 +1,10 @@
 /** Has `ssh-keygen` sign logins for locked nodes, so that ssh-agent, passphrases and FIDO keys work as they do in ssh. */
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isatty } from 'node:tty';
+import { promisify } from 'node:util';
 import type { LoginSigner } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { isMissingFile, sshKeyLine, writeKeyFile } from '@xylem/pki';
@@ -19,11 +20,13 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
+import { serviceEnvironment } from '@xylem/client/profiles/config';
 
 /** Holds the key's path. It is not a key of client.yaml, because earlier releases would reject that file. */
 const SIGNING_KEY_FILE = 'signing-key';
 /** Time allowed for typing a passphrase or touching a key. */
 const SIGN_TIMEOUT_MS = 120_000;
+const QUERY_TIMEOUT_MS = 5_000;
 
 /** Makes later logins use this key, or none. */
 export function rememberSigningKey(directory: string, key: string | undefined): void {
@@ -72,6 +75,7 @@ async function sign(key: string, login: LoginSubject): Promise<string> {
     writeFileSync(file, formatSignedLogin(login));
     const child = spawn('ssh-keygen', ['-q', '-Y', 'sign', '-n', LOGIN_NAMESPACE, '-f', key, file], {
       stdio: [isatty(0) ? 'inherit' : 'ignore', 'ignore', 'inherit'],
+      env: await selectAgent(key),
       timeout: SIGN_TIMEOUT_MS,
       windowsHide: !isatty(0),
     });
@@ -82,11 +86,30 @@ async function sign(key: string, login: LoginSubject): Promise<string> {
     throw new Error(
       child.killed
         ? 'ssh-keygen did not finish within 2 minutes'
-        : 'ssh-keygen failed; if it found no private key, load that with ssh-add',
+        : 'ssh-keygen failed; if it found no private key, load the key with ssh-add, or set SSH_AUTH_SOCK to the agent that holds it',
     );
   } catch (cause) {
     throw new CommandError(STATUS.failed, `cannot sign the login with ${key}: ${errorMessage(cause)}`, { cause });
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
+}
+
+/**
+ * Returns the environment for ssh-keygen, which reads only SSH_AUTH_SOCK. Password managers set `IdentityAgent` in
+ * ssh_config instead, so that agent is used if it holds the key.
+ */
+async function selectAgent(key: string): Promise<NodeJS.ProcessEnv> {
+  const env = serviceEnvironment();
+  const query = (program: string, args: readonly string[], variables = env): Promise<string> =>
+    promisify(execFile)(program, args, { env: variables, timeout: QUERY_TIMEOUT_MS, windowsHide: true }).then(
+      ({ stdout }) => stdout,
+      () => '',
+    );
+  const settings = await query('ssh', ['-G', '-o', 'CanonicalizeHostname=no', 'any.xylem.invalid']);
+  const socket = /^identityagent (.+)$/m.exec(settings)?.[1];
+  if (socket === undefined) return env;
+  const configured = { ...env, SSH_AUTH_SOCK: socket.startsWith('$') ? env[socket.slice(1)] : socket };
+  const [, fingerprint] = (await query('ssh-keygen', ['-l', '-f', key])).split(' ');
+  return fingerprint && (await query('ssh-add', ['-l'], configured)).includes(fingerprint) ? configured : env;
 }

@@ -200,6 +200,7 @@ async function resolveLogin(
       target,
       login && sshProxyArguments(['--login', as, ...signerFlags]),
       prepareLauncher(setup.xylem),
+      settings,
     ),
   ];
   return { login, as, loginOptions };

@@ -41,8 +41,11 @@ export function routeOptions(
   target: string,
   loginFlag: string | undefined,
   launcher: readonly string[],
+  settings: SshSettings,
 ): readonly SshOption[] {
-  const own = OWN_KEYS.filter((path) => existsSync(join(homedir(), path)));
+  // A newer OpenSSH has further defaults, which `ssh -G` lists.
+  const listed = settings('identityfile')?.match(/(?<=^~\/)\.ssh\/id_\w+$/gm) ?? [];
+  const own = [...new Set([...OWN_KEYS, ...listed])].filter((path) => existsSync(join(homedir(), path)));
   const knownHosts = sshConfigPath(resolve(config.identityDir, 'ssh'), `${sshFileName(target)}.known_hosts`);
   const command = [sshProxyCommand([...launcher, ...xylem, 'connect', '--ssh']), loginFlag, target];
   return [

@@ -223,7 +223,7 @@ async function listOptions(
     // A ControlPath on the command line then tells the deployments apart by %h or %C.
     ...(suffix === undefined ? [] : [['HostName', `${name}.${suffix}`] as const]),
     ...login,
-    ...routeOptions(setup, target, loginFlags, launcher),
+    ...routeOptions(setup, target, loginFlags, launcher, request.settings),
     ...hostKeyOptions(request.settings),
     ...controlOptions(config, target, request.settings('controlpath')),
     ...REQUIRED_OPTIONS,
