@@ -1,0 +1,42 @@
+/** VitePress configuration for the manual, whose pages are written to be read on GitHub too. */
+import { readFileSync } from 'node:fs';
+
+/** @param {string} text */
+function listLinks(text) {
+  return [...text.matchAll(/\[([^\]]+)\]\(([^)]+)\.md\)/g)].map(([, title, path]) => ({
+    text: title,
+    link: new URL(path ?? '', 'file:///docs/').pathname,
+  }));
+}
+
+/** The sidebar follows the manual's table of contents. */
+const sidebar = readFileSync('docs/README.md', 'utf8')
+  .split(/^#+ /m)
+  .slice(1)
+  .map((section) => {
+    const groups = [...section.matchAll(/^\| (.)(.*?) \| (\[.*)$/gm)].map(([, first = '', rest, links = '']) => ({
+      text: `${first.toUpperCase()}${rest}`,
+      collapsed: true,
+      items: listLinks(links),
+    }));
+    return { text: section.split('\n')[0], items: groups.length > 0 ? groups : listLinks(section) };
+  });
+
+export default {
+  title: 'Xylem',
+  description: 'The manual of Xylem',
+  ignoreDeadLinks: 'localhostLinks',
+  outDir: '../manual',
+  themeConfig: { sidebar, search: { provider: 'local' } },
+  markdown: {
+    attrs: { disable: true },
+    anchor: {
+      /** @param {string} heading Links between the pages use GitHub's anchors. */
+      slugify: (heading) =>
+        heading
+          .toLowerCase()
+          .replaceAll(/[^\w -]/g, '')
+          .replaceAll(' ', '-'),
+    },
+  },
+};
