@@ -32,6 +32,7 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/web-apps\.md|websocket\.md|connectivity\.md|https:\/\/xylem\.example\.com/, 'a certificate from a public CA'],
   [/upgrade(?:-agents)?\.md|install xylem-linux|restart xylem-server/, 'a later release'],
   [/xylem-leaf-agent|With systemd/, 'the units and accounts of a package'],
+  [/README\.md: xylem apps/, 'the home server of docs/operate/self-hosting.md'],
   [/names\.md/, 'a resolver of its own'],
 ];
 
