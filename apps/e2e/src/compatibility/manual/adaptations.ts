@@ -32,11 +32,13 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/web-apps\.md|websocket\.md|connectivity\.md|https:\/\/xylem\.example\.com/, 'a certificate from a public CA'],
   [/upgrade(?:-agents)?\.md|install xylem-linux|restart xylem-server/, 'a later release'],
   [/xylem-leaf-agent|With systemd/, 'the units and accounts of a package'],
-  [/README\.md: xylem apps/, 'the home server of docs/operate/self-hosting.md'],
+  [/self-hosting\.md|README\.md: xylem apps|production\.md: .*--acme|--passthrough/, 'public DNS and an ACME CA'],
   [/names\.md/, 'a resolver of its own'],
 ];
 
 const PLACEHOLDERS: readonly (readonly [RegExp, string])[] = [
+  [/ --port 443 --acme \S+/, ''],
+  [/(?<=--root root\.example:)443/, '7200'],
   [/sha256:\.\.\./g, '$(pin)'],
   [/--root [\w.]+\.example\.com\S*/, '--root root.example:7200'],
   [/xylem\.example\.com:443/, 'root.example:7200'],
@@ -69,7 +71,10 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   ],
 
   // Servers and agents.
-  [/: xylem server --(?!yes)/, { startsDeployment: true, keepsRunning: true, output: /more machines/ }],
+  [
+    /: xylem server --(?!yes)|getting-started\.md: sudo xylem server .*--acme/,
+    { startsDeployment: true, keepsRunning: true, output: /more machines/ },
+  ],
   [/\| (?:sudo )?xylem join --node/, { keepsRunning: true, output: /the agent is ready/ }],
   [/: xylem join/, { before: 'remove_agent; token --name web > /run/token', add: '--yes < /run/token' }],
   [/subnets\.md: xylem ls/, { before: 'retry is_offered 10.1.0.0/16; accept_key', output: /10-1-0-1\.berlin/ }],
