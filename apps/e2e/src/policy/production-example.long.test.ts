@@ -178,6 +178,14 @@ describe('from trial to production', { timeout: 400_000 }, () => {
     await deployment.startProxy('p1', root);
     await deployment.startProxy('p2');
     await deployment.administer('backup', path('backup'));
-    assert.equal((await eventually(() => as('carol', 'doctor', '--production'), prints(/^(?:ok .*\n){7}$/))).status, 0);
+    assert.equal(
+      (
+        await eventually(
+          () => as('carol', 'doctor', '--production'),
+          prints(/^(?:ok .*\n){7}warn +agent berlin\/a2: OFFLINE.*\n$/),
+        )
+      ).status,
+      0,
+    );
   });
 });

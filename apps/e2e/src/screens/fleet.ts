@@ -24,7 +24,7 @@ const EMPTY: Screens = {
   'published-empty': ['/published', 'Nothing is published'],
 };
 const POPULATED: Screens = {
-  overview: ['/overview', 'waits for approval'],
+  overview: ['/overview', 'upgrade has failed'],
   machines: ['/administration/members', 'Devices waiting for approval'],
   tokens: ['/administration/tokens', 'Needs approval'],
   upgrades: ['/administration/upgrades', 'Rolled back'],
@@ -63,7 +63,7 @@ export async function captureFleet(directory: string): Promise<void> {
     await captureBulkAction(page, (name) => pictures.take(name));
     await page.route('**/rpc/**', (route) => route.abort());
     await visit({
-      'overview-error': ['/overview', 'Could not check'],
+      'overview-error': ['/overview', 'could not run'],
       'workloads-error': ['/administration/workloads', 'workload-rules ls'],
     });
   } finally {

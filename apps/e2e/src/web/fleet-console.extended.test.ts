@@ -74,8 +74,9 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     await follow('Overview');
     await page.getByText('1 administrator has no second factor').waitFor();
     await assertAccessible(page, 'overview');
-    await page.getByRole('link', { name: 'Sites online 193 of 200' }).click();
-    await page.getByText('at 200 sites').waitFor();
+    assert.doesNotMatch(await page.locator('.attention').innerText(), /could not run|stg-cache\/stg-cache/);
+    await page.getByRole('link', { name: '7 machines are offline' }).click();
+    await page.getByRole('row', { name: /^stg-cache / }).waitFor();
     await page.goBack();
     await page.getByRole('link', { name: '1 machine waits for approval' }).click();
     await page.getByRole('button', { name: /^Deny: / }).click();

@@ -4,6 +4,8 @@ import { AccessService } from '@xylem/wire/access';
 import { UpgradeService } from '@xylem/wire/upgrade';
 import { useEffect, useMemo } from 'preact/hooks';
 import { accessSummary } from '../access/summary.ts';
+// The check of approvers loads the policy parser.
+import '../administration/policy/parser-setup.ts';
 import { call } from '../calls.ts';
 import { proxyNames, sites, unresponsiveProxies } from '../live.ts';
 import { RequestFailedError } from '../session.ts';
@@ -52,10 +54,15 @@ function summarize(problem: Problem, findings: readonly Finding[]): AttentionIte
     byText.size > MAX_EXPLAINED ? new Map([[problem.remedy, findings]]) : byText,
     ([text, own]) => {
       const names = formatNames(listNames(own));
-      return text.split(';')[0]?.includes(names) ? text : `${names}: ${text}`;
+      return text.split(';')[0]?.includes(names) ? text : `${names}\n${text}`;
     },
   );
   return { ...problem, title: formatTitle(problem.title, listNames(findings).length), lines };
+}
+
+/** Shows `web/web` as `web`, as the other screens do. The remedy after the semicolon may be a command, and stays. */
+function shortenMachineNames(line: string): string {
+  return line.replace(/^[^;]*/, (cause) => cause.replaceAll(/(?<=^| )([\w-]+)\/\1(?![\w-])/g, '$1'));
 }
 
 /** Waiting requests are not in the table of problems, because they differ from one viewer to the next. */
@@ -129,7 +136,7 @@ function Item({ item: { severity, title, lines, link } }: { readonly item: Atten
         <span class="unseen">{SEVERITIES[severity].label}</span>
       </State>
       <b>{title}</b>
-      <span class="dim">{lines.join('\n')}</span>
+      <span class="dim">{lines.map(shortenMachineNames).join('\n')}</span>
     </>
   );
   return (
