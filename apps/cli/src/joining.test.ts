@@ -135,7 +135,7 @@ describe('tokens, joining and identities', LIMIT, () => {
     const into = ['join', '--root', enrol, '--name', 'a8', '--no-start', '--ssh', '--dir'];
     assert.match((await xylem([...into, join(folder, 'empty'), '--keep-setup'], line)).err, /--keep-setup found no /);
     const refused = await xylem([...into, join(folder, 'a8'), '--keep-setup'], line);
-    assert.match(refused.err, /^xylem: --ssh cannot take effect: no node points .* the token is unused/m);
+    assert.match(refused.err, /^xylem: --ssh cannot take effect: no node points .* the token has not been used/m);
     const joined = await xylem([...into, join(folder, 'a8')], line);
     assert.equal(joined.status, 0, joined.err);
     assert.match(joined.err, /^warning: --ssh cannot take effect.*\njoined /);

@@ -86,7 +86,7 @@ mount --bind -o ro $agent/leaf-agent.yaml $agent/leaf-agent.yaml
 fails 'cannot write' xylem nodes rm own
 trusts xylem-own.berlin xylem-web.berlin
 xylem machines rename berlin munich > token
-fails 'the token is unused' xylem join --name a1 < token
+fails 'the token has not been used' xylem join --name a1 < token
 umount $agent/leaf-agent.yaml
 xylem nodes rm own
 

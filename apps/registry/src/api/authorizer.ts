@@ -74,7 +74,7 @@ export class RegistryAuthorizer {
       return new RegistryRequestError('denied', message, '', { reason });
     };
     if (identity.kind === 'problem') throw deny(identity.detail);
-    if (identity.kind === 'delegate') throw deny('it may only list and connect to its nodes');
+    if (identity.kind === 'delegate') throw deny('a delegated login may only list and connect to its nodes');
     const distrust = callers.issuerRefusal(peer);
     if (distrust !== undefined) throw deny(distrust, DISTRUSTED_CODE);
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;

@@ -135,7 +135,7 @@ async function checkAgentPlan(
   const found = await Promise.all(hooks.map(({ findProblem }) => findProblem(plan.nodes, flags)));
   const problems = found.filter((problem) => problem !== undefined).join('; ');
   if (problems === '') return;
-  if (flags.keepSetup === true) throw new CommandError(STATUS.usage, `${problems}; the token is unused`);
+  if (flags.keepSetup === true) throw new CommandError(STATUS.usage, `${problems}; the token has not been used`);
   note(`warning: ${problems}\n`);
   if (flags.yes === true || !canPrompt()) return;
   note(`joining anyway in ${CANCEL_SECONDS} s; to keep the token for another attempt, press Ctrl-C\n`);
@@ -356,13 +356,13 @@ function assertConfigWritable(file: string, { keepSetup }: JoinFlags): void {
   const exists = readExistingConfig(file) !== null;
   if (!exists && keepSetup === true) {
     const remedy = 'run this command as the user who joined, set --dir, or copy the setup from the old machine';
-    throw new CommandError(STATUS.usage, `--keep-setup found no ${file}; ${remedy}; the token is unused`);
+    throw new CommandError(STATUS.usage, `--keep-setup found no ${file}; ${remedy}; the token has not been used`);
   }
   try {
     // The owner of a file without write permission can still change it.
     if (exists && (statSync(file).mode & constants.S_IWUSR) !== 0) accessSync(file, constants.W_OK);
   } catch (cause) {
-    throw new CommandError(STATUS.failed, `cannot write ${file}: ${errorMessage(cause)}; the token is unused`, {
+    throw new CommandError(STATUS.failed, `cannot write ${file}: ${errorMessage(cause)}; the token has not been used`, {
       cause,
     });
   }

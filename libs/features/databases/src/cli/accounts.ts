@@ -114,7 +114,7 @@ function formatHandover({ name, objects, handoverSql }: AccountInventory): strin
     `${escapeUnprintable(name)} owns:`,
     ...formatColumns(rows).map((row) => `  ${row.trimEnd()}`),
     ...(objects.some(({ runsAsOwner }) => runsAsOwner)
-      ? ["Read what runs as its owner first: it will have the new owner's privileges."]
+      ? ["First review each object that runs as its owner: it will have the new owner's privileges."]
       : []),
     ...(handoverSql.length > 0 ? ["To hand them over, run as the server's administrator:"] : []),
   ];

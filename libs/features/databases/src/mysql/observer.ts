@@ -147,7 +147,10 @@ export class Observer {
   #onServerPacket(sequence: number): void {
     // The server would answer an unread packet 0 as a command, and each later outcome would go to the wrong statement.
     if (this.#isAfterFile && this.#sequence === 0 && sequence === 0)
-      throw new DatabaseError('protocol', 'the server stopped reading the file before its end; check its format');
+      throw new DatabaseError(
+        'protocol',
+        "the server stopped reading the file of LOAD DATA LOCAL before its end; check the file's format",
+      );
     this.#isAfterFile = false;
     this.#sequence = sequence;
   }
