@@ -47,7 +47,7 @@ export function canSuspend(): boolean {
   return process.platform === 'linux' && process.execve !== undefined && existsSync(SHELL);
 }
 
-/** Creates a named pipe. Throws unless the shell and all programs that its script needs can run. */
+/** Creates a named pipe. Throws if the shell, or a program that the supervisor's script uses, cannot run. */
 export function prepareShell(pipe: string): void {
   const script = 'command -p sleep 0 && command -p rm -f "$0" && command -p mkfifo -m 600 "$0" && : </proc/$$/status';
   execFileSync(SHELL, ['-c', script, pipe], { stdio: 'pipe', timeout: PREPARE_TIMEOUT_MS });

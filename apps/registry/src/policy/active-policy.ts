@@ -335,8 +335,8 @@ export class ActivePolicy {
   }
 
   /**
-   * Throws a RegistryRequestError if a large apply holds back the user's current groups. A login would otherwise escape
-   * the rules that restrict those groups.
+   * Throws a RegistryRequestError if the user has changed during a large `xylem apply` that is still running. Access
+   * decisions use the old groups until it ends, so a new login would escape the rules that restrict the new groups.
    */
   checkNotHeldBack(record: UserRecord): void {
     if (this.#mirror.get(APPLY_PROGRESS_KEY) === undefined) return;

@@ -61,8 +61,9 @@ export function planChanges(
 }
 
 /**
- * Says why a plan removes too much. Sites that lose all labels count, and so do the publications of removed users, whoever
- * owns them. Those of disabled users do not, so that the limit never stops a lockout.
+ * Returns an explanation if a plan exceeds the removal limit. A site that loses all its labels counts as a removal. So
+ * does each publication of a removed user, even if these files do not manage it. Publications of disabled users do not
+ * count, so that the limit never prevents disabling a user.
  */
 export function findExcessRemovals({ changes, outcome }: Plan, limit: number): string | undefined {
   const removed = [

@@ -1,4 +1,4 @@
-/** Decides whether a credential still stands for its holder. Every operation of the registry asks here first. */
+/** Checks that a caller's credential is still valid. Every registry operation runs this check first. */
 import type { StreamPeer } from '@xylem/connection';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';

@@ -33,7 +33,7 @@ export interface Site {
   readonly proxies: number;
   readonly openConnections: number;
   readonly nodes: readonly SiteNode[];
-  /** Whether the site is shown as its only machine, in one row. */
+  /** Whether the site and its only machine share one row. */
   readonly isOneMachine: boolean;
   /** The node that stands for that machine, whose ports and buttons are in the site's row. */
   readonly ownNode: SiteNode | undefined;

@@ -168,7 +168,7 @@ export class AddressChecker {
     // A name that may be this host refuses a new dial to the ports that it restricts. An open connection keeps what it knew.
     const isUnknown = unresolved.some((alias) => isRestricted(policy, { ...query, ...alias }, alias.port));
     if (isUnknown && !isOpen) return UNKNOWN_ALIASES;
-    // The AAAA answer may have been late, and may hold the address of a restricted name.
+    // The lookup may have missed a late AAAA answer with a restricted name's address. Check again, and wait for it.
     if (hasIpv6Name && needsLookup && !needsIpv6 && found.every((each) => isIPv4(each)))
       return this.check(host, asked, signal, true);
     const assumed = isOpen

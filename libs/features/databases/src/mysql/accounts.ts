@@ -155,7 +155,10 @@ export class Accounts {
     }
   }
 
-  /** A statement can name any database, so only its account's privileges keep a delegated login in its own. */
+  /**
+   * Throws if a delegated login's account can access a database that was not delegated. A statement can name any
+   * database, so only the account's privileges enforce the restriction.
+   */
   async assertConfined({ name, roles, delegate }: PersonalAccount): Promise<void> {
     const allowed = delegate?.databases;
     if (allowed === undefined) return;

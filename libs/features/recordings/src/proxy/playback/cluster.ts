@@ -21,7 +21,7 @@ export interface ClusterRecordingsDeps {
 const PEER_MS = 5_000;
 /** A peer stops its own search before this. */
 const PEER_SEARCH_MS = 12_000;
-/** Stands in for the name of a root proxy. */
+/** Used in place of a root proxy's name to mean that a recording is in the bucket. */
 const BUCKET = '';
 
 /** Lists, searches and reads the files of recordings on all root proxies and in the bucket. */

@@ -102,7 +102,7 @@ export function assertQuota(
   ofSite.addUpTo(ofSiteOtherKind, SITE_SHARE * KIND_SHARE, maxBytes);
   if (site !== undefined) check(ofSite, SITE_SHARE, `the ${sessions} at site ${site} have used up its recording quota`);
   if (isDatabase) check(ofKind, KIND_SHARE, `the ${sessions} have used up the recording quota of all databases`);
-  // An agent can name any user, so no single site may use up a user's quota everywhere else.
+  // An agent can attribute recordings to any user, so each other site counts for at most half of the user's quota.
   for (const used of elsewhere.values()) ofUser.addUpTo(used, USER_SHARE / 2, maxBytes);
   check(ofUser, USER_SHARE, `your ${sessions} have used up your recording quota`);
 }

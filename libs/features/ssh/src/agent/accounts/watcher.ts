@@ -50,7 +50,7 @@ export class AccountWatcher {
   #timer: NodeJS.Timeout | undefined;
   #failures = 0;
   #problem = '';
-  /** The failure that was last audited, by login. */
+  /** Maps each account name to its last failed action, so that a repeated failure is audited only once. */
   readonly #audited = new Map<string, string>();
   /** The accounts that an admitted dial is waiting for. */
   readonly #wanted = new Set<string>();
