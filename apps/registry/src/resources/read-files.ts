@@ -1,4 +1,5 @@
 /** Parses resource files, and reports every problem with its file and line. */
+import { quote } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
@@ -6,7 +7,7 @@ import type * as z from 'zod';
 import { createPacer } from './pacer.ts';
 import { NO_SOURCE, formatResource, getResourceId, isUserResource, sortUnique } from './resource.ts';
 import type { Problem, Resource, Source } from './resource.ts';
-import { SCHEMAS, quote } from './schema.ts';
+import { SCHEMAS } from './schema.ts';
 import type { GroupDeclaration } from './schema.ts';
 import type { DeploymentDeclaration } from './scope.ts';
 

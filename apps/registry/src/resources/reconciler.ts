@@ -1,5 +1,6 @@
 /** `xylem export`, `diff` and `apply`. docs/reference/resources.md states the guarantees. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { quote } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
@@ -23,7 +24,7 @@ import type { OwnerRecord } from './resource-records.ts';
 import { NO_ADMINISTRATOR, findPossibleSecrets, reviewPlan } from './review.ts';
 import { Rollout } from './rollout.ts';
 import type { RolloutDeps } from './rollout.ts';
-import { explainError, quote } from './schema.ts';
+import { explainError } from './schema.ts';
 import { findDeploymentMismatch, identifyDeployment, writeDeploymentFile } from './scope.ts';
 import { StoreSnapshot } from './snapshot.ts';
 import { stageChange } from './stage-change.ts';

@@ -8,6 +8,7 @@ import {
   normalizeGroupName,
   normalizeUserName,
   parseDuration,
+  quote,
 } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
@@ -25,10 +26,6 @@ export interface GroupDeclaration {
   readonly kind: 'Group';
   readonly name: string;
   readonly members: readonly string[];
-}
-
-export function quote(value: string): string {
-  return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}...` : value);
 }
 
 export function explainError({ message, remedy }: RegistryRequestError): string {

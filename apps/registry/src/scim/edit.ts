@@ -5,8 +5,9 @@
  * Everything that could concern `active` or `members` is therefore either understood or refused.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { quote } from '@xylem/base';
 import type { Filter } from 'scim2-parse-filter';
-import { ScimError, quote } from './error.ts';
+import { ScimError } from './error.ts';
 import { compileFilter, isAttributes, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import { MAX_MEMBERS } from './records.ts';

@@ -20,8 +20,3 @@ export class ScimError extends Error {
     this.status = scimType === 'uniqueness' ? 409 : 400;
   }
 }
-
-/** Formats client input for an error message. */
-export function quote(value: unknown): string {
-  return (JSON.stringify(value) ?? 'nothing').slice(0, 100);
-}

@@ -1,9 +1,9 @@
 /** Evaluates filters (RFC 7644, section 3.4.2.2). The parser's own evaluator knows neither attributes nor their case. */
-import { parseJson } from '@xylem/base';
+import { parseJson, quote } from '@xylem/base';
 import { parse } from 'scim2-parse-filter';
 import type { Compare, Filter } from 'scim2-parse-filter';
 import * as z from 'zod';
-import { ScimError, quote } from './error.ts';
+import { ScimError } from './error.ts';
 import { findAttribute } from './schemas.ts';
 import type { Attribute } from './schemas.ts';
 

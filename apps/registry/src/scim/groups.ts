@@ -1,10 +1,11 @@
 /** Withdraws a single sign-on group from the members that the identity provider removes. Adding one grants nothing. */
+import { quote } from '@xylem/base';
 import { Collection } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { UserStore } from '../users/users.ts';
-import { ScimError, quote } from './error.ts';
+import { ScimError } from './error.ts';
 import { indexBySubject } from './matching.ts';
 import {
   SCIM_GROUPS_PREFIX,

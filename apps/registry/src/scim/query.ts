@@ -1,5 +1,6 @@
 /** Reads resources: filters, pages and the choice of attributes (RFC 7644, sections 3.4 and 3.9). */
-import { ScimError, quote } from './error.ts';
+import { quote } from '@xylem/base';
+import { ScimError } from './error.ts';
 import { compileFilter, isAttributes, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import type { Resource, ResourceStore } from './resource-store.ts';

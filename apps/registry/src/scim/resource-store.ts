@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '@xylem/audit';
+import { quote } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
@@ -11,7 +12,7 @@ import type { RecordDecoder, RegistryStore } from '../store/registry-store.ts';
 import { mergeTransactions, planDeletion, planWrite, retryOnConflict } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
 import type { Edit } from './edit.ts';
-import { ScimError, quote } from './error.ts';
+import { ScimError } from './error.ts';
 import type { Attributes } from './filter.ts';
 import { SCIM_ID, scimNameKey } from './records.ts';
 import type { ResourceType } from './schemas.ts';

@@ -2,14 +2,14 @@
  * Serves SCIM 2.0 (RFC 7644) to identity providers. The requests pass through a root proxy, which can read the token, so
  * SCIM can only take access away: see users.ts and groups.ts.
  */
-import { RateQuota, findJsonExcess, parseJson } from '@xylem/base';
+import { RateQuota, findJsonExcess, parseJson, quote } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
 import { toRequestError } from '../error-mapping.ts';
 import { applyPatch, readResource } from './edit.ts';
 import type { Edit } from './edit.ts';
-import { ScimError, quote } from './error.ts';
+import { ScimError } from './error.ts';
 import { isAttributes } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import { ScimGroups } from './groups.ts';

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { toPrintableAscii } from '@xylem/base';
+import { quote, toPrintableAscii } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { RegistryErrorCode } from '@xylem/operations/errors';
 import { decodeJwt, errors } from 'jose';
@@ -43,7 +43,7 @@ export class WorkloadTokenVerifier {
     const { iss: issuer = '', sub: subject = '', exp = 0, aud = [] } = payload;
     const trusting = candidates.filter((rule) => rule.issuer === issuer);
     if (trusting.length === 0)
-      throw refusal(`no workload rule ${purpose} trusts the issuer ${quote(issuer)}`, SEE_RULES);
+      throw refusal(`no workload rule ${purpose} trusts the issuer ${formatClaim(issuer)}`, SEE_RULES);
     const verified = await this.#filterBySignature(token, trusting);
     if (exp * 1_000 - Date.now() > MAX_REMAINING_DAYS * 86_400_000)
       throw refusal(`the ID token is valid for more than ${MAX_REMAINING_DAYS} days`, 'request a short-lived token');
@@ -51,7 +51,7 @@ export class WorkloadTokenVerifier {
     const addressed = verified.filter(({ audience }) => audiences.includes(audience));
     if (addressed.length === 0)
       throw refusal(
-        `the ID token's audience is ${quote(audiences)}, which no workload rule ${purpose} accepts`,
+        `the ID token's audience is ${formatClaim(audiences)}, which no workload rule ${purpose} accepts`,
         SEE_RULES,
       );
     const results = addressed.map((rule) => ({ rule, mismatches: findClaimMismatches(rule.claims, payload) }));
@@ -59,9 +59,9 @@ export class WorkloadTokenVerifier {
     if (first === undefined) {
       const [closest] = results.toSorted((a, b) => a.mismatches.length - b.mismatches.length);
       const { claim = '', values = [] } = closest?.mismatches[0] ?? {};
-      const found = values.length === 0 ? 'is missing' : `is ${quote(values)}`;
+      const found = values.length === 0 ? 'is missing' : `is ${formatClaim(values)}`;
       throw refusal(
-        `no workload rule accepts the ID token of ${quote(subject)}: its claim ${claim} ${found}`,
+        `no workload rule accepts the ID token of ${formatClaim(subject)}: its claim ${claim} ${found}`,
         SEE_RULES,
       );
     }
@@ -127,8 +127,8 @@ function toRefusal(error: unknown): unknown {
   );
 }
 
-function quote(value: unknown): string {
-  return JSON.stringify(Array.isArray(value) && value.length === 1 ? value[0] : value).slice(0, 110);
+function formatClaim(value: unknown): string {
+  return quote(Array.isArray(value) && value.length === 1 ? value[0] : value, 110);
 }
 
 function refusal(message: string, remedy: string, code: RegistryErrorCode = 'id-token-refused'): RegistryRequestError {

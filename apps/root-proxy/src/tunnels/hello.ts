@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import {
+  quote,
   toPrintableAscii,
   isName,
   isPort,
@@ -220,8 +221,4 @@ function tunnelName(hello: wire.AgentHello, tunnelId: string): TunnelId {
 
 function refuse(reason: carry.Reason, detail: string): HelloCheck {
   return { ok: false, refusal: { reason, detail } };
-}
-
-function quote(text: string): string {
-  return JSON.stringify(text.slice(0, MAX_TEXT));
 }

@@ -1,3 +1,4 @@
+import { toAsciiJson, truncate } from '@xylem/base';
 import type { AuditEntry } from './types.ts';
 
 const MAX_TEXT_CHARACTERS = 256;
@@ -30,13 +31,13 @@ export function formatAuditLines(atMs: number, writer: AuditWriter, entry: Audit
     details: truncateDetails(entry.details ?? {}),
   };
   const { change } = entry;
-  const text = change === undefined ? '' : asciiJson(change);
-  if (text.length <= MAX_CHANGE_CHARACTERS) return [asciiJson({ ...line, change })];
+  const text = change === undefined ? '' : toAsciiJson(change);
+  if (text.length <= MAX_CHANGE_CHARACTERS) return [toAsciiJson({ ...line, change })];
   const parts = Array.from({ length: Math.ceil(text.length / MAX_CHANGE_CHARACTERS) }, (_, index) => {
     const changePart = text.slice(index * MAX_CHANGE_CHARACTERS, (index + 1) * MAX_CHANGE_CHARACTERS);
-    return asciiJson({ ...line, kind: 'log.continued', outcome: 'done', details: {}, changePart });
+    return toAsciiJson({ ...line, kind: 'log.continued', outcome: 'done', details: {}, changePart });
   });
-  return [...parts, asciiJson({ ...line, changeParts: parts.length })];
+  return [...parts, toAsciiJson({ ...line, changeParts: parts.length })];
 }
 
 export function truncateDetails(
@@ -52,18 +53,10 @@ export function truncateDetails(
 }
 
 export function truncateText(text: string): string {
-  return text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS)}...` : text;
+  return truncate(text, MAX_TEXT_CHARACTERS);
 }
 
 /** Whether `truncateText` has shortened a value. */
 export function isTruncatedText(text: string): boolean {
   return text.length === MAX_TEXT_CHARACTERS + '...'.length && text.endsWith('...');
-}
-
-/** Serializes to JSON in printable ASCII, so that untrusted names cannot inject terminal escape sequences. */
-function asciiJson(value: unknown): string {
-  return JSON.stringify(value).replace(
-    /[^\x20-\x7e]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
 }

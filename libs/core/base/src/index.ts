@@ -71,6 +71,7 @@ export {
 } from './principal-names.ts';
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
+export { quote, quoteAscii, toAsciiJson, truncate } from './quote.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';

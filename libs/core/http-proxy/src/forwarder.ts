@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import { ForwardingError, quotePeerText } from './forwarding-error.ts';
+import { quote } from '@xylem/base';
+import { ForwardingError } from './forwarding-error.ts';
 import { endToEndHeaders, endToEndTrailers, headerTokens, headerValues, withoutHeaders } from './headers.ts';
 import type { HeaderList } from './headers.ts';
 import type { HttpBody, HttpExchange, UpstreamRequest, UpstreamResponse, UpstreamRoute } from './types.ts';
@@ -82,13 +83,13 @@ function assertForwardable({ fields, method, target }: HttpExchange): void {
   if (headerValues(fields, 'host').length > 1)
     throw new ForwardingError('bad-request', 'the request has more than one Host header');
   if (method === 'CONNECT' || !/^[\x21-\x7e\x80-\xff]+$/.test(target))
-    throw new ForwardingError('bad-request', `cannot forward a ${method} request for ${quotePeerText(target)}`);
+    throw new ForwardingError('bad-request', `cannot forward a ${method} request for ${quote(target)}`);
   const isCoded = headerValues(fields, 'transfer-encoding').length > 0;
   if (isCoded && headerValues(fields, 'content-length').length > 0)
     throw new ForwardingError('bad-request', 'the request has both Content-Length and Transfer-Encoding');
   const codings = headerValues(fields, 'transfer-encoding').join(', ');
   if (isCoded && codings.toLowerCase() !== 'chunked') {
-    const message = `the request has the unsupported Transfer-Encoding ${quotePeerText(codings)}; use chunked`;
+    const message = `the request has the unsupported Transfer-Encoding ${quote(codings)}; use chunked`;
     throw new ForwardingError('unsupported-request', message);
   }
 }

@@ -1,5 +1,3 @@
-import { escapeUnprintable } from '@xylem/base';
-
 /** Why a request could not be forwarded. The names appear in logs and in the `Xylem-Outcome` header. */
 export type ForwardingFailure =
   | 'bad-request'
@@ -39,7 +37,6 @@ const STATUS: Partial<Record<ForwardingFailure, number>> = {
   'response-timeout': 504,
   'handshake-timeout': 504,
 };
-const MAX_QUOTED_LENGTH = 60;
 
 /** A request that could not be forwarded. The message is one line and is suitable for users. */
 export class ForwardingError extends Error {
@@ -53,10 +50,4 @@ export class ForwardingError extends Error {
     this.failure = failure;
     this.status = STATUS[failure] ?? 502;
   }
-}
-
-/** Shortens, escapes and quotes a peer's text for an error message. */
-export function quotePeerText(text: string): string {
-  const shown = escapeUnprintable(text.slice(0, MAX_QUOTED_LENGTH));
-  return `"${shown}${text.length > MAX_QUOTED_LENGTH ? '...' : ''}"`;
 }

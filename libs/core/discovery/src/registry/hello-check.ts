@@ -1,4 +1,4 @@
-import { isName, isProxyName } from '@xylem/base';
+import { isName, isProxyName, quote } from '@xylem/base';
 import type { InstanceNonce, ProxyId } from '@xylem/base';
 import type { RegistryRefusal } from '../proxy/registry-types.ts';
 import { isInstanceNonce } from './records.ts';
@@ -33,7 +33,7 @@ export function checkHello(hello: RegistryHello, identity: SessionIdentity): Che
   }
   if (!isProxyName(proxy))
     return invalid(
-      `invalid root proxy name ${quoteTruncated(proxy)}: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
+      `invalid root proxy name ${quote(proxy)}: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
     );
   if (identity.kind === 'denied') return { code: 'denied', detail: `proxy ${proxy}: ${identity.detail}` };
   if (identity.proxy !== proxy)
@@ -42,19 +42,14 @@ export function checkHello(hello: RegistryHello, identity: SessionIdentity): Che
       detail: `the root proxy registered as ${proxy}, but its certificate is for ${identity.proxy}`,
     };
   if (!isInstanceNonce(instanceNonce)) return invalid('instance_nonce: expected 1 to 64 letters, digits or ._:-');
-  if (!isAddress(peerAddress)) return invalid(`peer_address ${quoteTruncated(peerAddress)}: expected host:port`);
-  if (!isAddress(tunnelAddress)) return invalid(`tunnel_address ${quoteTruncated(tunnelAddress)}: expected host:port`);
+  if (!isAddress(peerAddress)) return invalid(`peer_address ${quote(peerAddress)}: expected host:port`);
+  if (!isAddress(tunnelAddress)) return invalid(`tunnel_address ${quote(tunnelAddress)}: expected host:port`);
   if (!SOFTWARE.test(software)) return invalid('software: expected at most 128 printable ASCII characters');
   if (hello.zone !== undefined && !isName(hello.zone))
-    return invalid(`zone ${quoteTruncated(hello.zone)}: expected 1 to 63 characters of a-z, 0-9 and "-"`);
+    return invalid(`zone ${quote(hello.zone)}: expected 1 to 63 characters of a-z, 0-9 and "-"`);
   return { ...hello, proxy: proxy as ProxyId, instanceNonce: instanceNonce as InstanceNonce };
 }
 
 function invalid(detail: string): HelloProblem {
   return { code: 'invalid', detail };
-}
-
-/** Quotes untrusted text for an error message, truncated and on one line. */
-export function quoteTruncated(text: string): string {
-  return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}...` : text);
 }

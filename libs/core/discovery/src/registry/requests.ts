@@ -1,9 +1,8 @@
-import { isName } from '@xylem/base';
+import { isName, quote } from '@xylem/base';
 import type { AgentId, FencingToken, LeafId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
 import { readClaim } from './cluster-view.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { quoteTruncated } from './hello-check.ts';
 import { claimKey, memberKey, encodeMembershipRecord } from './records.ts';
 import { getTxnResult, isLeaseExpired, txnSucceeded, buildTxn } from './reactor.ts';
 import type { Reactor } from './reactor.ts';
@@ -45,7 +44,7 @@ export class MemberRequestHandler {
       return this.#sessions.refuse(
         session,
         'invalid',
-        `invalid claim for agent ${quoteTruncated(agent)}: the agent name or nonce is malformed`,
+        `invalid claim for agent ${quote(agent)}: the agent name or nonce is malformed`,
       );
     const unknown = (): void => this.#send(session, { type: 'claimUnknown', request });
     if (this.#isFull(session, claim.leaf)) return unknown();
@@ -145,7 +144,7 @@ export class MemberRequestHandler {
   ): ClaimKey | undefined {
     const { leaf } = claimRequest;
     if (isName(leaf)) return { leaf: leaf as LeafId, proxy: hello.proxy };
-    this.#sessions.refuse(session, 'invalid', `claim: invalid leaf cluster name ${quoteTruncated(leaf)}`);
+    this.#sessions.refuse(session, 'invalid', `claim: invalid leaf cluster name ${quote(leaf)}`);
     return undefined;
   }
 

@@ -2,8 +2,9 @@ import { isIP } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { checkServerIdentity, connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
+import { quote } from '@xylem/base';
 import { installTrustedCas } from '@xylem/net';
-import { ForwardingError, quotePeerText } from '../forwarding-error.ts';
+import { ForwardingError } from '../forwarding-error.ts';
 import { firstEvent, ignoreError } from '../streams.ts';
 import type { UpstreamRoute, UpstreamTls } from '../types.ts';
 
@@ -93,7 +94,7 @@ async function verifyCertificate(socket: TLSSocket, { serverName, trust }: Upstr
     throw new ForwardingError('certificate-untrusted', message);
   }
   if (checkServerIdentity(serverName, certificate) !== undefined) {
-    const names = quotePeerText(certificate.subjectaltname ?? String(certificate.subject.CN));
+    const names = quote(certificate.subjectaltname ?? String(certificate.subject.CN));
     throw new ForwardingError('certificate-name', `the server's certificate is for ${names}, not for ${serverName}`);
   }
 }

@@ -4,7 +4,8 @@
  * connection as not reusable. The proxy serializes every response again, so clients never see the malformed syntax.
  */
 import type { Duplex } from 'node:stream';
-import { ForwardingError, quotePeerText } from '../forwarding-error.ts';
+import { quote } from '@xylem/base';
+import { ForwardingError } from '../forwarding-error.ts';
 import { headerTokens, headerValues, MAX_HEAD_BYTES, trimWhitespace, withHeader, withoutHeaders } from '../headers.ts';
 import type { HeaderList } from '../headers.ts';
 import { readChunk } from '../streams.ts';
@@ -53,7 +54,7 @@ export class ResponseReader {
     const [, minor, status, reason = ''] = STATUS_LINE.exec(line) ?? [];
     if (status === undefined) {
       throw /^HTTP\//i.test(line)
-        ? new ForwardingError('invalid-status', `the server sent an invalid status line: ${quotePeerText(line)}`)
+        ? new ForwardingError('invalid-status', `the server sent an invalid status line: ${quote(line)}`)
         : notHttp(line);
     }
     const headers = await this.#readFields();
@@ -117,7 +118,7 @@ export class ResponseReader {
       const name = trimWhitespace(line.slice(0, Math.max(colon, 0)));
       if (!HEADER_NAME.test(name)) {
         // Only the name is quoted, because the value may be a secret.
-        const shown = quotePeerText(colon === -1 ? line : `${name}:`);
+        const shown = quote(colon === -1 ? line : `${name}:`);
         throw new ForwardingError('invalid-header', `the server sent an invalid header line: ${shown}`);
       }
       if (name.length !== colon) this.#isReusable = false;
@@ -139,7 +140,7 @@ export class ResponseReader {
     if (codings.size !== listed.length) this.#isReusable = false;
     const isChunked = codings.delete('chunked');
     if (codings.size === 0) return isChunked;
-    const message = `the server used the unsupported Transfer-Encoding ${quotePeerText(listed.join(', '))}`;
+    const message = `the server used the unsupported Transfer-Encoding ${quote(listed.join(', '))}`;
     throw new ForwardingError('invalid-transfer-encoding', message);
   }
 
@@ -147,7 +148,7 @@ export class ResponseReader {
     const lengths = headerTokens(headers, 'content-length');
     const [length = ''] = lengths;
     if (!CONTENT_LENGTH.test(length) || lengths.some((other) => other !== length)) {
-      const message = `the server sent an invalid or conflicting Content-Length: ${quotePeerText(lengths.join(', '))}`;
+      const message = `the server sent an invalid or conflicting Content-Length: ${quote(lengths.join(', '))}`;
       throw new ForwardingError('invalid-length', message);
     }
     if (lengths.length > 1) this.#isReusable = false;
@@ -236,5 +237,5 @@ export class ResponseReader {
 }
 
 function notHttp(text: string): ForwardingError {
-  return new ForwardingError('not-http', `the server does not speak HTTP; it sent ${quotePeerText(text)}`);
+  return new ForwardingError('not-http', `the server does not speak HTTP; it sent ${quote(text)}`);
 }

@@ -1,4 +1,4 @@
-import { USER_NAME_RULE, isName, isProxyName, isUserName } from '@xylem/base';
+import { USER_NAME_RULE, isName, isProxyName, isUserName, quoteAscii } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
 import { decodeDelegation, encodeDelegation } from './delegation.ts';
 
@@ -28,7 +28,7 @@ export interface IdentityProblem {
 
 /** Matches a DNS name of lower-case RFC 1035 labels, at most 253 characters long. */
 const DOMAIN = /^(?=.{1,253}$)[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)*$/;
-const QUOTED_LENGTH_MAX = 120;
+const MAX_QUOTED = 120;
 
 export { isUserName };
 
@@ -46,8 +46,11 @@ export function parseIdentity(uris: readonly string[], domain: string): Identity
   if (uri === undefined) return problem('the certificate has no URI name; exactly one is needed');
   if (others.length > 0) return problem(`the certificate has ${uris.length} URI names; exactly one is allowed`);
   const prefix = `spiffe://${domain}/`;
-  if (!uri.startsWith(prefix)) return problem(`${quote(uri)} does not belong to the trust domain ${quote(domain)}`);
-  return parsePath(uri.slice(prefix.length)) ?? problem(`${quote(uri)} is not a valid Xylem identity`);
+  if (!uri.startsWith(prefix))
+    return problem(
+      `${quoteAscii(uri, MAX_QUOTED)} does not belong to the trust domain ${quoteAscii(domain, MAX_QUOTED)}`,
+    );
+  return parsePath(uri.slice(prefix.length)) ?? problem(`${quoteAscii(uri, MAX_QUOTED)} is not a valid Xylem identity`);
 }
 
 function parsePath(path: string): Identity | undefined {
@@ -70,20 +73,20 @@ function parsePath(path: string): Identity | undefined {
 
 /** Returns the SPIFFE URI of an identity. Throws a RangeError if any component is invalid. */
 export function identityUri(identity: Identity, domain: string): string {
-  if (!isDomain(domain)) throw new RangeError(`domain ${quote(domain)} is not a lower-case DNS name`);
+  if (!isDomain(domain)) throw new RangeError(`domain ${quoteAscii(domain, MAX_QUOTED)} is not a lower-case DNS name`);
   switch (identity.kind) {
     case 'agent':
       return `spiffe://${domain}/leaf/${validateName('leaf', identity.leaf)}/agent/${validateName('agent', identity.agent)}`;
     case 'proxy':
       if (isName(identity.proxy) && !isProxyName(identity.proxy))
-        throw new RangeError(`proxy ${quote(identity.proxy)} is a reserved name`);
+        throw new RangeError(`proxy ${quoteAscii(identity.proxy, MAX_QUOTED)} is a reserved name`);
       return `spiffe://${domain}/proxy/${validateName('proxy', identity.proxy)}`;
     case 'registry':
       return `spiffe://${domain}/registry/${validateName('registry', identity.registry)}`;
     case 'user':
     case 'delegate':
       if (!isUserName(identity.user)) {
-        throw new RangeError(`user ${quote(identity.user)} is not a valid name: ${USER_NAME_RULE}`);
+        throw new RangeError(`user ${quoteAscii(identity.user, MAX_QUOTED)} is not a valid name: ${USER_NAME_RULE}`);
       }
       return `spiffe://${domain}/${identity.kind}/${identity.user}${identity.delegation ? `/${encodeDelegation(identity.delegation)}` : ''}`;
   }
@@ -114,19 +117,10 @@ export function describeIdentity(identity: Identity): string {
 function validateName(what: string, name: string): string {
   if (isName(name)) return name;
   throw new RangeError(
-    `${what} ${quote(name)} is not a valid name: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
+    `${what} ${quoteAscii(name, MAX_QUOTED)} is not a valid name: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
   );
 }
 
 function problem(detail: string): IdentityProblem {
   return { kind: 'problem', detail };
-}
-
-/** Truncates and quotes untrusted text, escaping everything but printable ASCII. */
-function quote(text: string): string {
-  const truncated = text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text;
-  return JSON.stringify(truncated).replace(
-    /[^\x20-\x7e]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
 }

@@ -2,6 +2,7 @@
  * Lists who gains and who loses access when one policy replaces another. It compares the rules' patterns rather than
  * the nodes that are online, so the result also covers offline sites and sites that join later.
  */
+import { truncate } from '@xylem/base';
 import { hasRuleExpired } from '../rules/expiry.ts';
 import { listSubjectKeys, resolvePrincipals } from '../rules/principals.ts';
 import { getRuleIndex, subjectKey } from '../rules/rule-index.ts';
@@ -164,7 +165,7 @@ class ChangeList {
         if (parent.users.length < MAX_LISTED_USERS) parent.users.push(subject.slice('user:'.length));
       } else if ((this.#counts.get(risk) ?? 0) < MAX_CHANGES) {
         this.#counts.set(risk, (this.#counts.get(risk) ?? 0) + 1);
-        const text = { access: truncate(access), conditions: truncate(conditions) };
+        const text = { access: shorten(access), conditions: shorten(conditions) };
         this.#changes.set(subject + key, { subject, kind, ...text, risk, users: [], userCount: 0 });
       } else this.#omitted += 1;
     }
@@ -176,8 +177,8 @@ class ChangeList {
   }
 }
 
-function truncate(text: string): string {
-  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}...` : text;
+function shorten(text: string): string {
+  return truncate(text, MAX_TEXT_LENGTH);
 }
 
 /** Compares the access of subjects. Users to whom the same rules apply share one comparison. */

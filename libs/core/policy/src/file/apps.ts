@@ -1,8 +1,9 @@
 /** Parses and serializes the entries of a policy's `apps` section. */
 import { X509Certificate } from 'node:crypto';
+import { quoteAscii } from '@xylem/base';
 import * as z from 'zod';
 import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
-import { formatAppTarget, parseApp, quoteUntrusted } from './grammar.ts';
+import { formatAppTarget, parseApp } from './grammar.ts';
 
 const MAX_ENTRIES = 64;
 const MAX_HEADER_VALUE_LENGTH = 8_192;
@@ -21,7 +22,7 @@ function checked(what: string, remedy: string, convert: (text: string) => string
   return z.string().transform((text, context) => {
     const value = convert(text);
     if (value !== undefined) return value;
-    context.addIssue({ code: 'custom', message: `invalid ${what} ${quoteUntrusted(text)}; ${remedy}` });
+    context.addIssue({ code: 'custom', message: `invalid ${what} ${quoteAscii(text)}; ${remedy}` });
     return z.NEVER;
   });
 }
@@ -45,7 +46,7 @@ const upstream = z.string().transform((text, context) => {
   const isHttps = scheme?.toLowerCase() === 'https';
   const target = parseApp(scheme === undefined ? text : `${host}${port ?? (isHttps ? ':443' : ':80')}`);
   if (target.ok) return { target: target.value, isHttps };
-  const urlProblem = `invalid app target ${quoteUntrusted(text)}; write an http:// or https:// URL without a path, such as https://pve.berlin:8006`;
+  const urlProblem = `invalid app target ${quoteAscii(text)}; write an http:// or https:// URL without a path, such as https://pve.berlin:8006`;
   context.addIssue({ code: 'custom', message: text.includes('://') ? urlProblem : target.why });
   return z.NEVER;
 });
@@ -130,7 +131,7 @@ function toTrust(caText: string | undefined, pins: readonly string[] | undefined
 }
 
 function headerProblem(name: string, value: string): string | undefined {
-  if (!HEADER_NAME.test(name)) return `invalid header name ${quoteUntrusted(name)}; use letters, digits and hyphens`;
+  if (!HEADER_NAME.test(name)) return `invalid header name ${quoteAscii(name)}; use letters, digits and hyphens`;
   if (RESERVED_HEADER.test(name))
     return `the header ${name} cannot be set${/^host$/i.test(name) ? '; use hostHeader' : ', because Xylem manages it'}`;
   // Leave the header value out of the error message, because it may be a secret.

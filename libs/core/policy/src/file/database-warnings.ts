@@ -1,10 +1,9 @@
 /** Warns about rules for databases that are valid but unlikely to do what their author wants. */
-import { isNetworkPattern, isUdp } from '@xylem/base';
+import { isNetworkPattern, isUdp, quoteAscii } from '@xylem/base';
 import { isDatabaseRule } from '../rules/databases.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
 import { SSH_PORT } from '../rules/ports.ts';
 import type { Rule, TargetPattern } from '../rules/types.ts';
-import { quoteUntrusted } from './grammar.ts';
 import { excludesLabels, overlaps } from './ssh-port-warnings.ts';
 import { pathInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
@@ -27,7 +26,7 @@ function checkDatabaseRule(rule: Rule): readonly PolicyWarning[] {
   const warnings: PolicyWarning[] = [];
   for (const role of rule.databaseRoles ?? []) {
     const problem = findRoleProblem(role);
-    if (problem !== undefined) warnings.push(warn(rule, 'databaseRoles', `role ${quoteUntrusted(role)} ${problem}`));
+    if (problem !== undefined) warnings.push(warn(rule, 'databaseRoles', `role ${quoteAscii(role)} ${problem}`));
   }
   const ports = rule.targets.flatMap((target) => target.ports ?? []);
   if (ports.some((spec) => spec === SSH_PORT || isUdp(typeof spec === 'number' ? spec : spec.from)))

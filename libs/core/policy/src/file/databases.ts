@@ -1,5 +1,5 @@
 /** The syntax of a rule's `databaseRoles` and `databases`. */
-import { quoteUntrusted } from './grammar.ts';
+import { quoteAscii } from '@xylem/base';
 import type { PolicyParseResult } from './grammar.ts';
 
 export const MAX_DATABASE_ROLES = 32;
@@ -14,7 +14,7 @@ const NAME = new RegExp(
 const REMEDY = `use 1 to ${MAX_DATABASE_NAME_LENGTH} printable characters, with no space at either end`;
 
 export function parseDatabaseRole(text: string): PolicyParseResult<string> {
-  const invalid = `invalid database role ${quoteUntrusted(text)}`;
+  const invalid = `invalid database role ${quoteAscii(text)}`;
   if (text.includes('*') || text === '{user}')
     return { ok: false, why: `${invalid}: roles have no wildcards or placeholders; list each role by its name` };
   return NAME.test(text) ? { ok: true, value: text } : { ok: false, why: `${invalid}; ${REMEDY}` };
@@ -22,5 +22,5 @@ export function parseDatabaseRole(text: string): PolicyParseResult<string> {
 
 export function parseDatabasePattern(text: string): PolicyParseResult<string> {
   if (NAME.test(text)) return { ok: true, value: text };
-  return { ok: false, why: `invalid database name ${quoteUntrusted(text)}; ${REMEDY}` };
+  return { ok: false, why: `invalid database name ${quoteAscii(text)}; ${REMEDY}` };
 }

@@ -1,9 +1,8 @@
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, quoteAscii } from '@xylem/base';
 import { findStrayCharacter } from '@xylem/base/yaml-characters';
 import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, visit } from 'yaml';
 import type { Pair } from 'yaml';
 import { parseBoundedYaml } from './bounded-yaml.ts';
-import { quoteUntrusted } from './grammar.ts';
 
 /** An error in a policy document. Lines and columns start at 1. */
 export interface PolicyProblem {
@@ -156,7 +155,7 @@ export class PolicyDocument {
       if (key === undefined) this.#reportAt(pair.key, 'keys must be strings');
       else if (key === '<<') this.#reportAt(pair.key, 'YAML merge keys are not supported; write the values out');
       else if (Object.hasOwn(values, key))
-        this.#reportAt(pair.key, `duplicate key ${quoteUntrusted(key)}; merge the two entries`);
+        this.#reportAt(pair.key, `duplicate key ${quoteAscii(key)}; merge the two entries`);
       else values[key] = pair.value === null ? '' : this.#toValue(pair.value, depth + 1);
     }
     return values;

@@ -10,6 +10,7 @@ import {
   parsePortRange,
   parseSubnet,
   parseTarget,
+  quoteAscii,
   unescapeUserName,
 } from '@xylem/base';
 import { normalizePorts, formatPortSpec } from '../rules/ports.ts';
@@ -31,30 +32,27 @@ const RULE_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 const LOGIN = /^(?=.{1,128}$)[\p{L}\p{N}_.](?:[\p{L}\p{M}\p{N}._@+'#\\ -]*[\p{L}\p{M}\p{N}._@+-])?\$?$/u;
 /** Requires at least one dot, which browsers need in order to scope cookies. */
 const HOST_NAME = /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]*[a-z0-9])$/;
-const MAX_QUOTED_LENGTH = 60;
 /** Current and former keywords, which cannot be user names. */
 const RESERVED: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
 export function parseGroupName(text: string): PolicyParseResult<string> {
   const group = normalizeGroupName(text);
-  return group === undefined
-    ? failure(`invalid group name ${quoteUntrusted(text)}; ${GROUP_NAME_RULE}`)
-    : success(group);
+  return group === undefined ? failure(`invalid group name ${quoteAscii(text)}; ${GROUP_NAME_RULE}`) : success(group);
 }
 
 export function parseUserName(text: string): PolicyParseResult<string> {
   if (text.startsWith('user:'))
-    return failure(`group members have no "user:" prefix; write ${quoteUntrusted(text.slice('user:'.length))}`);
+    return failure(`group members have no "user:" prefix; write ${quoteAscii(text.slice('user:'.length))}`);
   if (text.startsWith('group:')) return failure('groups cannot be nested; list the users instead');
   const user = normalizeUserName(unescapeUserName(text));
-  if (user === undefined) return failure(`invalid user name ${quoteUntrusted(text)}; ${USER_NAME_RULE}`);
+  if (user === undefined) return failure(`invalid user name ${quoteAscii(text)}; ${USER_NAME_RULE}`);
   return RESERVED.has(user) ? failure(`invalid user name "${user}": it is a reserved word`) : success(user);
 }
 
 export function parseRuleName(text: string): PolicyParseResult<string> {
   return RULE_NAME.test(text)
     ? success(text)
-    : failure(`invalid rule name ${quoteUntrusted(text)}; use 1 to 63 letters, digits, dots, underscores or hyphens`);
+    : failure(`invalid rule name ${quoteAscii(text)}; use 1 to 63 letters, digits, dots, underscores or hyphens`);
 }
 
 /** Parses `user:alice`, `alice`, `group:dba` or `everyone`. */
@@ -68,7 +66,7 @@ function parseSubject(text: string): PolicyParseResult<Subject> {
   const user = parseUserName(lower.replace(/^user:/, ''));
   if (user.ok) return success({ kind: 'user', user: user.value });
   const hint = text.includes('=') ? ", and quote a name that contains commas: 'group:CN=Ops,OU=G'" : '';
-  return failure(`invalid subject ${quoteUntrusted(text)}; write user:NAME, group:NAME or everyone${hint}`);
+  return failure(`invalid subject ${quoteAscii(text)}; write user:NAME, group:NAME or everyone${hint}`);
 }
 
 /** A subject of a rule. `anonymous`, which release 0.1 accepted, matches no users and yields undefined. */
@@ -96,11 +94,11 @@ export function parsePattern(written: string): PolicyParseResult<Pattern> {
   const text = lowerCase(written);
   if (text.length > MAX_PATTERN_LENGTH || !/^[a-z0-9*-]+$/.test(text)) {
     return failure(
-      `invalid name pattern ${quoteUntrusted(written)}; use 1 to 63 letters, digits or hyphens, with * as a wildcard`,
+      `invalid name pattern ${quoteAscii(written)}; use 1 to 63 letters, digits or hyphens, with * as a wildcard`,
     );
   }
   if (text.startsWith('-') || text.endsWith('-')) {
-    return failure(`invalid name pattern ${quoteUntrusted(text)}: names cannot begin or end with -`);
+    return failure(`invalid name pattern ${quoteAscii(text)}: names cannot begin or end with -`);
   }
   return success(text);
 }
@@ -109,22 +107,22 @@ export function parsePattern(written: string): PolicyParseResult<Pattern> {
 export function parseTargetPattern(text: string): PolicyParseResult<TargetPattern> {
   const [node = '', list, ...more] = text.split(':');
   if (parseSubnet(text) !== undefined || parseSubnet(node) !== undefined)
-    return failure(`${quoteUntrusted(text)} is an IP address or subnet, not a node name; list it under networks`);
-  if (more.length > 0) return failure(`${quoteUntrusted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
+    return failure(`${quoteAscii(text)} is an IP address or subnet, not a node name; list it under networks`);
+  if (more.length > 0) return failure(`${quoteAscii(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
   if (node.includes('.'))
-    return failure(`${quoteUntrusted(text)} includes a site name; put the site in the rule's sites list`);
+    return failure(`${quoteAscii(text)} includes a site name; put the site in the rule's sites list`);
   const pattern = parsePattern(node);
   if (!pattern.ok) return pattern;
   if (list === undefined) return success({ node: pattern.value, ports: undefined });
   const texts = list.split(',').map((port) => port.trim());
   if (texts.length > MAX_PORTS)
-    return failure(`${quoteUntrusted(text)} lists ${texts.length} ports; the limit is ${MAX_PORTS}`);
+    return failure(`${quoteAscii(text)} lists ${texts.length} ports; the limit is ${MAX_PORTS}`);
   const ports: PortSpec[] = [];
   for (const port of texts) {
     const read = parsePortRange(port);
     if (read === undefined)
       return failure(
-        `invalid port ${quoteUntrusted(port)}; use ports from 1 to 65535, as in 80,443 or 8000-8100 or 53/udp, or omit the colon to match every port`,
+        `invalid port ${quoteAscii(port)}; use ports from 1 to 65535, as in 80,443 or 8000-8100 or 53/udp, or omit the colon to match every port`,
       );
     ports.push(read);
   }
@@ -136,7 +134,7 @@ export function parseLogin(text: string): PolicyParseResult<string> {
   return text === '{user}' || LOGIN.test(text)
     ? success(text)
     : failure(
-        `invalid login name ${quoteUntrusted(text)}; write an account name on the node, or '{user}' for the user's own name`,
+        `invalid login name ${quoteAscii(text)}; write an account name on the node, or '{user}' for the user's own name`,
       );
 }
 
@@ -147,7 +145,7 @@ export function parsePublishLocation(text: string): PolicyParseResult<PublishLoc
   const host = lowerCase(text);
   if (HOST_NAME.test(host.replace(/^\*\./, 'any.'))) return success(host);
   return failure(
-    `invalid publish location ${quoteUntrusted(text)}; write ports such as 20000-20099 or 53/udp, or *.apps.example`,
+    `invalid publish location ${quoteAscii(text)}; write ports such as 20000-20099 or 53/udp, or *.apps.example`,
   );
 }
 
@@ -160,7 +158,7 @@ export function formatPublishLocation(place: PublishLocation): string {
 export function parseHostName(text: string): PolicyParseResult<string> {
   return HOST_NAME.test(lowerCase(text))
     ? success(lowerCase(text))
-    : failure(`invalid host name ${quoteUntrusted(text)}; use a DNS name without a port, such as grafana.apps.example`);
+    : failure(`invalid host name ${quoteAscii(text)}; use a DNS name without a port, such as grafana.apps.example`);
 }
 
 /** Parses an app's target, such as `grafana.berlin:3000`. */
@@ -168,7 +166,7 @@ export function parseApp(text: string): PolicyParseResult<Target> {
   const parsed = parseTarget(lowerCase(text).replace(/\/tcp$/, ''), 'required');
   return parsed.ok && isName(parsed.target.node)
     ? success(parsed.target)
-    : failure(`invalid app target ${quoteUntrusted(text)}; write NODE.SITE:PORT, such as grafana.berlin:3000`);
+    : failure(`invalid app target ${quoteAscii(text)}; write NODE.SITE:PORT, such as grafana.berlin:3000`);
 }
 
 /** Formats an app's target as it is written in a policy. */
@@ -191,15 +189,6 @@ export function formatSubject(subject: Subject): string {
 /** Formats a target pattern as it is written in a policy. */
 export function formatTargetPattern({ node, ports }: TargetPattern): string {
   return ports === undefined ? node : `${node}:${ports.map(formatPortSpec).join(',')}`;
-}
-
-/** Truncates and quotes untrusted text for a message, escaping everything but printable ASCII. */
-export function quoteUntrusted(text: string): string {
-  const truncated = text.length > MAX_QUOTED_LENGTH ? `${text.slice(0, MAX_QUOTED_LENGTH)}...` : text;
-  return JSON.stringify(truncated).replace(
-    /[^\x20-\x7e]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
 }
 
 /** Converts only ASCII letters to lower case, so that a non-ASCII letter cannot become part of a valid name. */

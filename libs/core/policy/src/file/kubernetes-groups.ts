@@ -1,7 +1,7 @@
 /** The `kubernetesGroups` key of a rule. */
+import { quoteAscii } from '@xylem/base';
 import { isKubernetesSystemName, KUBERNETES_NODE } from '../rules/kubernetes.ts';
 import type { TargetPattern } from '../rules/types.ts';
-import { quoteUntrusted } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 
 /** With this many groups of the maximum length, their encoding for older releases still fits in a rule's `nodes`. */
@@ -12,7 +12,7 @@ export const KUBERNETES_TARGETS: readonly TargetPattern[] = [{ node: KUBERNETES_
 const GROUP = /^(?! )[\x20-\x7e]{1,128}(?<! )$/;
 
 export function parseKubernetesGroup(text: string): PolicyParseResult<string> {
-  const invalid = `invalid Kubernetes group ${quoteUntrusted(text)}`;
+  const invalid = `invalid Kubernetes group ${quoteAscii(text)}`;
   if (!GROUP.test(text))
     return { ok: false, why: `${invalid}; use 1 to 128 printable ASCII characters, with no space at either end` };
   if (!isKubernetesSystemName(text)) return { ok: true, value: text };

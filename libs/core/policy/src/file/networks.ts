@@ -1,7 +1,7 @@
 /** The `networks` key of a rule. */
-import { parseNetworkPattern, parseSubnet } from '@xylem/base';
+import { parseNetworkPattern, parseSubnet, quoteAscii } from '@xylem/base';
 import type { TargetPattern } from '../rules/types.ts';
-import { parseTargetPattern, quoteUntrusted } from './grammar.ts';
+import { parseTargetPattern } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 
 /** Parses a network with optional ports: `10.1.0.0/16:22,80`, `fd00::/64:22`, `[fd00::5]:22` or `*.monitoring:3000`. */
@@ -11,10 +11,10 @@ export function parseNetworkTarget(text: string): PolicyParseResult<TargetPatter
     /^([^/]*:[^/]*:[^/]*\/[0-9]+|[^:]+):([^:]*)$/.exec(parseSubnet(text) === undefined ? text : '') ??
     [];
   const parsed = parseNetworkPattern(network);
-  if (!parsed.ok) return { ok: false, why: `invalid network ${quoteUntrusted(text)}; ${parsed.problem}` };
+  if (!parsed.ok) return { ok: false, why: `invalid network ${quoteAscii(text)}; ${parsed.problem}` };
   // Without this check, a deny rule for `fd00::5:22` would silently miss port 22 of fd00::5.
   if (network === text && /:.*:/.test(text) && !text.includes('/')) {
-    const why = `ambiguous IPv6 address ${quoteUntrusted(text)}; write [ADDRESS], [ADDRESS]:PORT or ADDRESS/128`;
+    const why = `ambiguous IPv6 address ${quoteAscii(text)}; write [ADDRESS], [ADDRESS]:PORT or ADDRESS/128`;
     return { ok: false, why };
   }
   if (list === undefined) return { ok: true, value: { node: parsed.pattern, ports: undefined } };

@@ -1,8 +1,8 @@
 /** The `recordings` section of a policy, and the `channels` of a record rule. */
 import { bech32 } from '@scure/base';
+import { quoteAscii } from '@xylem/base';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
 import type { RecordedChannel } from '../rules/types.ts';
-import { quoteUntrusted } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 
 export const MAX_RECORDING_RECIPIENTS = 16;
@@ -16,7 +16,7 @@ const MAX_KEY_CHARACTERS = 2_000;
 export function parseRecordedChannel(text: string): PolicyParseResult<RecordedChannel> {
   const value = RECORDED_CHANNELS.find((channel) => channel === text);
   if (value !== undefined) return { ok: true, value };
-  return { ok: false, why: `unknown channel ${quoteUntrusted(text)}; write ${RECORDED_CHANNELS.join(', ')}` };
+  return { ok: false, why: `unknown channel ${quoteAscii(text)}; write ${RECORDED_CHANNELS.join(', ')}` };
 }
 
 export function isPostQuantumRecipient(recipient: string): boolean {

@@ -1,4 +1,4 @@
-import { parseDuration } from '@xylem/base';
+import { parseDuration, quoteAscii } from '@xylem/base';
 import { SSH_PORT } from '../rules/ports.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import * as z from 'zod';
@@ -16,7 +16,6 @@ import {
   parseRuleSubject,
   parseTargetPattern,
   parseUserName,
-  quoteUntrusted,
 } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 import { KUBERNETES_TARGETS, MAX_KUBERNETES_GROUPS, parseKubernetesGroup } from './kubernetes-groups.ts';
@@ -64,7 +63,7 @@ function parseMfaAge(text: string): PolicyParseResult<number> {
   const value = parseDuration(text) ?? 0;
   if (value > 0 && value <= MAX_MFA_AGE_MS && value % 1_000 === 0) return { ok: true, value };
   const remedy = 'write the maximum time since second-factor verification, from 1s to 30d, such as 10m';
-  return { ok: false, why: `invalid duration ${quoteUntrusted(text)}; ${remedy}` };
+  return { ok: false, why: `invalid duration ${quoteAscii(text)}; ${remedy}` };
 }
 
 const EFFECTS = ['allow', 'deny', 'record', 'seal'] as const;
@@ -303,7 +302,10 @@ export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
     case 'unrecognized_keys': {
       const ruleKeys = issue.path.at(-1) === 'requestable' ? REQUESTABLE_KEYS : RULE_KEYS;
       const known = issue.path.length === 0 ? KEYS : (SECTION_KEYS.get(issue.path[0]) ?? ruleKeys);
-      const unknown = issue.keys.slice(0, 3).map(quoteUntrusted).join(', ');
+      const unknown = issue.keys
+        .slice(0, 3)
+        .map((each) => quoteAscii(each))
+        .join(', ');
       const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
       if (issue.keys[0] === 'ports' && known !== APP_KEYS)
         return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;

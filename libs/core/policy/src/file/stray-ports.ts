@@ -1,8 +1,7 @@
-import { parsePortRange } from '@xylem/base';
+import { parsePortRange, quoteAscii } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { normalizePorts } from '../rules/ports.ts';
 import type { Rule } from '../rules/types.ts';
-import { quoteUntrusted } from './grammar.ts';
 
 /** A port that YAML split from its node: it reads `[db:5432,3306]` as two items, and `3306` is a valid node name. */
 export interface StrayPort {
@@ -24,8 +23,8 @@ export function findStrayPorts(nodes: readonly unknown[]): readonly StrayPort[] 
     if (range === undefined) owner = text.includes(':') ? { index, text } : undefined;
     else if (owner !== undefined) {
       const message =
-        `${quoteUntrusted(text)} after ${quoteUntrusted(owner.text)} is a separate list item, so YAML makes it a node name; ` +
-        `quote a port list, as in ${quoteUntrusted(`${owner.text},${text}`)}, or list a node with a numeric name first`;
+        `${quoteAscii(text)} after ${quoteAscii(owner.text)} is a separate list item, so YAML makes it a node name; ` +
+        `quote a port list, as in ${quoteAscii(`${owner.text},${text}`)}, or list a node with a numeric name first`;
       found.push({ index, owner: owner.index, range, message });
     }
   }

@@ -1,9 +1,9 @@
 /** The syntax of the rule keys for temporary access: `until` and `requestable`. */
-import { parseDuration } from '@xylem/base';
+import { parseDuration, quoteAscii } from '@xylem/base';
 import * as z from 'zod';
 import { formatAccessDuration, formatExpiry } from '../rules/expiry.ts';
 import type { Rule, Subject } from '../rules/types.ts';
-import { formatSubject, parseRuleSubject, quoteUntrusted } from './grammar.ts';
+import { formatSubject, parseRuleSubject } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 
 export const REQUESTABLE_KEYS = ['approvers', 'maxDuration'];
@@ -27,14 +27,14 @@ export function parseUntil(text: string): PolicyParseResult<number> {
     );
   const value = timestamp.safeParse(full).success ? Date.parse(full) : Number.NaN;
   if (value > 0 && new Date(value).getUTCFullYear() <= 9_999) return { ok: true, value };
-  const why = `invalid time ${quoteUntrusted(text)}; write a date, as in 2030-01-31, or a date, a time and a time zone, as in 2030-01-31T18:00+01:00`;
+  const why = `invalid time ${quoteAscii(text)}; write a date, as in 2030-01-31, or a date, a time and a time zone, as in 2030-01-31T18:00+01:00`;
   return { ok: false, why };
 }
 
 export function parseMaxDuration(text: string): PolicyParseResult<number> {
   const value = parseDuration(text) ?? 0;
   if (value >= MIN_DURATION_MS && value <= MAX_DURATION_MS && value % 1_000 === 0) return { ok: true, value };
-  return { ok: false, why: `invalid duration ${quoteUntrusted(text)}; use 1s to 365d, such as 30m or 4h` };
+  return { ok: false, why: `invalid duration ${quoteAscii(text)}; use 1s to 365d, such as 30m or 4h` };
 }
 
 export function parseApprover(text: string): PolicyParseResult<Subject> {

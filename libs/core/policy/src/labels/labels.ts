@@ -1,4 +1,4 @@
-import { escapeUnprintable, foldCase } from '@xylem/base';
+import { foldCase, quote } from '@xylem/base';
 
 /** Label values by key, in lower case. Read one with `getLabel`, because a key may be named like `constructor`. */
 export type Labels = Readonly<Record<string, string>>;
@@ -25,7 +25,6 @@ export const LABEL_LIMITS = {
 /** A key cannot look like an option, or like the special keys `__proto__` and Ansible's `__ansible_vault`. */
 const KEY = /^(?!__|[ -])[\w.:/@+ -]+(?<! )$/;
 const VALUE_PATTERN = /^(?![ =])[\w.:/@+=* -]*(?<! )$/;
-const MAX_QUOTED = 80;
 
 /** A label or selector is invalid. The message names the offending text and the remedy, and is safe to show. */
 export class LabelError extends Error {
@@ -35,21 +34,16 @@ export class LabelError extends Error {
   }
 }
 
-export function quoteLabelText(text: string): string {
-  return escapeUnprintable(JSON.stringify(text.length > MAX_QUOTED ? `${text.slice(0, MAX_QUOTED)}...` : text));
-}
-
 /** Returns the key in lower case. Throws a LabelError if it is invalid. */
 export function parseLabelKey(text: string): string {
   if (text.length <= LABEL_LIMITS.keyCharacters && KEY.test(text)) return foldCase(text);
   throw new LabelError(
-    `invalid label key ${quoteLabelText(text)}; use 1 to ${LABEL_LIMITS.keyCharacters} ASCII letters, digits, inner spaces or . _ - / : @ +, not starting with - or __`,
+    `invalid label key ${quote(text)}; use 1 to ${LABEL_LIMITS.keyCharacters} ASCII letters, digits, inner spaces or . _ - / : @ +, not starting with - or __`,
   );
 }
 
 function parseValue(text: string, isPattern: boolean): string {
-  const invalid = (remedy: string): LabelError =>
-    new LabelError(`invalid label value ${quoteLabelText(text)}; ${remedy}`);
+  const invalid = (remedy: string): LabelError => new LabelError(`invalid label value ${quote(text)}; ${remedy}`);
   if (text.length > LABEL_LIMITS.valueCharacters || !VALUE_PATTERN.test(text) || (!isPattern && text.includes('*')))
     throw invalid(
       `use up to ${LABEL_LIMITS.valueCharacters} ASCII letters, digits, inner spaces or . _ - / : @ + =${isPattern ? ' *' : ''}, not starting with =`,
@@ -81,9 +75,7 @@ export function parseLabels(texts: readonly string[]): Labels {
   for (const pair of texts.flatMap((text) => text.split(','))) {
     const at = pair.indexOf('=');
     if (at < 0)
-      throw new LabelError(
-        `invalid label ${quoteLabelText(pair)}; write key=value, such as env=prod, or key= for no value`,
-      );
+      throw new LabelError(`invalid label ${quote(pair)}; write key=value, such as env=prod, or key= for no value`);
     const key = parseLabelKey(pair.slice(0, at).trim());
     const value = parseValue(pair.slice(at + 1).trim(), false);
     const earlier = labels.get(key) ?? value;

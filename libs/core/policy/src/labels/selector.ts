@@ -1,5 +1,6 @@
+import { quote } from '@xylem/base';
 import { matchesPattern } from '../rules/pattern.ts';
-import { LABEL_LIMITS, LabelError, getLabel, parseLabelKey, parseLabelValuePattern, quoteLabelText } from './labels.ts';
+import { LABEL_LIMITS, LabelError, getLabel, parseLabelKey, parseLabelValuePattern } from './labels.ts';
 import type { Labels } from './labels.ts';
 
 /** Requires a label whose value matches one of the patterns, or with `isNegated`, the absence of such a label. */
@@ -30,9 +31,9 @@ function parseRequirement(text: string): LabelRequirement {
   const [, key = text, operator, list = '*'] = /^([^!=]*)(!=|==?)(.*)$/s.exec(text) ?? [];
   const values = list.split('|');
   if (values.length > LABEL_LIMITS.values)
-    throw new LabelError(`too many values in ${quoteLabelText(text)}; use at most ${LABEL_LIMITS.values}`);
+    throw new LabelError(`too many values in ${quote(text)}; use at most ${LABEL_LIMITS.values}`);
   if ((operator === '!=' || values.length > 1) && values.some((value) => value.trim() === ''))
-    throw new LabelError(`missing value in ${quoteLabelText(text)}; write "" for the empty value`);
+    throw new LabelError(`missing value in ${quote(text)}; write "" for the empty value`);
   return {
     key: parseLabelKey(key.trim()),
     values: values.map((value) => parseLabelValuePattern(value.trim().replace(/^""$/, ''))),

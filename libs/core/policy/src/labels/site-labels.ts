@@ -1,5 +1,5 @@
-import { isName, quoteShellWord } from '@xylem/base';
-import { LABEL_LIMITS, LabelError, NO_LABELS, formatLabels, getLabel, parseLabels, quoteLabelText } from './labels.ts';
+import { isName, quote, quoteShellWord } from '@xylem/base';
+import { LABEL_LIMITS, LabelError, NO_LABELS, formatLabels, getLabel, parseLabels } from './labels.ts';
 import type { Labels } from './labels.ts';
 
 /**
@@ -96,7 +96,7 @@ export function encodeSiteLabels({ leaf, labels, nodes }: SiteLabels): EncodedSi
 /** Throws a LabelError if a name or label is invalid. */
 export function decodeSiteLabels({ leaf, labels, nodes }: EncodedSiteLabels): SiteLabels {
   const invalid = [leaf, ...nodes.map(({ node }) => node)].find((name) => !isName(name));
-  if (invalid !== undefined) throw new LabelError(`invalid site or node name ${quoteLabelText(invalid)}`);
+  if (invalid !== undefined) throw new LabelError(`invalid site or node name ${quote(invalid)}`);
   return {
     leaf,
     labels: parseLabels(labels),

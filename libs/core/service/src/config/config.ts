@@ -1,3 +1,4 @@
+import { quote } from '@xylem/base';
 import { describeAddressPath, parseHostPort } from '@xylem/net';
 import { expandHome, readTextFile, TextFileError } from '@xylem/pki';
 import type { z } from 'zod';
@@ -57,7 +58,6 @@ const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 /** Variables of the CLI that are not configuration keys. A service may be started from a shell that exports them. */
 const CLI_VARIABLES = ['XYLEM_PROFILE', 'XYLEM_EXPORT_PARTIAL', 'XYLEM_NO_RESIDENT'];
 const CONFIG_FLAG = '--config';
-const QUOTED_LENGTH_MAX = 80;
 /** Maximum size of a configuration file: several times the longest node list that an agent can offer. */
 export const MAX_CONFIG_BYTES = 16 * 1_048_576;
 
@@ -262,7 +262,5 @@ function valueAt(value: unknown, path: readonly PropertyKey[]): unknown {
 
 /** Formats a value for a message, truncating long values and redacting PEM data pasted in place of a path. */
 function quoted(value: unknown): string {
-  const text = JSON.stringify(value) ?? 'nothing';
-  if (text.includes('-----BEGIN')) return '[redacted]';
-  return text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text;
+  return JSON.stringify(value)?.includes('-----BEGIN') ? '[redacted]' : quote(value);
 }

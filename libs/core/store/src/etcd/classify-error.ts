@@ -1,5 +1,5 @@
 import { status } from '@grpc/grpc-js';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, truncate } from '@xylem/base';
 import type { StoreOutcome } from '../types.ts';
 
 type Failure = Exclude<StoreOutcome, { readonly status: 'done' }>;
@@ -65,5 +65,5 @@ function oneLine(text: string): string {
     .replace(/^No connection established\. Last error: (?:Error: )?/, '')
     .replace(/\. Resolution note:.*$/, '')
     .trim();
-  return line.length > MAX_DETAIL_LENGTH ? `${line.slice(0, MAX_DETAIL_LENGTH)}...` : line;
+  return truncate(line, MAX_DETAIL_LENGTH);
 }

@@ -9,6 +9,7 @@ import {
   parseAddressLabel,
   parsePortRange,
   portNumber,
+  quote,
 } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
@@ -29,14 +30,14 @@ export type CandidateListener = (candidates: readonly ServiceCandidate[]) => voi
 export function readOptIn(key: string, value: string | undefined): boolean | string {
   const folded = foldCase(value ?? 'false');
   if (folded === 'true' || folded === 'false') return folded === 'true';
-  return `${key} is ${quoteValue(folded)}; write "true" or "false"`;
+  return `${key} is ${quote(folded)}; write "true" or "false"`;
 }
 
 /** Parses a list such as `80,53/udp,8000-8010`. Returns an error message if it is invalid. */
 export function readPortList(key: string, text: string): readonly number[] | string {
   const ranges = text.split(',').map((entry) => parsePortRange(entry.trim()));
   if (!ranges.every((range): range is PortRange => range !== undefined))
-    return `${key} is ${quoteValue(text)}; write ports such as 80,53/udp,8000-8010`;
+    return `${key} is ${quote(text)}; write ports such as 80,53/udp,8000-8010`;
   if (ranges.reduce((count, { from, to }) => count + to - from + 1, 0) > MAX_PORTS_PER_NODE)
     return `${key} lists more than ${MAX_PORTS_PER_NODE} ports`;
   return ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, offset) => from + offset));
@@ -56,7 +57,7 @@ export function buildDiscoveredNode(
 ): ListedNode | string {
   const name = toNodeName(written);
   if (!isName(name))
-    return `invalid node name ${quoteValue(written)}; set ${prefix}name to 1 to 63 letters, digits or hyphens`;
+    return `invalid node name ${quote(written)}; set ${prefix}name to 1 to 63 letters, digits or hyphens`;
   // A listed node takes precedence over an address, so such a node would receive the connections to that address.
   if (parseAddressLabel(name) !== undefined) return `the node name ${name} is an IP address; set ${prefix}name`;
   // Such a node would receive the requests that kubectl sends to the site's API server.
@@ -83,8 +84,4 @@ export function excludeOpsPort(candidate: ServiceCandidate, opsPort: number): Se
   const { source, createdAtMs } = candidate;
   const problem = `port ${opsPort} is this agent's metrics address (ops.listen); leave it out of xylem.ports`;
   return { source, createdAtMs, problem };
-}
-
-function quoteValue(text: string): string {
-  return JSON.stringify(text.slice(0, 80));
 }
