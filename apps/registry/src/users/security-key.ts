@@ -1,6 +1,7 @@
 /** FIDO security keys for SSH (`sk-` keys), as specified in OpenSSH's PROTOCOL.u2f. The ssh2 package cannot verify them. */
 import { createHash, createPublicKey, verify } from 'node:crypto';
 import type { JsonWebKeyInput, KeyObject } from 'node:crypto';
+import { SshFieldReader } from '@xylem/pki';
 
 const USER_PRESENT = 0x01;
 /** One byte of flags and a 32-bit counter. */
@@ -55,14 +56,12 @@ export function verifySecurityKey({ key, application }: FidoSshKey, message: Buf
 /** Splits a sequence of SSH strings (RFC 4251, section 5). Returns undefined if a string is truncated. */
 function splitStrings(bytes: Buffer): readonly Buffer[] | undefined {
   const fields: Buffer[] = [];
-  for (let offset = 0; offset < bytes.length;) {
-    if (offset + 4 > bytes.length) return undefined;
-    const end = offset + 4 + bytes.readUInt32BE(offset);
-    if (end > bytes.length) return undefined;
-    fields.push(bytes.subarray(offset + 4, end));
-    offset = end;
+  try {
+    for (const reader = new SshFieldReader(bytes); !reader.isDone;) fields.push(reader.string());
+    return fields;
+  } catch {
+    return undefined;
   }
-  return fields;
 }
 
 function sha256(bytes: Buffer): Buffer {

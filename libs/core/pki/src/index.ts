@@ -181,5 +181,5 @@ export { abbreviateUserId, RECORDING_TICKETS, SshNodeAuthority, sshGatewayKey } 
 export { isCertificateForKey, isRecordingTicket, listSshAuthorities, verifySshCertificate } from './ssh/certificate.ts';
 export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
 export { parseHostBoundLogin, SshLoginSigner } from './ssh/login-signer.ts';
-export { sshKeyLine, sshPublicKey, sshString } from './ssh/wire.ts';
+export { SshFieldReader, sshKeyLine, sshPublicKey, sshString, sshUint32 } from './ssh/wire.ts';
 export { delegationSchema, encodeDelegation } from './certificates/delegation.ts';

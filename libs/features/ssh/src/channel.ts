@@ -134,9 +134,9 @@ export class RelayedChannel {
         return this.#adjustWindow(from, to, payload, fields.uint32());
       case SshMessage.CHANNEL_EXTENDED_DATA:
         fields.uint32();
-        return this.#relayData(from, to, payload, fields.bytes());
+        return this.#relayData(from, to, payload, fields.string());
       case SshMessage.CHANNEL_DATA:
-        return this.#relayData(from, to, payload, fields.bytes());
+        return this.#relayData(from, to, payload, fields.string());
       case SshMessage.CHANNEL_EOF:
         if (from === this.#opener && this.#held.bytes > 0) return void (this.#isEofHeld = true);
         this.#isOutputEnded ||= to === this.#opener;
@@ -235,7 +235,7 @@ export class RelayedChannel {
   #answerOpen(from: End, payload: Buffer, fields: SshMessageReader): void {
     const isAnswer = from === this.#acceptor;
     if (isAnswer && payload[0] === SshMessage.CHANNEL_OPEN_FAILURE)
-      return this.#refuse(fields.uint32(), fields.bytes().toString());
+      return this.#refuse(fields.uint32(), fields.string().toString());
     if (!isAnswer || payload[0] !== SshMessage.CHANNEL_OPEN_CONFIRMATION) throw new Error('the channel is not open');
     from.id = fields.uint32();
     from.window = fields.uint32();

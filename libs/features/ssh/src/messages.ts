@@ -1,6 +1,6 @@
 /** Encoding of the SSH messages that the gateway reads and writes itself (RFC 4251, 5 and RFC 4250, 4.1). */
 import { decodeLosslessUtf8 } from '@xylem/base';
-import { sshString } from '@xylem/pki';
+import { SshFieldReader, sshString, sshUint32 } from '@xylem/pki';
 
 export const SshMessage = {
   DISCONNECT: 1,
@@ -41,49 +41,20 @@ export function encodeSshMessage(type: number, ...fields: readonly SshField[]): 
 function encodeField(field: SshField): Buffer {
   if (typeof field === 'string') return sshString(field);
   if (typeof field === 'boolean') return Buffer.of(field ? 1 : 0);
-  if (typeof field !== 'number') return field;
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(field);
-  return bytes;
+  return typeof field === 'number' ? sshUint32(field) : field;
 }
 
 /** Reads the fields that follow a message's type. Throws a RangeError if the message is truncated. */
-export class SshMessageReader {
-  readonly #payload: Buffer;
-  #offset = 1;
-
+export class SshMessageReader extends SshFieldReader {
   constructor(payload: Buffer) {
-    this.#payload = payload;
-  }
-
-  uint32(): number {
-    return this.#take(4).readUInt32BE();
-  }
-
-  boolean(): boolean {
-    return this.#take(1)[0] !== 0;
-  }
-
-  bytes(): Buffer {
-    return this.#take(this.uint32());
+    super(payload, 1);
   }
 
   /** Reads a name and rejects it if it contains a NUL byte, because sshd would truncate the name at that byte. */
   name(): string {
-    const bytes = this.bytes();
+    const bytes = this.string();
     if (bytes.includes(0)) throw new RangeError('a name in an SSH message contains a NUL byte');
     return decodeLosslessUtf8(bytes);
-  }
-
-  /** Returns the unread fields without consuming them. */
-  rest(): Buffer {
-    return this.#payload.subarray(this.#offset);
-  }
-
-  #take(length: number): Buffer {
-    if (this.#offset + length > this.#payload.length) throw new RangeError('truncated SSH message');
-    this.#offset += length;
-    return this.#payload.subarray(this.#offset - length, this.#offset);
   }
 }
 

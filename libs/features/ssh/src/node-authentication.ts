@@ -123,10 +123,10 @@ export class NodeAuthenticator {
     if (this.#messages > MAX_MESSAGES) throw new Error('too many authentication messages');
     const fields = new SshMessageReader(payload);
     if (payload[0] === SshMessage.USERAUTH_FAILURE) {
-      fields.bytes();
+      fields.string();
       this.#isPartial ||= fields.boolean();
     } else if (payload[0] === SshMessage.USERAUTH_INFO_REQUEST && this.#method === KEYBOARD) {
-      const [name, instruction, , count] = [fields.bytes(), fields.bytes(), fields.bytes(), fields.uint32()];
+      const [name, instruction, , count] = [fields.string(), fields.string(), fields.string(), fields.uint32()];
       if (count > MAX_PROMPTS) throw new Error('too many prompts');
       if (count === 0) for (const text of [name, instruction]) this.#notice(text.toString());
     }

@@ -56,7 +56,7 @@ export class RecordedSession {
   filter(name: string, fields: SshMessageReader): RequestVerdict | Promise<RequestVerdict> {
     if (name === 'pty-req' && this.#kind === undefined) {
       // Skip the terminal type.
-      fields.bytes();
+      fields.string();
       this.#size = readSize(fields);
       return 'relay';
     }

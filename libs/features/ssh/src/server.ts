@@ -46,7 +46,7 @@ export function answerForSsh2(transport: SshTransport, payload: Buffer, hasAttem
     return true;
   }
   if (payload[0] !== SshMessage.USERAUTH_REQUEST) return false;
-  const [, , method] = [fields.bytes(), fields.bytes(), fields.name()];
+  const [, , method] = [fields.string(), fields.string(), fields.name()];
   if (KNOWN_METHODS.has(method)) return false;
   transport.send(SshMessage.USERAUTH_FAILURE, AUTH_METHODS.join(), false);
   return true;

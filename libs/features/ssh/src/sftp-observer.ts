@@ -132,7 +132,7 @@ export class SftpObserver {
     if (request === Packet.OPEN) return this.#expectOpen(fields.name(), (fields.uint32() & WRITE_FLAGS) !== 0);
     if (request === 'copy-data') return this.#expectCopy(fields);
     if (![Packet.CLOSE, Packet.READ, Packet.WRITE, Packet.FSETSTAT].some((type) => type === request)) return undefined;
-    const handle = fields.bytes().toString('hex');
+    const handle = fields.string().toString('hex');
     const written = request === Packet.WRITE ? skip(fields, 2).uint32() : 0;
     return (type, reply) => {
       const file = this.#files.get(handle);
@@ -152,7 +152,7 @@ export class SftpObserver {
         const outcome = type === undefined ? 'unknown' : 'failed';
         return this.#report({ kind: 'file', operation: isWritable ? 'upload' : 'download', path, outcome });
       }
-      const handle = reply.bytes().toString('hex');
+      const handle = reply.string().toString('hex');
       this.#closed(handle, 'unknown');
       this.#files.set(handle, { path, isWritable, readBytes: 0, writtenBytes: 0 });
       this.#openBytes += FILE_BYTES + path.length + handle.length;
@@ -160,7 +160,7 @@ export class SftpObserver {
   }
 
   #expectCopy(fields: SshMessageReader): OnReply {
-    const handles = [fields.bytes().toString('hex'), skip(fields, 4).bytes().toString('hex')];
+    const handles = [fields.string().toString('hex'), skip(fields, 4).string().toString('hex')];
     return (...reply) => {
       const [path = '', to = ''] = handles.map((handle) => this.#files.get(handle)?.path);
       this.#report({ kind: 'file', operation: 'copy', path, to, outcome: readOutcome(...reply) });

@@ -1,7 +1,7 @@
 /** Which SSH keys may sign for whom: the ALLOWED SIGNERS format of ssh-keygen(1), and a list of revoked keys. */
 import { errorMessage } from '@xylem/base';
 import { matchesPattern } from '@xylem/policy';
-import { WireReader } from '../ssh/wire.ts';
+import { SshFieldReader } from '../ssh/wire.ts';
 import { formatSshFingerprint, parseSshKey } from './public-key.ts';
 import type { SshKey } from './public-key.ts';
 import type { SshSignature } from './signature.ts';
@@ -71,7 +71,7 @@ function parseKeyText(text: string): SshKey {
   const [, type, body] = KEY.exec(text) ?? [];
   if (body === undefined) throw new Error('expected a public key on one line, such as ssh-ed25519 AAAA...');
   const key = parseSshKey(Buffer.from(body, 'base64'));
-  if (new WireReader(key.blob).string().toString() === type) return key;
+  if (new SshFieldReader(key.blob).string().toString() === type) return key;
   throw new Error('the key is not of the type that is written before it');
 }
 

@@ -1,7 +1,7 @@
 /** OpenSSH's public keys and certificates, and the signatures that they make (RFC 4253, 5656, 8332, 8709; PROTOCOL.u2f). */
 import { createPublicKey, hash, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { WireReader, sshString } from '../ssh/wire.ts';
+import { SshFieldReader, sshString } from '../ssh/wire.ts';
 
 export interface SshKey {
   /** The type of the plain key, also for a certificate. */
@@ -52,7 +52,7 @@ const FIDO_USER_VERIFIED = 0x04;
 
 /** Parses a key or a certificate, whose signature it verifies. Throws if either is invalid. */
 export function parseSshKey(blob: Buffer, allowsCertificate = true): SshKey {
-  const reader = new WireReader(blob);
+  const reader = new SshFieldReader(blob);
   const name = reader.string().toString('latin1');
   const isCertificate = allowsCertificate && name.endsWith(CERTIFICATE_SUFFIX);
   const isFido = name.startsWith('sk-');
@@ -73,7 +73,7 @@ export function formatSshFingerprint({ plain }: SshKey): string {
   return `SHA256:${hash('sha256', plain, 'base64').replace(/=+$/, '')}`;
 }
 
-function readPublicKey(type: string, reader: WireReader): KeyObject {
+function readPublicKey(type: string, reader: SshFieldReader): KeyObject {
   const text = (bytes: Buffer): string => bytes.toString('base64url');
   if (type === 'ssh-ed25519' || type === 'sk-ssh-ed25519@openssh.com')
     return createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x: text(reader.string()) } });
@@ -91,14 +91,14 @@ function readPublicKey(type: string, reader: WireReader): KeyObject {
   return createPublicKey({ format: 'jwk', key: { kty: 'EC', crv: `P-${bits}`, x, y } });
 }
 
-function readCertificate(blob: Buffer, reader: WireReader): SshCertificate {
+function readCertificate(blob: Buffer, reader: SshFieldReader): SshCertificate {
   const readTime = (): number => Number(reader.bytes(8).readBigUInt64BE()) * 1_000;
   const readList = (): readonly string[] => {
     const items: string[] = [];
-    for (const list = new WireReader(reader.string()); !list.isDone;) items.push(list.string().toString());
+    for (const list = new SshFieldReader(reader.string()); !list.isDone;) items.push(list.string().toString());
     return items;
   };
-  const [_serial, kind, _keyId] = [reader.bytes(8), reader.bytes(4).readUInt32BE(), reader.string()];
+  const [_serial, kind, _keyId] = [reader.bytes(8), reader.uint32(), reader.string()];
   const [principals, notBeforeMs, notAfterMs] = [readList(), readTime(), readTime()];
   // Each option is a name and a value.
   const criticalOptions = readList().filter((_, index) => index % 2 === 0);
@@ -111,7 +111,7 @@ function readCertificate(blob: Buffer, reader: WireReader): SshCertificate {
 /** Throws unless the key has signed the data. */
 export function verifyWithSshKey(key: SshKey, data: Buffer, signature: Buffer): FidoFlags {
   const { type, publicKey, application } = key;
-  const reader = new WireReader(signature);
+  const reader = new SshFieldReader(signature);
   const [algorithm, value] = [reader.string().toString('latin1'), reader.string()];
   const flagsAndCounter = reader.bytes(application === undefined ? 0 : 5);
   if (!reader.isDone || !(type === 'ssh-rsa' ? RSA_DIGESTS.has(algorithm) : algorithm === type))
@@ -121,7 +121,7 @@ export function verifyWithSshKey(key: SshKey, data: Buffer, signature: Buffer): 
       ? data
       : Buffer.concat([hash('sha256', application, 'buffer'), flagsAndCounter, hash('sha256', data, 'buffer')]);
   const curve = CURVES.get(type);
-  const integers = new WireReader(value);
+  const integers = new SshFieldReader(value);
   const raw = curve
     ? Buffer.concat([toWidth(integers.string(), curve.bits), toWidth(integers.string(), curve.bits)])
     : toWidth(value, publicKey.asymmetricKeyDetails?.modulusLength ?? 8 * value.length);

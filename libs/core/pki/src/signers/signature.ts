@@ -1,7 +1,7 @@
 /** The signatures of `ssh-keygen -Y sign` (OpenSSH's PROTOCOL.sshsig). */
 import { hash } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
-import { WireReader, sshString } from '../ssh/wire.ts';
+import { SshFieldReader, sshString } from '../ssh/wire.ts';
 import { parseSshKey, verifyWithSshKey } from './public-key.ts';
 import type { FidoFlags, SshKey } from './public-key.ts';
 
@@ -24,8 +24,8 @@ export function readSshSignature(
   try {
     const blob = Buffer.from(ARMOR.exec(armored)?.[1] ?? '', 'base64');
     if (!blob.subarray(0, MAGIC.length).equals(MAGIC)) return 'it is not an SSH signature';
-    const reader = new WireReader(blob.subarray(MAGIC.length));
-    if (reader.bytes(4).readUInt32BE() !== VERSION) return 'its format is not supported';
+    const reader = new SshFieldReader(blob.subarray(MAGIC.length));
+    if (reader.uint32() !== VERSION) return 'its format is not supported';
     const key = parseSshKey(reader.string());
     if (reader.string().toString() !== namespace) return `its namespace is not ${namespace}`;
     const [_reserved, digest, signature] = [reader.string(), reader.string().toString(), reader.string()];

@@ -1,6 +1,6 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { RECORDING_TICKETS } from './authority.ts';
-import { WireReader } from './wire.ts';
+import { SshFieldReader } from './wire.ts';
 
 /** What a verified SSH user certificate grants. */
 export interface VerifiedSshCertificate {
@@ -54,9 +54,9 @@ export function verifySshCertificate(
  */
 export function isCertificateForKey(line: string, publicKey: Buffer): boolean {
   try {
-    const reader = new WireReader(publicKey);
+    const reader = new SshFieldReader(publicKey);
     reader.string();
-    return parse(line).key.equals(publicKey.subarray(reader.offset));
+    return parse(line).key.equals(reader.rest());
   } catch {
     return false;
   }
@@ -87,7 +87,7 @@ export function isRecordingTicket(line: string): boolean {
 
 function parse(line: string) {
   const blob = Buffer.from(line.split(' ')[1] ?? '', 'base64');
-  const reader = new WireReader(blob);
+  const reader = new SshFieldReader(blob);
   const type = reader.string().toString();
   const keyFields = KEY_FIELDS.get(type);
   if (keyFields === undefined)
@@ -100,10 +100,10 @@ function parse(line: string) {
   for (let field = 0; field < keyFields; field += 1) reader.string();
   const key = blob.subarray(keyStart, reader.offset);
   const serial = reader.bytes(8);
-  const isUser = reader.bytes(4).readUInt32BE() === USER_CERTIFICATE;
+  const isUser = reader.uint32() === USER_CERTIFICATE;
   const keyId = reader.string().toString();
   const logins: string[] = [];
-  for (const names = new WireReader(reader.string()); !names.isDone;) logins.push(names.string().toString());
+  for (const names = new SshFieldReader(reader.string()); !names.isDone;) logins.push(names.string().toString());
   const notBeforeMs = Number(reader.bytes(8).readBigUInt64BE()) * 1_000;
   const notAfterMs = Number(reader.bytes(8).readBigUInt64BE()) * 1_000;
   // Skip the critical options, the extensions and the reserved field, which concern only the SSH server.
@@ -115,7 +115,7 @@ function parse(line: string) {
 
 /** Returns the raw bytes of an encoded Ed25519 key or signature. */
 function withoutAlgorithm(blob: Buffer): Buffer {
-  const reader = new WireReader(blob);
+  const reader = new SshFieldReader(blob);
   reader.string();
   return reader.string();
 }

@@ -4,6 +4,7 @@ import { carry } from '@xylem/wire';
 import { pemToDer } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
+import { sshString } from './wire.ts';
 
 /** The dial for which an agent attests a host key. */
 export interface AttestedDial extends Target {
@@ -22,9 +23,7 @@ export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: AttestedDia
     certificate: { certificates: [...pemToDer(own.cert)] },
     signature: sign('sha256', signedText(key, dial), createPrivateKey(own.key)),
   }).finish();
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(message.length);
-  return Buffer.concat([length, message]);
+  return sshString(message);
 }
 
 /**

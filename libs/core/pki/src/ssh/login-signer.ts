@@ -7,7 +7,7 @@ import type { KeyObject } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { deriveEd25519Key } from './authority.ts';
-import { sshString, WireReader } from './wire.ts';
+import { sshString, SshFieldReader } from './wire.ts';
 
 const USERAUTH_REQUEST = 50;
 /** The authentication method of OpenSSH 8.9 and later that includes the server's host key (OpenSSH's PROTOCOL, 3.1). */
@@ -34,7 +34,7 @@ export class SshLoginSigner {
 /** Returns the account and server of a host-bound authentication request, or undefined for any other data. */
 export function parseHostBoundLogin(data: Buffer): { readonly login: string; readonly hostKey: Buffer } | undefined {
   try {
-    const reader = new WireReader(data);
+    const reader = new SshFieldReader(data);
     // Skip the session identifier.
     reader.string();
     const [type] = reader.bytes(1);

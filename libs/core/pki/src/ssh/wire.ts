@@ -6,9 +6,13 @@ const P256_TYPE = `ecdsa-sha2-${CURVE}`;
 /** Encodes a length-prefixed SSH string (RFC 4251, 5). */
 export function sshString(value: string | Uint8Array): Buffer {
   const bytes = Buffer.from(value);
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(bytes.length);
-  return Buffer.concat([length, bytes]);
+  return Buffer.concat([sshUint32(bytes.length), bytes]);
+}
+
+export function sshUint32(value: number): Buffer {
+  const bytes = Buffer.alloc(4);
+  bytes.writeUInt32BE(value);
+  return bytes;
 }
 
 /**
@@ -36,11 +40,12 @@ export function sshKeyLine(blob: Buffer, comment: string): string {
 }
 
 /** Reads the SSH wire format (RFC 4251, section 5). Throws a RangeError at the end of the data. */
-export class WireReader {
+export class SshFieldReader {
   readonly #data: Buffer;
-  offset = 0;
+  offset: number;
 
-  constructor(data: Buffer) {
+  constructor(data: Buffer, offset = 0) {
+    this.offset = offset;
     this.#data = data;
   }
 
@@ -55,6 +60,19 @@ export class WireReader {
   }
 
   string(): Buffer {
-    return this.bytes(this.bytes(4).readUInt32BE());
+    return this.bytes(this.uint32());
+  }
+
+  uint32(): number {
+    return this.bytes(4).readUInt32BE();
+  }
+
+  boolean(): boolean {
+    return this.bytes(1)[0] !== 0;
+  }
+
+  /** Returns the unread fields without consuming them. */
+  rest(): Buffer {
+    return this.#data.subarray(this.offset);
   }
 }

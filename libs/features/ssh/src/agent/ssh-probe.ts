@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { toPrintableAscii } from '@xylem/base';
 import { peek } from '@xylem/net';
 import type { PeekStep } from '@xylem/net';
+import { SshFieldReader, sshString, sshUint32 } from '@xylem/pki';
 
 const MESSAGE = { disconnect: 1, kexInit: 20, init: 30, reply: 31, gexInit: 32, gexReply: 33, gexRequest: 34 } as const;
 /** Limit for the lines before the server's identification, and for one packet. */
@@ -66,7 +67,7 @@ export async function probeHostKey(
   preferredTypes: readonly string[],
   timeoutMs: number,
 ): Promise<Buffer> {
-  const reader = new SshReader(
+  const reader = new PacketReader(
     socket.on('error', () => undefined),
     timeoutMs,
   );
@@ -87,7 +88,7 @@ export async function probeHostKey(
     socket.write(packet(MESSAGE.kexInit, randomBytes(16), ...offer, Buffer.alloc(5)));
     const isGroupExchange = chosen.method.startsWith('diffie-hellman-group-exchange');
     if (isGroupExchange) {
-      socket.write(packet(MESSAGE.gexRequest, ...[1_024, 2_048, 8_192].map(uint32)));
+      socket.write(packet(MESSAGE.gexRequest, ...[1_024, 2_048, 8_192].map(sshUint32)));
       await reader.message(MESSAGE.reply);
     }
     socket.write(packet(isGroupExchange ? MESSAGE.gexInit : MESSAGE.init, sshString(chosen.build())));
@@ -125,7 +126,7 @@ function plainKey(blob: Buffer): Buffer {
 }
 
 /** Reads the unencrypted start of an SSH connection, within one deadline. */
-class SshReader {
+class PacketReader {
   readonly #socket: Socket;
   readonly #endsAtMs: number;
 
@@ -176,24 +177,12 @@ function notSsh(): Error {
 
 /** Reads `count` length-prefixed strings (RFC 4251, section 5). */
 function readStrings(bytes: Buffer, count: number): readonly Buffer[] {
-  let end = 0;
-  return Array.from({ length: count }, () => {
-    const start = end + 4;
-    end = start > bytes.length ? Infinity : start + bytes.readUInt32BE(start - 4);
-    if (end > bytes.length) throw notSsh();
-    return bytes.subarray(start, end);
-  });
-}
-
-function uint32(value: number): Buffer {
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(value);
-  return bytes;
-}
-
-function sshString(value: string | Buffer): Buffer {
-  const bytes = typeof value === 'string' ? Buffer.from(value, 'latin1') : value;
-  return Buffer.concat([uint32(bytes.length), bytes]);
+  const reader = new SshFieldReader(bytes);
+  try {
+    return Array.from({ length: count }, () => reader.string());
+  } catch {
+    throw notSsh();
+  }
 }
 
 /** Builds an unencrypted packet, padded to a multiple of 8 bytes (RFC 4253, section 6). */

@@ -1,16 +1,9 @@
 import { verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
-import { isCertificateForKey, sshKeyLine, sshPublicKey } from '@xylem/pki';
+import { SshFieldReader, isCertificateForKey, sshKeyLine, sshPublicKey } from '@xylem/pki';
 import type { AuthContext, Connection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
-import {
-  answerForSsh2,
-  AUTH_METHODS,
-  InteractiveLogin,
-  promptClient,
-  SshMessage,
-  SshMessageReader,
-} from '../../index.ts';
+import { answerForSsh2, AUTH_METHODS, InteractiveLogin, promptClient, SshMessage } from '../../index.ts';
 import type { LoginDialogue, RelayedLogin, SshTransport } from '../../index.ts';
 
 export type AgentLogin = RelayedLogin & { readonly end: () => void };
@@ -103,11 +96,10 @@ export class ClientLogin {
  */
 function hasValidSignature({ blob, signature }: PublicKeyAuthContext, key: KeyObject): boolean {
   if (blob === undefined || signature === undefined) return false;
-  const read = (bytes: Buffer): SshMessageReader => new SshMessageReader(Buffer.concat([Buffer.of(0), bytes]));
-  const fields = read(signature);
-  fields.bytes();
-  const numbers = read(fields.bytes());
-  const halves = [numbers.bytes(), numbers.bytes()].map((half) =>
+  const fields = new SshFieldReader(signature);
+  fields.string();
+  const numbers = new SshFieldReader(fields.string());
+  const halves = [numbers.string(), numbers.string()].map((half) =>
     Buffer.concat([Buffer.alloc(COORDINATE_BYTES), half]).subarray(-COORDINATE_BYTES),
   );
   return verify('sha256', blob, { key, dsaEncoding: 'ieee-p1363' }, Buffer.concat(halves));

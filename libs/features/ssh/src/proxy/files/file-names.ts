@@ -121,7 +121,7 @@ function encodePaths(packet: Buffer): Buffer {
   let count = type === PACKET.rename || type === PACKET.symlink ? 2 : 1;
   if (type === PACKET.extended) count = EXTENSION_PATHS.get(fields.name()) ?? 0;
   const head = packet.subarray(0, packet.length - fields.rest().length);
-  const paths = Array.from({ length: count }, () => sshString(encodeFileName(fields.bytes().toString())));
+  const paths = Array.from({ length: count }, () => sshString(encodeFileName(fields.string().toString())));
   return Buffer.concat([head, ...paths, fields.rest()]);
 }
 
@@ -133,8 +133,8 @@ function decodeNames(packet: Buffer): Buffer {
     const count = fields.uint32();
     const parts = [packet.subarray(0, packet.length - fields.rest().length)];
     for (let index = 0; index < count; index += 1) {
-      const name = decodeFileName(fields.bytes());
-      fields.bytes();
+      const name = decodeFileName(fields.string());
+      fields.string();
       parts.push(sshString(name), sshString(''), readAttributes(fields));
     }
     return Buffer.concat(parts);
@@ -150,6 +150,6 @@ function readAttributes(fields: SshMessageReader): Buffer {
   for (const [flag, words] of ATTRIBUTE_WORDS)
     if ((flags & flag) !== 0) for (let word = 0; word < words; word += 1) fields.uint32();
   const strings = (flags & EXTENDED_ATTRIBUTES) === 0 ? 0 : 2 * fields.uint32();
-  for (let index = 0; index < strings; index += 1) fields.bytes();
+  for (let index = 0; index < strings; index += 1) fields.string();
   return start.subarray(0, start.length - fields.rest().length);
 }
