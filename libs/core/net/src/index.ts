@@ -61,7 +61,13 @@ export {
   WebSocketConnectError,
 } from './transport-selector.ts';
 export type { TransportChoice, TransportMode } from './transport-selector.ts';
-export { encodeWebSocketFrame, WEBSOCKET_OPCODE } from './websocket/frames.ts';
+export {
+  applyWebSocketMask,
+  decodeWebSocketHeader,
+  encodeWebSocketFrame,
+  measureWebSocketHeader,
+  WEBSOCKET_OPCODE,
+} from './websocket/frames.ts';
 export { TLS_RECORD_BYTES, WebSocketStream } from './websocket/stream.ts';
 export { acceptWebSocket, UPGRADE_REQUIRED_STATUS, WEBSOCKET_TRANSPORT_PATH } from './websocket/upgrade.ts';
 export { Preconnector } from './preconnector.ts';

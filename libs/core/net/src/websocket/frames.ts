@@ -4,7 +4,7 @@
  */
 import { randomInt } from 'node:crypto';
 
-export const WEBSOCKET_OPCODE = { continuation: 0, binary: 2, close: 8, ping: 9, pong: 10 } as const;
+export const WEBSOCKET_OPCODE = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const;
 export const MAX_WEBSOCKET_HEADER_BYTES = 14;
 
 const FIN = 0x80;
@@ -40,12 +40,12 @@ export function encodeWebSocketFrame(
   if (!isMasked) return frame;
   const key = randomInt(2 ** 32) | 0;
   frame.writeInt32LE(key, payloadAt - 4);
-  applyMask(frame.subarray(payloadAt), key);
+  applyWebSocketMask(frame.subarray(payloadAt), key);
   return frame;
 }
 
 /** Masks or unmasks in place. `key` is the masking key in little-endian order. Returns the key for the next byte. */
-function applyMask(bytes: Buffer, key: number): number {
+export function applyWebSocketMask(bytes: Buffer, key: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const wide = BigInt.asIntN(64, BigInt(key >>> 0) * 0x1_00_00_00_01n);
   const blocksEnd = bytes.length - (bytes.length % 32);
@@ -63,6 +63,39 @@ function applyMask(bytes: Buffer, key: number): number {
     rotated = (rotated >>> 8) | (rotated << 24);
   }
   return rotated;
+}
+
+/** Checks the first two bytes of a frame. Returns the size of its header, or a description of the protocol error. */
+export function measureWebSocketHeader(start: Buffer, isMasked: boolean, allowsText = false): number | string {
+  const [first, second] = [start.readUInt8(0), start.readUInt8(1)];
+  const [opcode, length] = [first & 0x0f, second & ~MASKED];
+  if ((first & RESERVED_BITS) !== 0) return 'a frame has reserved bits set';
+  if (!KNOWN_OPCODES.has(opcode) || (opcode === WEBSOCKET_OPCODE.text && !allowsText))
+    return `a frame has opcode ${opcode}, but only binary messages are supported`;
+  if ((second & MASKED) !== (isMasked ? MASKED : 0))
+    return isMasked ? 'a frame from the client is not masked' : 'a frame from the server is masked';
+  if (opcode >= WEBSOCKET_OPCODE.close && (length > MAX_CONTROL_BYTES || (first & FIN) === 0))
+    return 'a control frame is fragmented or too long';
+  return (length === LENGTH_64 ? 10 : length === LENGTH_16 ? 4 : 2) + (isMasked ? 4 : 0);
+}
+
+interface WebSocketHeader {
+  readonly opcode: number;
+  readonly isFinal: boolean;
+  /** The size of the payload. The caller must reject a size that is not a safe integer. */
+  readonly length: number;
+  /** The masking key in little-endian order, or 0 if the frame is not masked. */
+  readonly key: number;
+}
+
+/** Decodes a complete header, whose size `measureWebSocketHeader` has returned. */
+export function decodeWebSocketHeader(header: Buffer, size: number): WebSocketHeader {
+  const [first, second] = [header.readUInt8(0), header.readUInt8(1)];
+  const short = second & ~MASKED;
+  const length =
+    short === LENGTH_64 ? Number(header.readBigUInt64BE(2)) : short === LENGTH_16 ? header.readUInt16BE(2) : short;
+  const key = (second & MASKED) === 0 ? 0 : header.readInt32LE(size - 4);
+  return { opcode: first & 0x0f, isFinal: (first & FIN) !== 0, length, key };
 }
 
 export interface WebSocketFrameListener {
@@ -111,36 +144,28 @@ export class WebSocketFrameDecoder {
 
   #readHeader(): string | undefined {
     if (this.#headerBytes < 2) return undefined;
-    const header = this.#header;
-    const [first, second] = [header.readUInt8(0), header.readUInt8(1)];
-    const [opcode, length] = [first & 0x0f, second & ~MASKED];
-    if ((first & RESERVED_BITS) !== 0) return 'a frame has reserved bits set';
-    if (!KNOWN_OPCODES.has(opcode)) return `a frame has opcode ${opcode}, but only binary messages are supported`;
-    if ((second & MASKED) !== (this.#isMasked ? MASKED : 0))
-      return this.#isMasked ? 'a frame from the client is not masked' : 'a frame from the server is masked';
-    if (opcode >= WEBSOCKET_OPCODE.close && (length > MAX_CONTROL_BYTES || (first & FIN) === 0))
-      return 'a control frame is fragmented or too long';
-    const keyAt = length === LENGTH_64 ? 10 : length === LENGTH_16 ? 4 : 2;
-    if (this.#headerBytes < keyAt + (this.#isMasked ? 4 : 0)) return undefined;
-    const total = keyAt === 2 ? length : keyAt === 4 ? header.readUInt16BE(2) : Number(header.readBigUInt64BE(2));
-    if (!Number.isSafeInteger(total)) return 'a frame has an invalid length';
-    if (opcode === WEBSOCKET_OPCODE.close && total === 1) return 'a Close frame has an incomplete status code';
+    const size = measureWebSocketHeader(this.#header, this.#isMasked);
+    if (typeof size === 'string') return size;
+    if (this.#headerBytes < size) return undefined;
+    const { opcode, isFinal, length, key } = decodeWebSocketHeader(this.#header, size);
+    if (!Number.isSafeInteger(length)) return 'a frame has an invalid length';
+    if (opcode === WEBSOCKET_OPCODE.close && length === 1) return 'a Close frame has an incomplete status code';
     if (opcode < WEBSOCKET_OPCODE.close) {
       if ((opcode === WEBSOCKET_OPCODE.continuation) !== this.#isFragmented)
         return 'the fragments of a message are out of sequence';
-      this.#isFragmented = (first & FIN) === 0;
+      this.#isFragmented = !isFinal;
     }
     this.#headerBytes = 0;
     this.#opcode = opcode;
-    this.#remaining = total;
-    if (this.#isMasked) this.#key = header.readInt32LE(keyAt);
-    if (total === 0 && opcode >= WEBSOCKET_OPCODE.close) this.#listener.control(opcode, Buffer.alloc(0));
+    this.#remaining = length;
+    this.#key = key;
+    if (length === 0 && opcode >= WEBSOCKET_OPCODE.close) this.#listener.control(opcode, Buffer.alloc(0));
     return undefined;
   }
 
   #readPayload(piece: Buffer): void {
     this.#remaining -= piece.length;
-    if (this.#isMasked) this.#key = applyMask(piece, this.#key);
+    if (this.#isMasked) this.#key = applyWebSocketMask(piece, this.#key);
     if (this.#opcode < WEBSOCKET_OPCODE.close) return this.#listener.data(piece);
     this.#control.push(Buffer.from(piece));
     if (this.#remaining === 0) this.#listener.control(this.#opcode, Buffer.concat(this.#control.splice(0)));
