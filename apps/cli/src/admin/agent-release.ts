@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import { readFile, readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
@@ -52,8 +52,7 @@ export async function readAgentRelease(path: string, wanted: string | undefined)
     const signed = await readSignedChecksums(path);
     return { version, hashes, ...(signed && { signed }) };
   } catch (cause) {
-    const reason =
-      cause instanceof Error && 'code' in cause && cause.code === 'ENOENT' ? 'it does not exist' : errorMessage(cause);
+    const reason = errorCode(cause) === 'ENOENT' ? 'it does not exist' : errorMessage(cause);
     throw new CommandError(STATUS.usage, `cannot read a release from ${path}: ${reason}; ${REMEDY}`, { cause });
   }
 }

@@ -11,6 +11,7 @@
  */
 import type { GrantSnapshot } from '@xylem/agent/grants/open-grants';
 import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
+import { parseJson } from '@xylem/base';
 import { RESET_REASONS } from '@xylem/connection';
 import type { ResumableSnapshot } from '@xylem/connection';
 import * as z from 'zod';
@@ -228,13 +229,4 @@ export function decodeState(bytes: Buffer): HandoverState & { readonly lost: num
 
 function sizeOf(pieces: readonly Buffer[]): number {
   return pieces.reduce((sum, piece) => sum + piece.length, 0);
-}
-
-/** The parser's own message would quote the state. */
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

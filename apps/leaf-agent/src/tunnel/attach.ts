@@ -2,7 +2,7 @@ import { systemResolver } from '@xylem/agent/dns/resolve';
 import { ConnectError } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import type { DialFailure } from '@xylem/discovery';
-import { isIncarnation, isProxyId } from '@xylem/base';
+import { errorCode, isIncarnation, isProxyId } from '@xylem/base';
 import type { Incarnation, ProxyId } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
@@ -211,7 +211,7 @@ function connectFailure(error: unknown): AttachResult {
 
 /** Detects the plaintext TLS alert that an overloaded root proxy sends. The alert does not authenticate the sender. */
 function isBusy(cause: unknown): boolean {
-  return cause instanceof Error && 'code' in cause && cause.code === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
+  return errorCode(cause) === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
 }
 
 function failed(reason: DialFailure, detail: string, retryAfterMs = 0): AttachFailure {

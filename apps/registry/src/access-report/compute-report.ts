@@ -1,3 +1,4 @@
+import { listFirst } from '@xylem/base';
 import { isAdmin, requiresMfaToLogIn } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import {
@@ -167,8 +168,7 @@ function describeRestrictions(sites: Timeline['sites'], question: ReportQuestion
     const names = [
       ...new Set(selected.flatMap(({ leaf, name, restriction }) => (restriction === wanted ? `${name}.${leaf}` : []))),
     ];
-    const more = names.length > MAX_NAMED_NODES ? ` and ${names.length - MAX_NAMED_NODES} more` : '';
-    const message = `these nodes are ${wanted} by their owners, and ${effect}: ${names.slice(0, MAX_NAMED_NODES).join(', ')}${more}`;
+    const message = `these nodes are ${wanted} by their owners, and ${effect}: ${listFirst(names, MAX_NAMED_NODES)}`;
     return names.length === 0 ? [] : { code: `${wanted}-nodes` as const, message };
   });
 }

@@ -1,5 +1,5 @@
 /** Decides which access requests a user may see, and which actions the user may take on them. */
-import { formatPort, formatTarget } from '@xylem/base';
+import { formatPort, formatTarget, listFirst } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
   formatAccessDuration,
@@ -52,8 +52,7 @@ export function formatRequestScope(request: AccessRequestRecord): string {
   const labels = formatRequestLabels(request);
   if (labels !== '') return `all nodes with ${labels}`;
   if (targets.length === 0) return `all nodes of rule ${listRuleNames(request).join(', ')}`;
-  const named = targets.slice(0, MAX_NAMED_IN_SCOPE).join(', ');
-  return targets.length > MAX_NAMED_IN_SCOPE ? `${named} and ${targets.length - MAX_NAMED_IN_SCOPE} more` : named;
+  return listFirst(targets, MAX_NAMED_IN_SCOPE);
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The error that names the services and users whom a change of the CA would leave behind. */
+import { listFirst } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { ReturnOutcome } from './retired-roots.ts';
 
@@ -60,6 +61,5 @@ function describeService({ identity, lastSeenMs, outcome }: LaggingService): str
 }
 
 function formatList(items: readonly string[]): string {
-  const more = items.length > MAX_LISTED ? ` and ${items.length - MAX_LISTED} more (see xylem ca status)` : '';
-  return `${items.slice(0, MAX_LISTED).join(', ')}${more}`;
+  return `${listFirst(items, MAX_LISTED)}${items.length > MAX_LISTED ? ' (see xylem ca status)' : ''}`;
 }

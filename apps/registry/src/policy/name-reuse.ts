@@ -1,3 +1,4 @@
+import { listFirst } from '@xylem/base';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { findUserMentions } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
@@ -34,6 +35,5 @@ export function listPastLoginNames(mirror: Pick<StoreMirror, 'under'>): readonly
 function formatMentions(policy: Policy, user: string): string | undefined {
   const places = findUserMentions(policy).get(user);
   if (places === undefined) return undefined;
-  const more = places.length > MAX_MENTIONS ? ` and ${places.length - MAX_MENTIONS} more` : '';
-  return `${places.slice(0, MAX_MENTIONS).join(', ')}${more}`;
+  return listFirst(places, MAX_MENTIONS);
 }

@@ -1,5 +1,6 @@
 /** Compares the files with the deployment, and lists the changes in the order in which they are written. */
 import { isDeepStrictEqual } from 'node:util';
+import { listFirst } from '@xylem/base';
 import { findSharedAppHost } from '@xylem/policy';
 import { isDisabledByScim } from '../scim/records.ts';
 import { outlastsFiles } from '../users/disabling.ts';
@@ -73,7 +74,7 @@ export function findExcessRemovals({ changes, outcome }: Plan, limit: number): s
     ),
   ].map(formatResource);
   if (removed.length <= limit) return undefined;
-  const problem = `maxRemovals is ${limit}, but this run would remove ${removed.length}: ${abbreviate(removed)}`;
+  const problem = `maxRemovals is ${limit}, but this run would remove ${removed.length}: ${listFirst(removed, MAX_NAMED)}`;
   return `${problem}; check that no file is missing or truncated, or raise maxRemovals for this run`;
 }
 
@@ -158,7 +159,7 @@ class Planner {
     }
     if (kept.length === 0) return;
     this.warnings.push(
-      `no longer in the files, but kept: ${abbreviate(kept)}; add --prune to remove them, or --release`,
+      `no longer in the files, but kept: ${listFirst(kept, MAX_NAMED)}; add --prune to remove them, or --release`,
     );
   }
 
@@ -173,7 +174,7 @@ class Planner {
       .map(([, { resource }]) => resource)
       .filter((resource) => (isUserResource(resource) ? resource.disabled !== true : resource.kind === 'WorkloadRule'));
     if (missing.length === 0) return;
-    const problem = `not in the files, but kept because xylem apply does not manage them: ${abbreviate(missing.map(formatResource))}`;
+    const problem = `not in the files, but kept because xylem apply does not manage them: ${listFirst(missing.map(formatResource), MAX_NAMED)}`;
     const remedy = 'add them to the files, or remove them with a command such as xylem users rm';
     if (deployed.some(([, { ownership }]) => ownership?.owner === this.#options.owner))
       this.warnings.push(`${problem}; ${remedy}`);
@@ -258,12 +259,6 @@ class Planner {
   #report(source: Source, message: string): void {
     this.problems.push({ ...source, message });
   }
-}
-
-function abbreviate(names: readonly string[]): string {
-  return (
-    names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '')
-  );
 }
 
 function listWritten(resource: Resource): OwnerRecord['written'] {

@@ -1,5 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { listFirst } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
 import { hasIdentity, TRUST_KEY } from '@xylem/pki';
 import type { RegistryStore } from './registry-store.ts';
@@ -22,9 +23,8 @@ export async function assertNoEarlierCa(store: RegistryStore, dataDir: string): 
   if (keys.includes(TRUST_KEY)) return;
   const traces = [...files, ...keys.map((key) => `the record ${key}`)];
   if (traces.length === 0) return;
-  const more = traces.length > MAX_NAMED ? ` and ${traces.length - MAX_NAMED} more` : '';
   throw new OperatingError(
-    `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${traces.slice(0, MAX_NAMED).join(', ')}${more}; ` +
+    `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${listFirst(traces, MAX_NAMED)}; ` +
       'check the store settings, or run xylem restore with a backup; to start over, so that every machine must join again, ' +
       'use an empty data directory and an empty store',
   );

@@ -4,6 +4,7 @@ import { open, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
+import { errorCode } from '@xylem/base';
 import { BucketError } from '@xylem/net/s3';
 import type { Bucket } from '@xylem/net/s3';
 import * as z from 'zod';
@@ -232,7 +233,7 @@ async function describeFile(path: string, committedBytes?: number): Promise<Spoo
     const fingerprint = createHash('sha256').update(firstLine).digest('hex');
     return head.length === 0 ? undefined : { path, size, fingerprint };
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+    if (errorCode(error) === 'ENOENT') return undefined;
     throw error;
   }
 }

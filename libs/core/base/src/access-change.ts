@@ -1,4 +1,5 @@
 /** Formats the access changes between two policies, so that the CLI and the web UI use the same words. */
+import { listFirst } from './text.ts';
 
 interface ChangeSubject {
   readonly subject: string;
@@ -13,7 +14,7 @@ interface ChangeDetails {
 
 /** Lists the users whom a change for a group affects, such as `alice, bob and 3 more`. */
 export function formatAffectedUsers({ users, userCount }: ChangeSubject): string {
-  return `${users.join(', ')}${userCount > users.length ? ` and ${userCount - users.length} more` : ''}`;
+  return listFirst(users, users.length, userCount);
 }
 
 /** Formats a change without its conditions, such as `group:dba (alice, bob) gains db.berlin port 5432`. */

@@ -18,7 +18,7 @@ export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';
 export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
-export { findJsonExcess, MAX_REQUEST_VALUES, parseJson } from './json.ts';
+export { findJsonExcess, isRecord, MAX_REQUEST_VALUES, parseJson } from './json.ts';
 export { lineDiff } from './line-diff.ts';
 export { decodeLosslessUtf8, encodeLosslessUtf8, escapeInvalidBytes, LosslessUtf8Decoder } from './lossless-utf8.ts';
 export {
@@ -75,7 +75,16 @@ export { quote, quoteAscii, toAsciiJson, truncate } from './quote.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
-export { compareNames, errorMessage, toPrintableAscii, escapeUnprintable, quoteShellWord } from './text.ts';
+export {
+  compareNames,
+  compareText,
+  errorCode,
+  errorMessage,
+  listFirst,
+  toPrintableAscii,
+  escapeUnprintable,
+  quoteShellWord,
+} from './text.ts';
 export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './compat/format-1.ts';

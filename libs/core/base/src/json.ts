@@ -7,6 +7,11 @@ export function parseJson(text: string): unknown {
   }
 }
 
+/** Reports whether a value is an object other than an array. */
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
 /** No request nests more than a few levels. */
 const MAX_JSON_DEPTH = 32;
 /** The most values in a request, unless its operation sets a limit of its own. */

@@ -22,6 +22,11 @@ export function errorMessage(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }
 
+/** Returns the code of a system or TLS error, such as `ENOENT`. */
+export function errorCode(thrown: unknown): string | undefined {
+  return thrown instanceof Error && 'code' in thrown && typeof thrown.code === 'string' ? thrown.code : undefined;
+}
+
 /** Quotes a word for a POSIX shell, if it needs quotes. */
 export function quoteShellWord(word: string): string {
   return /^[\w%+,./:=@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
@@ -30,6 +35,19 @@ export function quoteShellWord(word: string): string {
 /** Orders DNS names so that `web2` precedes `web10`. A collator would take 8 ms to load. */
 export function compareNames(a: string, b: string): number {
   const pad = (name: string): string => name.replaceAll(/\d+/g, (digits) => digits.padStart(20, '0'));
-  const [left, right] = [pad(a), pad(b)];
-  return Number(left > right) - Number(left < right);
+  return compareText(pad(a), pad(b));
+}
+
+/** Orders strings by UTF-16 code unit, which gives the same order in every locale. */
+export function compareText(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+/**
+ * Lists at most `limit` items and counts the rest, as in `alice, bob and 3 more`.
+ *
+ * @param total The length of the whole list, if `items` is only its start.
+ */
+export function listFirst(items: readonly string[], limit: number, total = items.length): string {
+  return `${items.slice(0, limit).join(', ')}${total > limit ? ` and ${total - limit} more` : ''}`;
 }

@@ -1,5 +1,6 @@
 /** Chooses between the two transports to a root proxy: TLS directly on TCP, or the same TLS inside a WebSocket. */
 import type { Socket } from 'node:net';
+import { errorCode } from '@xylem/base';
 import { ConnectError } from './connect-error.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import { raceConnections } from './race-connections.ts';
@@ -186,7 +187,7 @@ function isUnreachable(failure: unknown): boolean {
 function isOverload(failure: unknown): boolean {
   if (!(failure instanceof ConnectError)) return false;
   const { stage, cause } = failure;
-  const isAlert = cause instanceof Error && 'code' in cause && cause.code === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
+  const isAlert = errorCode(cause) === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
   return stage === 'deadline' || isAlert;
 }
 

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { accessSync, constants, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { errorCode } from '@xylem/base';
 
 /**
  * Free space below which a test write is needed to tell whether the disk is full, because the root user may still be
@@ -17,7 +18,7 @@ export function diskProblem(directory: string): string | undefined {
     if (bavail * bsize < LOW_BYTES) testWrite(directory);
     return undefined;
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    const code = errorCode(error);
     if (code === 'ENOSPC' || code === 'EDQUOT') return 'is full';
     return code === 'EROFS' ? 'is read-only' : undefined;
   }

@@ -12,7 +12,7 @@
  * | `stored`  | a root proxy has that segment. After the last one, the recording leaves the journal         |
  */
 import { copyFile, readFile } from 'node:fs/promises';
-import { errorMessage, parseJson } from '@xylem/base';
+import { errorCode, errorMessage, parseJson } from '@xylem/base';
 import * as z from 'zod';
 import { headerSchema } from './header.ts';
 import type { RecordingHeader } from './header.ts';
@@ -95,7 +95,7 @@ export class Journal {
       this.#isUsable = true;
       if (this.#recordings.size === 0) await this.#file.compact();
     } catch (error) {
-      this.#isUsable = error instanceof Error && 'code' in error && error.code === 'ENOENT';
+      this.#isUsable = errorCode(error) === 'ENOENT';
       if (!this.#isUsable)
         this.#onProblem(
           `cannot read ${this.#path}, so each statement waits for a root proxy: ${errorMessage(error)}; correct that and restart the agent`,

@@ -11,7 +11,7 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { clientFile, peekSettings, readClientFile, saveTransportMode } from '@xylem/client/profiles/client-file';
 import type { RememberedLogin } from '@xylem/client/profiles/client-file';
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, listFirst } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import type { CachedNames } from '@xylem/client/cluster/name-cache';
@@ -160,8 +160,7 @@ async function obtainLoginProof(
 }
 
 function nodesText(nodes: readonly string[]): string {
-  const shown = nodes.slice(0, MAX_LISTED).join(', ');
-  return `${shown}${nodes.length > MAX_LISTED ? ` and ${nodes.length - MAX_LISTED} more: xylem ls` : ''}`;
+  return `${listFirst(nodes, MAX_LISTED)}${nodes.length > MAX_LISTED ? ': xylem ls' : ''}`;
 }
 
 /** Formats a time in the local time zone. */

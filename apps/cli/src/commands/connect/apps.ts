@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { escapeUnprintable, foldHostName } from '@xylem/base';
+import { escapeUnprintable, foldHostName, listFirst } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -189,11 +189,10 @@ async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs:
     selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
   const findings = await checkApp(app, root, login);
   if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ ...app, users, userCount, findings });
-  const more = userCount > MAX_NAMED_USERS ? ` and ${userCount - MAX_NAMED_USERS} more` : '';
   const nobody = `nobody; to add someone: xylem apps set ${app.host} --allow USER`;
   const lines = [
     `${app.url} leads to ${app.upstream}`,
-    `may sign in: ${userCount === 0 ? nobody : users.slice(0, MAX_NAMED_USERS).join(', ')}${more}`,
+    `may sign in: ${userCount === 0 ? nobody : listFirst(users, MAX_NAMED_USERS, userCount)}`,
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeKey),
   ];

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, listFirst } from '@xylem/base';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Finding } from '@xylem/client/terminal/finding';
@@ -53,8 +53,7 @@ function listPossiblePorts({ root, absentMs }: access.KnownAgent, usage: Address
 }
 
 function warn(problem: string, agents: readonly access.KnownAgent[], remedy: string): Finding {
-  const more = agents.length > MAX_NAMED ? ` and ${agents.length - MAX_NAMED} more` : '';
-  const names = `${agents.slice(0, MAX_NAMED).map(nameMachine).join(', ')}${more}`;
+  const names = listFirst(agents.map(nameMachine), MAX_NAMED);
   const text = `${names} ${problem}; ${remedy}`;
   return { state: 'warn', what: 'addresses', text: escapeUnprintable(text) };
 }

@@ -1,5 +1,6 @@
 /** Looks a name up in DNS with c-ares, and follows the search list as glibc's res_search(3) does. */
 import { Resolver as CaresResolver } from 'node:dns/promises';
+import { errorCode } from '@xylem/base';
 import type { ResolverConfig } from './config.ts';
 
 /** The address families that an answer must cover in full. */
@@ -111,5 +112,5 @@ function isFailure(answer: Answer): boolean {
 }
 
 function getLookupCode(error: unknown): string {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : 'EBADRESP';
+  return errorCode(error) ?? 'EBADRESP';
 }

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { connect, isIP, isIPv6, BlockList, isIPv4 } from 'node:net';
 import type { Socket, SocketConnectOpts } from 'node:net';
 import type { DatagramEndpoint, DialOutcome } from '@xylem/connection';
-import { containsSubnet, parseSubnet } from '@xylem/base';
+import { containsSubnet, errorCode, parseSubnet } from '@xylem/base';
 import {
   explainDescriptorError,
   explainLookupShortage,
@@ -58,7 +58,7 @@ export function connectNode(options: NodeConnectOptions): Promise<NodeConnectRes
     try {
       // Prefer reporting a refused connection. It proves that the node was reached, so it is more informative than a
       // routing error for the other address family.
-      const rank = (error: unknown): number => Number(getErrorCode(error) === 'ECONNREFUSED');
+      const rank = (error: unknown): number => Number((errorCode(error) ?? '') === 'ECONNREFUSED');
       const socket = await raceConnections(targets, NEXT_ADDRESS_MS, (to) => connectOnce(to, signal), rank);
       if (address.proxyProtocol !== undefined) socket.write(formatProxyHeader(address.proxyProtocol, client));
       return { kind: 'connected', socket };
@@ -144,7 +144,7 @@ export async function resolveUnchecked(
     if (deadline.aborted) return nodeDialFailure('timed-out', "DNS lookup of the node's address timed out");
     const shortage = explainLookupShortage(error);
     if (shortage !== undefined) return outOfDescriptors(shortage);
-    const code = getErrorCode(error);
+    const code = errorCode(error) ?? '';
     return nodeDialFailure('unreachable', `DNS lookup of the node's address failed${code === '' ? '' : ` (${code})`}`);
   }
   if (addresses.length === 0)
@@ -185,7 +185,7 @@ function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<Sock
 function classifySocketError(error: unknown): NodeDialFailure {
   const shortage = explainDescriptorError(error);
   if (shortage !== undefined) return outOfDescriptors(shortage);
-  const code = getErrorCode(error);
+  const code = errorCode(error) ?? '';
   switch (code) {
     case 'ENOENT':
       return nodeDialFailure('refused', "nothing is listening on the node's Unix socket");
@@ -223,10 +223,6 @@ function aborted(signal: AbortSignal): Promise<never> {
     if (signal.aborted) fail();
     else signal.addEventListener('abort', fail, { once: true });
   });
-}
-
-function getErrorCode(error: unknown): string {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : '';
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Describes access requests for a terminal. Reasons and comments come from other users, so all text is escaped. */
-import { escapeUnprintable, truncateToSeconds } from '@xylem/base';
+import { escapeUnprintable, listFirst, truncateToSeconds } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import type { AccessRequestView, RequestCoverage } from '@xylem/api';
 import { commandFor } from '../profiles/profiles.ts';
@@ -93,8 +93,7 @@ function formatPrivileges({ privileges }: AccessRequestView): string {
 }
 
 function formatCoverage({ nodeCount, siteCount, examples }: RequestCoverage): string {
-  const more = nodeCount > examples.length ? ` and ${nodeCount - examples.length} more` : '';
-  const names = examples.length === 0 ? '' : `: ${examples.join(', ')}${more}`;
+  const names = examples.length === 0 ? '' : `: ${listFirst(examples, examples.length, nodeCount)}`;
   return `${count(nodeCount, 'node')} at ${count(siteCount, 'site')}${names}`;
 }
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
@@ -177,7 +177,7 @@ export function toRootProxyError(error: unknown): unknown {
   if (error instanceof ConnectError) {
     const { reason, address, cause } = error;
     if (reason === 'no-descriptors') return new OverloadError(error.message, { cause: error });
-    if (cause instanceof Error && 'code' in cause && cause.code === OVERLOAD_ALERT) {
+    if (errorCode(cause) === OVERLOAD_ALERT) {
       const text = `${address} refused the TLS handshake with an internal error, as a root proxy does when it is overloaded; try again later, or see its log for the cause`;
       return new OverloadError(text, { cause: error });
     }

@@ -1,4 +1,4 @@
-import { foldCase, isName } from '@xylem/base';
+import { foldCase, isName, listFirst } from '@xylem/base';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { cacheNames, formatSuggestion } from './name-cache.ts';
@@ -35,8 +35,7 @@ export async function completeNodeName(
     throw new CommandError(STATUS.usage, `site ${name} offers you no node with port ${port}; see: xylem ls ${name}`);
   const matches = [...new Set([...candidates.filter(isMatch), ...withPort])].toSorted();
   if (matches.length > 1) {
-    const more = matches.length > MAX_LISTED ? ` and ${matches.length - MAX_LISTED} more` : '';
-    const choices = `${matches.slice(0, MAX_LISTED).join(', ')}${more}`;
+    const choices = listFirst(matches, MAX_LISTED);
     const problem =
       inSite.length === 0 ? `the node name ${name} is ambiguous` : `site ${name} has several nodes with port ${port}`;
     throw new CommandError(STATUS.usage, `${problem}; use one of ${choices}`);

@@ -5,7 +5,7 @@ import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { DatagramPort } from '@xylem/connection';
 import type { DatagramEndpoint } from '@xylem/connection';
 import { checkDescriptorReserve, describeSystemError } from '@xylem/net';
@@ -117,7 +117,7 @@ async function removeStale(path: string): Promise<void> {
   const probe = connect({ path });
   const isAlive = await once(probe, 'connect').then(
     () => true,
-    (error: unknown) => !(error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED'),
+    (error: unknown) => errorCode(error) !== 'ECONNREFUSED',
   );
   probe.destroy();
   if (isAlive) throw new CommandError(STATUS.unavailable, `${path} is already in use; ${remedy}`);
@@ -173,7 +173,7 @@ async function listening(server: Server, port: number): Promise<void> {
 }
 
 function refusePort(port: number, error: unknown): never {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined;
+  const code = errorCode(error);
   const why = code === 'EADDRINUSE' ? 'is already in use' : `cannot be opened (${String(code)})`;
   throw new CommandError(STATUS.unavailable, `port ${port} of ${LOOPBACK} ${why}; choose another port`, {
     cause: error,

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Socket } from 'node:net';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { LocalListener } from './local-port.ts';
 
@@ -36,7 +36,7 @@ export async function listenOnNamedPipe(path: string, serve: (socket: Socket) =>
     });
   });
   await once(server.listen(path), 'listening').catch((error: unknown) => {
-    const isTaken = error instanceof Error && 'code' in error && error.code === 'EADDRINUSE';
+    const isTaken = errorCode(error) === 'EADDRINUSE';
     const problem = isTaken ? 'is already in use' : `cannot be created (${errorMessage(error)})`;
     throw new CommandError(STATUS.unavailable, `${path} ${problem}; choose another name`, { cause: error });
   });

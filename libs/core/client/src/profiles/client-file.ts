@@ -1,5 +1,6 @@
 import { accessSync, existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { errorCode } from '@xylem/base';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { TransportMode } from '@xylem/net';
 import { expandHome } from '@xylem/pki';
@@ -135,7 +136,7 @@ export function loginFileExists(file: string, status: number = STATUS.denied): b
     accessSync(file);
     return true;
   } catch (error) {
-    if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return false;
+    if (errorCode(error) !== 'EACCES') return false;
     const remedy = 'run the command as the owner of that directory, or correct its owner and mode';
     throw new CommandError(status, `cannot read the login in ${dirname(file)}: permission denied; ${remedy}`);
   }

@@ -3,7 +3,7 @@
  * snapshot is commutative, associative and idempotent for any input, including malicious input.
  */
 import type { ProxyRecord, MembershipSnapshot } from './gossip.ts';
-import { isProxyName } from '@xylem/base';
+import { compareText, isProxyName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 
 /**
@@ -12,10 +12,6 @@ import type { ProxyId } from '@xylem/base';
  */
 export const MAX_PROXIES = 4096;
 const MAX_UINT64 = 2n ** 64n - 1n;
-
-function compareText(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
-}
 
 function recordText(record: ProxyRecord): string {
   return `${record.id}@${record.incarnation.toString(16).padStart(16, '0')}:${record.state}`;

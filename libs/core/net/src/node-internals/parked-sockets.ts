@@ -16,6 +16,7 @@ import { fstatSync, readSync, writeSync } from 'node:fs';
 import { Socket, createServer } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { getSystemErrorName } from 'node:util';
+import { errorCode } from '@xylem/base';
 import { withDeadline } from '../deadline.ts';
 import { getDescriptor, getSocketHandle, getTcpHandle, loadIpcBindings } from './handles.ts';
 import type { IpcBindings, IpcPipe, SocketHandle, TcpHandle } from './handles.ts';
@@ -270,7 +271,7 @@ function unlessBlocked(transfer: () => number): number | undefined {
 }
 
 function isBlocked(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'EAGAIN';
+  return errorCode(error) === 'EAGAIN';
 }
 
 function systemError(what: string, status: number): Error {

@@ -1,4 +1,4 @@
-import { parseJson } from '@xylem/base';
+import { isRecord, parseJson } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import type {
@@ -135,11 +135,7 @@ function parseFields(text: string): Fields | undefined {
 }
 
 function asObject(value: unknown): Fields | undefined {
-  return isObject(value) ? value : undefined;
-}
-
-function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+  return isRecord(value) ? value : undefined;
 }
 
 function asString(value: unknown): string | undefined {

@@ -12,7 +12,7 @@ import {
   symlinkSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { canUseSymlinks, syncDirectory } from '@xylem/platform';
 import * as z from 'zod';
@@ -349,7 +349,7 @@ function readKeyIfExists(path: string): Secret<string> | undefined {
 }
 
 function isMissing(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'ENOENT';
+  return errorCode(error) === 'ENOENT';
 }
 
 /** Deletes the pending key only if it equals `key`. A different key belongs to another process's request. */

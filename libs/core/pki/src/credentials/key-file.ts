@@ -12,7 +12,7 @@ import {
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import { randomUUID } from 'node:crypto';
-import { decodeText, errorMessage } from '@xylem/base';
+import { decodeText, errorCode, errorMessage } from '@xylem/base';
 import { describeSystemError } from '@xylem/net';
 import {
   WINDOWS_CREATE_UNSHARED,
@@ -163,7 +163,7 @@ export function createKeyFile(path: string, pem: string): boolean {
       linkSync(temporary, path);
       return true;
     } catch (error) {
-      if (error instanceof Error && 'code' in error && error.code === 'EEXIST') return false;
+      if (errorCode(error) === 'EEXIST') return false;
       throw error;
     } finally {
       rmSync(temporary);

@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
 import type { Stats } from 'node:fs';
-import { decodeText, errorMessage } from '@xylem/base';
+import { decodeText, errorCode, errorMessage } from '@xylem/base';
 import { expandHome } from './home.ts';
 
 const DEFAULT_MAX_BYTES = 1_048_576;
@@ -16,7 +16,7 @@ export class TextFileError extends Error {
   readonly code: string | undefined;
 
   constructor(path: string, cause: unknown) {
-    const code = getErrorCode(cause);
+    const code = errorCode(cause);
     const reason = REASONS.get(code) ?? errorMessage(cause);
     super(`${path === '-' ? 'standard input' : path} cannot be read: ${reason}`, { cause });
     this.reason = reason;
@@ -95,15 +95,11 @@ function readBlocking(descriptor: number, buffer: Buffer): number {
     try {
       return readSync(descriptor, buffer);
     } catch (error) {
-      if (getErrorCode(error) === 'EOF') return 0;
-      if (getErrorCode(error) !== 'EAGAIN') throw error;
+      if (errorCode(error) === 'EOF') return 0;
+      if (errorCode(error) !== 'EAGAIN') throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
     }
   }
-}
-
-function getErrorCode(error: unknown): string | undefined {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined;
 }
 
 function formatSize(bytes: number): string {

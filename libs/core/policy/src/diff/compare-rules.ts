@@ -1,5 +1,5 @@
 /** Compares the access that two sets of rules give to one subject. */
-import { formatPortRange, isNetworkPattern, udpPort } from '@xylem/base';
+import { formatPortRange, isNetworkPattern, listFirst, udpPort } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { matchesLabelSelector } from '../labels/selector.ts';
 import { isDatabaseRule } from '../rules/databases.ts';
@@ -228,7 +228,8 @@ function describeAccess(
   exceptions: readonly NodeRegion[],
   { ports, logins }: RegionDifference,
 ): string {
-  const except = exceptions.length === 0 ? '' : ` (except ${formatList(exceptions.map(formatRegion).sort())})`;
+  const except =
+    exceptions.length === 0 ? '' : ` (except ${listFirst(exceptions.map(formatRegion).sort(), MAX_LISTED)})`;
   const groups = logins.filter((login) => login.startsWith(KUBERNETES_GRANT_PREFIX));
   if (groups.length > 0) return `${groups.join(', ')} on ${formatRegion(region)}${except}`;
   const target = `${formatRegion(region)}${except} ${describePorts(ports)}`;
@@ -248,9 +249,4 @@ function describePorts(ports: readonly PortRange[]): string {
   if (missing.length < ports.length) return `all ports except ${missing.map(formatPortRange).join(', ')}`;
   const isSingle = ports.length === 1 && ports[0]?.from === ports[0]?.to;
   return `${isSingle ? 'port' : 'ports'} ${ports.map(formatPortRange).join(', ')}`;
-}
-
-function formatList(items: readonly string[]): string {
-  const more = items.length - MAX_LISTED;
-  return more <= 0 ? items.join(', ') : `${items.slice(0, MAX_LISTED).join(', ')} and ${more} more`;
 }

@@ -1,4 +1,4 @@
-import { escapeUserName } from '@xylem/base';
+import { compareText, escapeUserName } from '@xylem/base';
 import { isDatabaseRule } from '../rules/databases.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
 import { encodeSealRule } from '../compat/seal-rules.ts';
@@ -21,7 +21,7 @@ export function canonicalPolicy(policy: Policy): string {
     .filter((rule) => !isDatabaseRule(rule))
     .map(encodeSealRule)
     .map(encodeKubernetesGroups)
-    .sort((a, b) => order(a.name, b.name));
+    .sort((a, b) => compareText(a.name, b.name));
   const apps = [...(policy.apps ?? [])].filter(([, app]) => app.options === undefined).sort(byKey);
   return JSON.stringify({
     admins: sorted(policy.admins.map(formatSubject)),
@@ -48,14 +48,9 @@ export function canonicalPolicy(policy: Policy): string {
 }
 
 function sorted(texts: readonly string[]): readonly string[] {
-  return [...new Set(texts)].sort(order);
+  return [...new Set(texts)].sort(compareText);
 }
 
 function byKey([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {
-  return order(a, b);
-}
-
-/** Compares by UTF-16 code units, independently of the locale. */
-function order(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
+  return compareText(a, b);
 }

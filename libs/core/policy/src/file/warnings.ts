@@ -1,3 +1,4 @@
+import { listFirst } from '@xylem/base';
 import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts';
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
@@ -112,8 +113,8 @@ function expiryWarnings(rule: Rule): readonly PolicyWarning[] {
 }
 
 export function findApproverWarnings(policy: Policy, users: readonly PolicyUser[]): readonly PolicyWarning[] {
-  return findUnapprovableRules(policy, users, Date.now()).map(({ rule, users: [first, ...others] }) => ({
-    message: `rule ${rule}: no other user can approve the requests of ${first}${others.length > 0 ? ` and ${others.length} more` : ''}; add an approver`,
+  return findUnapprovableRules(policy, users, Date.now()).map(({ rule, users: requesters }) => ({
+    message: `rule ${rule}: no other user can approve the requests of ${listFirst(requesters, 1)}; add an approver`,
     paths: [pathInRule(rule, 'requestable', 'approvers')],
   }));
 }

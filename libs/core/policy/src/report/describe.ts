@@ -1,4 +1,4 @@
-import { formatPortRange } from '@xylem/base';
+import { formatPortRange, listFirst } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { formatTargetPattern } from '../file/grammar.ts';
 import { formatLabelSelector } from '../labels/selector.ts';
@@ -18,9 +18,7 @@ export function describePorts(ranges: readonly PortRange[]): { ports: string[]; 
 /** Summarizes what a rule selects, such as `env=prod` or `db-* at berlin`. */
 export function describeScope({ targets, leaves, labels, databaseRoles }: Rule): string {
   const list = (names: readonly string[]): string =>
-    names.includes('*') && names.length === 1
-      ? ''
-      : `${names.slice(0, MAX_NAMED).join(', ')}${names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''}`;
+    names.includes('*') && names.length === 1 ? '' : listFirst(names, MAX_NAMED);
   const nodes = list([...new Set(targets.map(({ node }) => formatTargetPattern({ node, ports: undefined })))]);
   const sites = list(leaves);
   const selector = formatLabelSelector(labels ?? []);

@@ -1,3 +1,4 @@
+import { compareText } from '@xylem/base';
 import type { Period, ReportRow, RowTarget, RowUser } from './types.ts';
 
 const KINDS: readonly ReportRow['kind'][] = ['standing', 'temporary', 'requestable', 'published'];
@@ -10,9 +11,9 @@ export function* mergeReportRows(rows: readonly ReportRow[]): Generator<void, re
   const sorted = rows.toSorted(
     (a, b) =>
       KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind) ||
-      compare(a.request?.rule ?? a.rule.name, b.request?.rule ?? b.rule.name) ||
+      compareText(a.request?.rule ?? a.rule.name, b.request?.rule ?? b.rule.name) ||
       a.period.fromMs - b.period.fromMs ||
-      compare(a.users[0]?.name ?? '', b.users[0]?.name ?? ''),
+      compareText(a.users[0]?.name ?? '', b.users[0]?.name ?? ''),
   );
   const merged: ReportRow[] = [];
   /** Positions in `merged`, by the end of the row's period and a summary of its content. */
@@ -41,8 +42,4 @@ function hasSameEntries(a: ReportRow, b: ReportRow): boolean {
 
 function isSamePeriod(a: Period, b: Period): boolean {
   return a.fromMs === b.fromMs && a.untilMs === b.untilMs;
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -1,4 +1,4 @@
-import { quote } from '@xylem/base';
+import { errorCode, isRecord, quote } from '@xylem/base';
 import { describeAddressPath, parseHostPort } from '@xylem/net';
 import { expandHome, readTextFile, TextFileError } from '@xylem/pki';
 import type { z } from 'zod';
@@ -144,7 +144,7 @@ function readFile(
   try {
     text = read(path);
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    const code = errorCode(error);
     if (error instanceof TextFileError && code !== 'ENOENT' && code !== 'EACCES') {
       const detail = `cannot be read: ${error.reason}`;
       return { layer: new Map(), problems: [{ key: path, source: CONFIG_FLAG, detail }] };
@@ -178,10 +178,6 @@ function subsection(section: Record<string, unknown>, part: string): Record<stri
   const made: Record<string, unknown> = {};
   section[part] = made;
   return made;
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Number of keys to suggest when a whole section is missing. */

@@ -1,4 +1,4 @@
-import { escapeUnprintable } from '@xylem/base';
+import { compareText, escapeUnprintable } from '@xylem/base';
 
 /** A configuration error. All problems are reported together. */
 export interface ConfigProblem {
@@ -14,7 +14,7 @@ export interface ConfigProblem {
 
 /** Formats problems for stderr: a heading, then one line per problem, sorted by key. */
 export function formatProblems(service: string, problems: readonly ConfigProblem[]): string {
-  const sorted = problems.toSorted((a, b) => compare(a.key, b.key) || compare(a.source, b.source));
+  const sorted = problems.toSorted((a, b) => compareText(a.key, b.key) || compareText(a.source, b.source));
   const width = Math.max(...sorted.map((problem) => problem.key.length));
   const heading = `${service}: ${sorted.length} ${sorted.length === 1 ? 'problem' : 'problems'} in the configuration`;
   const lines = sorted.map(({ key, source, detail }) => {
@@ -47,8 +47,4 @@ function editDistance(a: string, b: string): number {
     row = next;
   }
   return row[b.length] ?? 0;
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

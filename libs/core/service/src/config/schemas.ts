@@ -1,5 +1,5 @@
 import { accessSync, constants, statSync } from 'node:fs';
-import { foldCase, isName } from '@xylem/base';
+import { errorCode, foldCase, isName } from '@xylem/base';
 import { formatHostPort, parseAddress, parseHostPort, quoteAddress } from '@xylem/net';
 import type { HostPort } from '@xylem/net';
 import { maxSocketPathBytes, parseNamedPipe, usesNamedPipes } from '@xylem/platform';
@@ -94,7 +94,7 @@ function fileProblem(path: string): string | undefined {
     accessSync(path, constants.R_OK);
     return undefined;
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    const code = errorCode(error);
     if (code === 'ENOENT' || code === 'ENOTDIR')
       return 'does not exist; check the path, which is relative to the working directory';
     return 'cannot be read by this user; check its owner and mode';

@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, isRecord } from '@xylem/base';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { ConfigLayer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
@@ -26,7 +26,7 @@ export function readYaml(text: string, file: string, keys: readonly ConfigKey[])
   if (!document.ok) {
     for (const { position, message } of document.errors)
       reading.problems.push({ key: file, source: `${file}${position}`, detail: `is not valid YAML: ${message}` });
-  } else if (isMapping(document.value)) walk(document.value, [], { reading, keys, file, document });
+  } else if (isRecord(document.value)) walk(document.value, [], { reading, keys, file, document });
   else if (document.value !== null) {
     const detail = 'must be a YAML mapping, such as `domain: xylem.internal`';
     reading.problems.push({ key: file, source: `${file}:1`, detail });
@@ -57,7 +57,7 @@ function walk(mapping: object, parent: readonly string[], context: Walk): void {
       const written = key.type === 'string' ? document.numberTextOf(path) : undefined;
       if (value !== null) setValue(reading, key, written ?? value, source);
     } else if (keys.some((candidate) => candidate.name.startsWith(`${name}.`))) {
-      if (isMapping(value)) walk(value, path, context);
+      if (isRecord(value)) walk(value, path, context);
       else if (value !== null)
         reading.problems.push({
           key: name,
@@ -69,10 +69,6 @@ function walk(mapping: object, parent: readonly string[], context: Walk): void {
       reading.problems.push(unknownName(name, source, names));
     }
   }
-}
-
-function isMapping(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function setValue({ layer, problems }: ConfigSourceResult, key: ConfigKey, value: unknown, source: string): void {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { detectExecutablePlatform, EXECUTABLE_PLATFORMS, releaseFileName } from './platforms.ts';
 import type { ExecutablePlatform } from './platforms.ts';
 
@@ -138,7 +138,7 @@ function newestFirst(a: { readonly version: string }, b: { readonly version: str
 
 async function findReleaseFiles(directory: string): Promise<readonly ExecutableFile[]> {
   const names = await readdir(directory).catch((error: unknown) => {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return [];
+    if (errorCode(error) === 'ENOENT') return [];
     throw error;
   });
   const files = names

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { isRecord } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { isAlias, isCollection, isMap, isNode, isSeq, visit } from 'yaml';
 import type { Document } from 'yaml';
@@ -46,7 +47,7 @@ export class YamlText {
 
   /** Like `set`, but a mapping keeps the keys that `value` does not have. */
   merge(path: YamlPath, value: unknown): YamlText {
-    if (!isMapping(value) || !isMapping(this.get(path))) return this.set(path, value);
+    if (!isRecord(value) || !isRecord(this.get(path))) return this.set(path, value);
     const fields = Object.entries(value).filter(([, field]) => field !== undefined);
     return fields.reduce((edited: YamlText, [key, field]) => edited.merge([...path, key], field), this);
   }
@@ -156,10 +157,6 @@ export class YamlText {
     if (isDeepStrictEqual(edited.#values, withValue(this.#values, path, withStringScalars(value)))) return edited;
     throw new Error('the edit would also change other entries in the file');
   }
-}
-
-function isMapping(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function childOf(parent: unknown, key: string | number): unknown {

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -94,7 +94,7 @@ async function write(recording: OpenedRecording, options: ExportOptions, termina
   }
   const pieces = format === 'raw' ? listRawBytes(recording.events) : formatExport(recording, options);
   await writeFile(file, pieces, { flag: 'wx', mode: 0o600, flush: true }).catch((cause: unknown) => {
-    const exists = cause instanceof Error && 'code' in cause && cause.code === 'EEXIST';
+    const exists = errorCode(cause) === 'EEXIST';
     const problem = exists ? 'it exists; remove it, or choose another name' : errorMessage(cause);
     throw new CommandError(STATUS.failed, `cannot write ${file}: ${problem}`, { cause });
   });

@@ -1,6 +1,7 @@
 /** Logs in to a server as the agent would. This is the only place where the CLI loads a driver. */
 import { existsSync, statSync } from 'node:fs';
 import type { AgentConfig } from '@xylem/agent/config';
+import { listFirst } from '@xylem/base';
 import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '../../index.ts';
 import type { DatabaseEntry, DatabaseStatus } from '../../agent/engine.ts';
 import { readAgentFile } from './stored-files.ts';
@@ -94,8 +95,7 @@ function warnOfObjects(node: string, accounts: readonly AccountInventory[]): rea
     const names = accounts
       .filter((each) => each.isRevoked === isRevoked && each.objects.some(({ runsAsOwner }) => runsAsOwner))
       .map(({ name }) => name);
-    const more = names.length > MAX_NAMED_ACCOUNTS ? ` and ${names.length - MAX_NAMED_ACCOUNTS} more` : '';
-    const subject = `views, routines or triggers run as ${names.slice(0, MAX_NAMED_ACCOUNTS).join(', ')}${more}`;
+    const subject = `views, routines or triggers run as ${listFirst(names, MAX_NAMED_ACCOUNTS)}`;
     return names.length === 0 ? [] : [`${subject}, and ${effect}; to hand them over, see: xylem db accounts ${node}`];
   };
   const unseen = accounts.flatMap(({ objects }) => objects).find(({ kind }) => kind === 'unknown');
