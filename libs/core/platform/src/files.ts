@@ -1,5 +1,5 @@
-/** Atomic and durable file replacement. */
-import { closeSync, fsyncSync, mkdirSync, openSync, renameSync, writeFileSync } from 'node:fs';
+/** Atomic and durable file replacement, and reading of optional files. */
+import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { mkdir, open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { THIS_SYSTEM } from './config.ts';
@@ -85,5 +85,14 @@ export function replaceFile(from: string, to: string, system = THIS_SYSTEM, rena
       if (!isInUse || attempt === RENAME_ATTEMPTS) throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RENAME_RETRY_MS);
     }
+  }
+}
+
+/** Returns the text of an optional file, or an empty string if the file cannot be read for any reason. */
+export function readTextOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return '';
   }
 }

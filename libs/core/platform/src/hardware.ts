@@ -1,7 +1,8 @@
 /** Identifies the hardware that this system runs on, as opposed to its disk image. */
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readSystemMachineId } from './machine.ts';
+import { readTextOrEmpty } from './files.ts';
 
 /** The value of `addr_assign_type` for an address that belongs to the adapter, rather than a random or assigned one. */
 const PERMANENT_ADDRESS = '0';
@@ -58,9 +59,5 @@ function readAdapter(path: string): RankedId {
 }
 
 function read(path: string): string {
-  try {
-    return readFileSync(path, 'utf8').replaceAll('\0', '').trim();
-  } catch {
-    return '';
-  }
+  return readTextOrEmpty(path).replaceAll('\0', '').trim();
 }

@@ -9,6 +9,7 @@ export {
   makeDirectory,
   makeDirectoryAsync,
   replaceFile,
+  readTextOrEmpty,
   syncDirectory,
   syncDirectoryAsync,
   writeFileDurably,

@@ -1,6 +1,6 @@
 /** Unix sockets, named pipes and listening ports. */
-import { readFileSync } from 'node:fs';
 import { THIS_SYSTEM, windowsProgram } from './config.ts';
+import { readTextOrEmpty } from './files.ts';
 
 /** A pipe on this machine, as `\\.\pipe\name`, `//./pipe/name` or in Docker's form `npipe:////./pipe/name`. */
 const NAMED_PIPE = /^(?:npipe:(?:\/\/)?)?[/\\]{2}\.[/\\]pipe[/\\]([^\0/\\]{1,200})$/i;
@@ -27,7 +27,7 @@ export function maxSocketPathBytes(system = THIS_SYSTEM): number {
 }
 
 /** Returns this machine's listening TCP ports in ascending order, or none if they cannot be listed. */
-export function listListeningPorts(system = THIS_SYSTEM, read = readIfPossible): readonly number[] {
+export function listListeningPorts(system = THIS_SYSTEM, read = readTextOrEmpty): readonly number[] {
   const find = (text: string, pattern: RegExp, radix: number): readonly number[] => {
     const ports = [...text.matchAll(pattern)].map(([, port = '']) => Number.parseInt(port, radix));
     return [...new Set(ports)].sort((a, b) => a - b);
@@ -37,12 +37,4 @@ export function listListeningPorts(system = THIS_SYSTEM, read = readIfPossible):
   if (system.platform === 'darwin')
     return find(system.runSync('/usr/sbin/netstat', ['-an', '-p', 'tcp']).stdout, MACOS_LISTENER, 10);
   return find(`${read('/proc/net/tcp')}\n${read('/proc/net/tcp6')}`, LINUX_LISTENER, 16);
-}
-
-function readIfPossible(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
 }

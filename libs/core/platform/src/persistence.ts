@@ -1,5 +1,6 @@
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { readTextOrEmpty } from './files.ts';
 
 const IN_MEMORY = new Set(['tmpfs', 'ramfs']);
 /** The upper layers of Raspberry Pi OS and of Ubuntu's live systems, whose tmpfs only the initramfs can see. */
@@ -11,7 +12,7 @@ const HIDDEN_UPPER_LAYERS = new Set(['/upper/data', '/cow/upper']);
  *
  * @param mounts The mount table, in the format of fstab.
  */
-export function isVolatile(path: string, mounts = readMounts()): boolean {
+export function isVolatile(path: string, mounts = readTextOrEmpty('/proc/self/mounts')): boolean {
   const table = mounts.split('\n').map((line) => line.split(' ').map(unescapeOctal));
   // A later mount hides the earlier ones below it, except that the root can be listed after its children.
   const findMount = (file: string): readonly string[] =>
@@ -31,12 +32,4 @@ function resolveExisting(path: string): string {
 
 function unescapeOctal(text: string): string {
   return text.replaceAll(/\\([0-7]{3})/g, (_, code: string) => String.fromCodePoint(Number.parseInt(code, 8)));
-}
-
-function readMounts(): string {
-  try {
-    return readFileSync('/proc/self/mounts', 'utf8');
-  } catch {
-    return '';
-  }
 }

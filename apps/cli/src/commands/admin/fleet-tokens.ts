@@ -1,11 +1,12 @@
 /** The part of `xylem tokens add` that creates fleet tokens. */
-import { escapeUnprintable, parseDuration } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
+import { readSeconds } from './workload-options.ts';
 
 export interface FleetTokenFlags {
   readonly role: string;
@@ -101,14 +102,4 @@ export function formatTokenUses({ fleet, unattendedReturn }: admin.Token): strin
   ];
   const text = notes.filter((note) => note !== false).join(', ');
   return `${fleet.uses}/${fleet.maxUses}${text === '' ? '' : ` (${text})`}`;
-}
-
-function readSeconds(flag: string, text: string): number {
-  const ms = parseDuration(text) ?? 0;
-  // The request stores a 32-bit number of seconds. The registry enforces its own, lower limit.
-  if (ms > 0) return Math.min(Math.ceil(ms / 1_000), 2 ** 31);
-  throw new CommandError(
-    STATUS.usage,
-    `invalid ${flag} ${JSON.stringify(text)}; use a duration such as 90d, 12h or 30m`,
-  );
 }

@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs';
 import { arch, hostname, networkInterfaces, release, type as systemName } from 'node:os';
+import { readTextOrEmpty } from '@xylem/platform';
 import type { tunnel } from '@xylem/wire';
 
 const MAX_ADDRESSES = 8;
@@ -11,11 +11,7 @@ export function describeHost(): tunnel.HostInfo {
 }
 
 function readDistribution(): string | undefined {
-  try {
-    return /^PRETTY_NAME=["']?([^"'\n]+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1];
-  } catch {
-    return undefined;
-  }
+  return /^PRETTY_NAME=["']?([^"'\n]+)/m.exec(readTextOrEmpty('/etc/os-release'))?.[1];
 }
 
 /** Includes the other addresses of the loopback interface, which may be routed to this machine. */

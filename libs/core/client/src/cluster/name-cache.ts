@@ -1,4 +1,4 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   isName,
@@ -9,6 +9,7 @@ import {
   parsePortRange,
 } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import { readTextOrEmpty } from '@xylem/platform';
 import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { listDatabases, rememberDatabases } from './known-databases.ts';
@@ -135,11 +136,7 @@ export function isInOfferedNetwork(names: CachedNames, target: Target): boolean 
 }
 
 function linesOf(file: string): readonly string[] {
-  try {
-    return readFileSync(file, 'utf8').split('\n').filter(Boolean);
-  } catch {
-    return [];
-  }
+  return readTextOrEmpty(file).split('\n').filter(Boolean);
 }
 
 /** Returns the known names that are closest to a mistyped one, including ties. */

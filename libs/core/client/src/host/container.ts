@@ -1,7 +1,8 @@
 /** Finds the service of the container in which a command runs, as with `kubectl exec` or `docker-compose exec`. */
-import { readFileSync, readlinkSync } from 'node:fs';
+import { readlinkSync } from 'node:fs';
 import { basename, isAbsolute, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { readTextOrEmpty } from '@xylem/platform';
 import { toEnvVariable, toFlagName } from '@xylem/service';
 import type { ConfigInput } from '@xylem/service';
 import { serviceEnvironment } from '../profiles/config.ts';
@@ -54,9 +55,5 @@ export function readOverride({ argv, env }: ConfigInput, path: readonly string[]
 }
 
 function readMainCommand(): readonly string[] {
-  try {
-    return readFileSync('/proc/1/cmdline', 'utf8').split('\0').slice(0, -1);
-  } catch {
-    return [];
-  }
+  return readTextOrEmpty('/proc/1/cmdline').split('\0').slice(0, -1);
 }

@@ -1,6 +1,6 @@
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { LoopbackPeers, findOtherSignedInAccount } from '@xylem/platform';
+import { LoopbackPeers, findOtherSignedInAccount, readTextOrEmpty } from '@xylem/platform';
 import type { LoopbackPeer } from '@xylem/platform';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { CLOSED, tcpOwner, udpOwners } from './socket-owner.ts';
@@ -103,9 +103,5 @@ export function findOtherActiveAccount(proc = '/proc', loginDefs = '/etc/login.d
 }
 
 function uidMinOf(loginDefs: string): number {
-  try {
-    return Number(/^\s*UID_MIN\s+(\d+)/m.exec(readFileSync(loginDefs, 'latin1'))?.[1] ?? DEFAULT_UID_MIN);
-  } catch {
-    return DEFAULT_UID_MIN;
-  }
+  return Number(/^\s*UID_MIN\s+(\d+)/m.exec(readTextOrEmpty(loginDefs))?.[1] ?? DEFAULT_UID_MIN);
 }

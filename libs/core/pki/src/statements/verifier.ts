@@ -63,6 +63,16 @@ interface Kind<Content> {
   readonly cache: BoundedMap<string, CachedStatement<Content>> | undefined;
 }
 
+function defineKind<Content>(
+  name: StatementKind,
+  schema: z.ZodType<Parsed<Content>>,
+  maxLifetimeMs: number,
+  cacheSize?: number,
+): Kind<Content> {
+  const cache: Kind<Content>['cache'] = cacheSize === undefined ? undefined : new BoundedMap(cacheSize);
+  return { name, maxLifetimeMs, parse: (claims) => schema.safeParse(claims).data, cache };
+}
+
 /** Cache size for membership statements, of which there is one per registry and revision. */
 const MAX_CACHED_MEMBERSHIPS = 128;
 /** Cache size for access tokens. An evicted token is verified again on its next use. */
@@ -81,64 +91,30 @@ const BAD_HEADER = 'its header must contain exactly alg (ES256) and typ';
  */
 export class StatementVerifier {
   readonly #options: VerifierOptions;
-  readonly #session: Kind<SessionStatement> = {
-    name: 'session',
-    maxLifetimeMs: MAX_SESSION_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.session.safeParse(claims).data,
-    cache: undefined,
-  };
-  readonly #membership: Kind<MembershipStatement> = {
-    name: 'membership',
-    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.membership.safeParse(claims).data,
-    cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
-  };
-  readonly #placement: Kind<PlacementStatement> = {
-    name: 'placement',
-    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.placement.safeParse(claims).data,
-    cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
-  };
-  readonly #addresses: Kind<AddressStatement> = {
-    name: 'addresses',
-    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.addresses.safeParse(claims).data,
-    cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
-  };
-  readonly #policy: Kind<LeafPolicy> = {
-    name: 'policy',
-    maxLifetimeMs: MAX_POLICY_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.policy.safeParse(claims).data,
-    cache: undefined,
-  };
-
-  readonly #revocations: Kind<RevocationList> = {
-    name: 'revocations',
-    maxLifetimeMs: MAX_POLICY_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.revocations.safeParse(claims).data,
-    cache: undefined,
-  };
-
-  readonly #access: Kind<AccessToken> = {
-    name: 'access',
-    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.access.safeParse(claims).data,
-    cache: new BoundedMap(MAX_TOKENS),
-  };
-
-  readonly #mfa: Kind<MfaStatement> = {
-    name: 'mfa',
-    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.mfa.safeParse(claims).data,
-    cache: new BoundedMap(MAX_TOKENS),
-  };
-
-  readonly #upgrade: Kind<UpgradeOrderStatement> = {
-    name: 'upgrade',
-    maxLifetimeMs: UPGRADE_ORDER_LIFETIME_MS,
-    parse: (claims) => CLAIM_SCHEMAS.upgrade.safeParse(claims).data,
-    cache: undefined,
-  };
+  readonly #session = defineKind('session', CLAIM_SCHEMAS.session, MAX_SESSION_LIFETIME_MS);
+  readonly #membership = defineKind(
+    'membership',
+    CLAIM_SCHEMAS.membership,
+    MAX_ACCESS_LIFETIME_MS,
+    MAX_CACHED_MEMBERSHIPS,
+  );
+  readonly #placement = defineKind(
+    'placement',
+    CLAIM_SCHEMAS.placement,
+    MAX_ACCESS_LIFETIME_MS,
+    MAX_CACHED_MEMBERSHIPS,
+  );
+  readonly #addresses = defineKind(
+    'addresses',
+    CLAIM_SCHEMAS.addresses,
+    MAX_ACCESS_LIFETIME_MS,
+    MAX_CACHED_MEMBERSHIPS,
+  );
+  readonly #policy = defineKind('policy', CLAIM_SCHEMAS.policy, MAX_POLICY_LIFETIME_MS);
+  readonly #revocations = defineKind('revocations', CLAIM_SCHEMAS.revocations, MAX_POLICY_LIFETIME_MS);
+  readonly #access = defineKind('access', CLAIM_SCHEMAS.access, MAX_ACCESS_LIFETIME_MS, MAX_TOKENS);
+  readonly #mfa = defineKind('mfa', CLAIM_SCHEMAS.mfa, MAX_ACCESS_LIFETIME_MS, MAX_TOKENS);
+  readonly #upgrade = defineKind('upgrade', CLAIM_SCHEMAS.upgrade, UPGRADE_ORDER_LIFETIME_MS);
 
   constructor(options: VerifierOptions) {
     this.#options = options;

@@ -1,11 +1,12 @@
 /** The loopback port and certificate with which kubectl connects to a site's helper. They are saved with the login. */
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { connect } from 'node:tls';
-import { makeDirectory, replaceFile, syncDirectory } from '@xylem/platform';
+import { parseJson } from '@xylem/base';
+import { makeDirectory, readTextOrEmpty, replaceFile, syncDirectory } from '@xylem/platform';
 import { createLoopbackCertificate, hasIdentity } from '@xylem/pki';
 import * as z from 'zod';
 import { readDeploymentPins } from '@xylem/client/profiles/deployment';
@@ -35,11 +36,7 @@ export function helperEndpointFile(identityDir: string, site: string): string {
 
 /** Returns undefined if the file is missing or damaged. */
 export function readHelperEndpoint(file: string): HelperEndpoint | undefined {
-  try {
-    return endpointSchema.parse(JSON.parse(readFileSync(file, 'utf8')));
-  } catch {
-    return undefined;
-  }
+  return endpointSchema.safeParse(parseJson(readTextOrEmpty(file))).data;
 }
 
 /** Reports whether the login has changed to another deployment, as `xylem login` of an earlier release can do. */

@@ -1,5 +1,6 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { replaceFile } from '@xylem/platform';
+import { writeFileSync } from 'node:fs';
+import { parseJson } from '@xylem/base';
+import { readTextOrEmpty, replaceFile } from '@xylem/platform';
 import type { z } from 'zod';
 
 /** Replaces one of the helper's own files atomically. */
@@ -10,9 +11,5 @@ export function writeStateFile(path: string, text: string): void {
 
 /** Returns undefined if the file is missing or damaged. Clients supply its content again when they connect. */
 export function readStateFile<Value>(path: string, schema: z.ZodType<Value>): Value | undefined {
-  try {
-    return schema.parse(JSON.parse(readFileSync(path, 'utf8')));
-  } catch {
-    return undefined;
-  }
+  return schema.safeParse(parseJson(readTextOrEmpty(path))).data;
 }

@@ -1,6 +1,7 @@
 /** Reads processes from /proc. On other systems than Linux, the results are those for a process that has exited. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { basename } from 'node:path';
+import { readTextOrEmpty } from '@xylem/platform';
 import { querySshSettings, readUserSshSettings } from './program.ts';
 
 const O_CLOEXEC = 0o2_000_000;
@@ -11,11 +12,7 @@ export interface SshProcess {
 }
 
 export function readProcessFile(pid: number, name: string): string {
-  try {
-    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
-  } catch {
-    return '';
-  }
+  return readTextOrEmpty(`/proc/${pid}/${name}`);
 }
 
 export function readCommandLine(pid: number): readonly string[] {
