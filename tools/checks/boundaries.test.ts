@@ -11,7 +11,32 @@ interface ViolationCase {
   readonly reported: RegExp;
 }
 
+function poolWith(fields: object): Record<string, string> {
+  return { 'libs/core/pool/package.json': JSON.stringify({ ...JSON.parse(manifest('pool')), ...fields }) };
+}
+
 const VIOLATIONS: readonly ViolationCase[] = [
+  {
+    what: 'a library that exports all its files',
+    changes: poolWith({ exports: { './*': './src/*.ts' } }),
+    reported: /^libs\/core\/pool\/package\.json: "exports" has the pattern @fixture\/pool\/\*; list each module$/,
+  },
+  {
+    what: 'a module that is listed for features but not exported',
+    changes: poolWith({ featureExports: ['./size'] }),
+    reported: /^libs\/core\/pool\/package\.json: "featureExports" lists @fixture\/pool\/size, which is not in/,
+  },
+  {
+    what: 'a feature that imports a module which only the core, the services and tests may use',
+    changes: {
+      ...poolWith({ exports: { '.': './src/index.ts', './size': './src/size.ts' }, featureExports: ['.'] }),
+      'libs/core/link/src/size.ts': "import '@fixture/pool/size';\n",
+      'libs/core/other/package.json': manifest('other', ['@fixture/pool'], 'feature'),
+      'libs/core/other/src/index.ts': "import '@fixture/pool';\nimport '@fixture/pool/size';\n",
+      'libs/core/other/src/index.test.ts': "import '@fixture/pool/size';\n",
+    },
+    reported: /^libs\/core\/other\/src\/index\.ts:2: features may not use @fixture\/pool\/size; [^\n]*$/,
+  },
   {
     what: 'a library that depends on a later one',
     changes: { 'libs/core/pool/package.json': manifest('pool', ['@fixture/link']) },

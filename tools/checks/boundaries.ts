@@ -6,7 +6,7 @@ import { toCheckOutcome, type Check, type CheckOutcome, type Problem } from './c
 import { cycleProblems } from './cycles.ts';
 import { readImports, packageName, type Import } from './imports.ts';
 import { layerProblems } from './layers.ts';
-import { tagProblems } from './tags.ts';
+import { isFeature, tagProblems } from './tags.ts';
 import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Workspace } from './workspace.ts';
 
 const ARCHITECTURE = 'docs/internals/architecture.md';
@@ -29,6 +29,7 @@ function checkBoundaries(root: string): Promise<CheckOutcome> {
   return Promise.resolve(
     toCheckOutcome([
       ...orderProblems(workspace),
+      ...workspace.projects.flatMap(exportProblems),
       ...sourceProblems(workspace, imports),
       ...tagProblems(workspace, imports),
       ...layerProblems(workspace),
@@ -48,6 +49,16 @@ function orderProblems({ root, projects }: Workspace): readonly Problem[] {
       .filter((other) => dependencies.has(other.name) && order.indexOf(other.directory) >= position)
       .map(({ name }) => ({ file: `${directory}/package.json`, message: `${name} comes later in ${ARCHITECTURE}` }));
   });
+}
+
+/** A pattern would make every file of a shipped project part of its interface. */
+function exportProblems({ directory, entries, featureEntries, tags }: Project): readonly Problem[] {
+  const patterns = tags.includes('layer:development') ? [] : [...entries].filter((entry) => entry.includes('*'));
+  const unexported = [...featureEntries].filter((entry) => !entries.has(entry));
+  return [
+    ...patterns.map((entry) => `"exports" has the pattern ${entry}; list each module`),
+    ...unexported.map((entry) => `"featureExports" lists ${entry}, which is not in "exports"`),
+  ].map((message) => ({ file: `${directory}/package.json`, message }));
 }
 
 function sourceProblems(workspace: Workspace, imports: ReadonlyMap<string, readonly Import[]>): readonly Problem[] {
@@ -72,7 +83,9 @@ function findViolation(workspace: Workspace, project: Project, file: string, ent
   const name = packageName(specifier);
   const own = workspace.projects.find((candidate) => candidate.name === name);
   if (own !== undefined && specifier !== name && !own.entries.has(specifier) && !own.entries.has(`${name}/*`))
-    return `${specifier} reaches inside ${name}; import what its index.ts exports`;
+    return `${specifier} reaches inside ${name}; import a module that "exports" lists in ${own.directory}/package.json`;
+  if (isFeature(project) && !isTestCode(file) && own?.entries.has(specifier) && !own.featureEntries.has(specifier))
+    return `features may not use ${specifier}; see "featureExports" in ${own.directory}/package.json`;
   return isDeclared(workspace, project, name, file)
     ? undefined
     : `${name} is not declared in ${project.directory}/package.json`;

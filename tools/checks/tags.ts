@@ -40,9 +40,13 @@ export function tagProblems(
 
 function describeViolation(project: Project, file: string, other: Project): string | undefined {
   const problem = `${layerOf(project)} must not import ${other.name}, which is ${layerOf(other)}`;
-  if (layerOf(project) !== 'layer:process' || !FEATURES.includes(layerOf(other))) return problem;
+  if (layerOf(project) !== 'layer:process' || !isFeature(other)) return problem;
   const list = `${project.directory}/src/features.ts`;
   return file === list ? undefined : `${problem}; only ${list} lists the features`;
+}
+
+export function isFeature(project: Project): boolean {
+  return FEATURES.includes(layerOf(project));
 }
 
 function layerOf({ tags }: Project): string {

@@ -10,6 +10,8 @@ export interface Project {
   readonly devDependencies: ReadonlySet<string>;
   /** The specifiers that other projects may import, such as `@xylem/pool` and `@xylem/pool/extras`. */
   readonly entries: ReadonlySet<string>;
+  /** The entries that a feature may import: those in `featureExports`, or all of them if there is no such list. */
+  readonly featureEntries: ReadonlySet<string>;
   /** The directories and files directly under `src`, lowest first. Empty if the project declares no order. */
   readonly layers: readonly string[];
   /** The project's nx tags. */
@@ -31,6 +33,7 @@ interface PackageJson {
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly layers?: readonly string[];
   readonly nx?: { readonly tags?: readonly string[] };
+  readonly featureExports?: readonly string[];
   readonly exports?: Readonly<Record<string, string>>;
 }
 
@@ -54,7 +57,17 @@ export function readWorkspace(root: string): Workspace {
 }
 
 function readProject(root: string, directory: string): Project {
-  const { name, dependencies, devDependencies, exports, nx, layers = [] } = readPackage(root, directory);
+  const {
+    name,
+    dependencies,
+    devDependencies,
+    exports,
+    featureExports,
+    nx,
+    layers = [],
+  } = readPackage(root, directory);
+  const paths = Object.keys(exports ?? {});
+  const toSpecifier = (path: string): string => `${name ?? directory}${path.slice(1)}`;
   return {
     name: name ?? directory,
     directory,
@@ -62,7 +75,8 @@ function readProject(root: string, directory: string): Project {
     tags: nx?.tags ?? [],
     dependencies: new Set(Object.keys(dependencies ?? {})),
     devDependencies: new Set(Object.keys(devDependencies ?? {})),
-    entries: new Set(Object.keys(exports ?? {}).map((path) => `${name ?? directory}${path.slice(1)}`)),
+    entries: new Set(paths.map(toSpecifier)),
+    featureEntries: new Set((featureExports ?? paths).map(toSpecifier)),
   };
 }
 
