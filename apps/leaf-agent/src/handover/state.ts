@@ -216,6 +216,7 @@ export function decodeState(bytes: Buffer): HandoverState & { readonly lost: num
     throw new Error(`their state has version ${version}, and this build reads only version ${STATE_VERSION}`);
   let at = version === undefined ? Infinity : PREFIX_BYTES + bytes.readUInt32BE(4);
   if (at > bytes.length) throw new Error('the previous process did not finish writing their state');
+  // The error message of JSON.parse would quote the state.
   const header = headerSchema.safeParse(parseJson(bytes.toString('utf8', PREFIX_BYTES, at)));
   if (!header.success) throw new Error(`their state is malformed at "${header.error.issues[0]?.path.join('.')}"`);
   // Each connection gets a copy, so that a stalled one does not keep the data of all others in memory.

@@ -17,7 +17,7 @@ export function quoteAscii(text: string, limit = 60): string {
   return toAsciiJson(truncate(text, limit));
 }
 
-/** Returns JSON that consists only of printable ASCII. */
+/** Returns JSON that consists only of printable ASCII, and so cannot hold terminal escape sequences. */
 export function toAsciiJson(value: unknown): string {
   return JSON.stringify(value).replace(
     /[^\x20-\x7e]/g,

@@ -58,7 +58,7 @@ export function connectNode(options: NodeConnectOptions): Promise<NodeConnectRes
     try {
       // Prefer reporting a refused connection. It proves that the node was reached, so it is more informative than a
       // routing error for the other address family.
-      const rank = (error: unknown): number => Number((errorCode(error) ?? '') === 'ECONNREFUSED');
+      const rank = (error: unknown): number => Number(errorCode(error) === 'ECONNREFUSED');
       const socket = await raceConnections(targets, NEXT_ADDRESS_MS, (to) => connectOnce(to, signal), rank);
       if (address.proxyProtocol !== undefined) socket.write(formatProxyHeader(address.proxyProtocol, client));
       return { kind: 'connected', socket };
