@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 
-import { makeFixture } from '../testing/fixture.ts';
+import { REPOSITORY, makeFixture } from '../testing/fixture.ts';
+import { FROZEN_ROUTES, OPERATION_TABLE } from './json-routes.ts';
 import { tidy } from './tidy.ts';
 
 interface ViolationCase {
@@ -11,7 +14,26 @@ interface ViolationCase {
   readonly reported: RegExp;
 }
 
+function formatTable(routes: readonly string[]): string {
+  const operations = routes
+    .map((route) => route.split(' '))
+    .map(([method, path]) => ({ kind: 'enrolment', method, path }));
+  return `export const OPERATIONS = ${JSON.stringify(operations)};\n`;
+}
+
 const VIOLATIONS: readonly ViolationCase[] = [
+  {
+    what: 'a new hand-written route',
+    file: OPERATION_TABLE,
+    content: formatTable([...FROZEN_ROUTES, 'GET /v1/publish']),
+    reported: /GET \/v1\/publish is a new hand-written route/,
+  },
+  {
+    what: 'a removed hand-written route',
+    file: OPERATION_TABLE,
+    content: formatTable([...FROZEN_ROUTES].filter((route) => route !== 'POST /v1/join')),
+    reported: /POST \/v1\/join is no longer served/,
+  },
   {
     what: 'a vague file name',
     file: 'libs/core/link/src/dial-utils.ts',
@@ -85,6 +107,10 @@ const VIOLATIONS: readonly ViolationCase[] = [
     reported: /no longer matches message text/,
   },
 ];
+
+test("the registry's table of operations is where the check looks for it", () => {
+  assert.ok(existsSync(join(REPOSITORY, OPERATION_TABLE)));
+});
 
 test('a valid workspace passes', async (t) => {
   assert.deepEqual(await tidy.run(makeFixture(t)), { kind: 'passed' });

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 
 import { toCheckOutcome, type Check, type Problem } from './check.ts';
 import { findHttpClientProblems } from './http-clients.ts';
+import { OPERATION_TABLE, findJsonRouteProblems } from './json-routes.ts';
 import { findMessageTextProblems } from './message-text.ts';
 import { findPrivateInterfaceProblems } from './private-interfaces.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
@@ -26,11 +27,11 @@ const EXEMPT_FILES = new Set([
 export const tidy: Check = {
   name: 'tidy',
   purpose:
-    'no unfinished-work markers, vague file names, local paths, stray private interfaces, second HTTP clients or branching on message text, and one index.ts per library',
-  run: async (root) => toCheckOutcome(tidyProblems(root)),
+    'no unfinished-work markers, vague file names, local paths, stray private interfaces, second HTTP clients, new hand-written routes or branching on message text, and one index.ts per library',
+  run: async (root) => toCheckOutcome(await tidyProblems(root)),
 };
 
-function tidyProblems(root: string): readonly Problem[] {
+async function tidyProblems(root: string): Promise<readonly Problem[]> {
   const files = listFiles(root);
   const indexes = readWorkspace(root)
     .projects.filter(
@@ -43,7 +44,8 @@ function tidyProblems(root: string): readonly Problem[] {
       file: `${directory}/src/index.ts`,
       message: 'missing; every library needs an index.ts',
     }));
-  return [...files.flatMap((file) => fileProblems(root, file)), ...indexes];
+  const routes = files.includes(OPERATION_TABLE) ? await findJsonRouteProblems(root) : [];
+  return [...files.flatMap((file) => fileProblems(root, file)), ...indexes, ...routes];
 }
 
 function fileProblems(root: string, file: string): readonly Problem[] {
