@@ -62,11 +62,10 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
     throw new CommandError(STATUS.protocol, `the response is not a JSON object (HTTP ${status})`);
   if (status < 300) return answer;
   terminal.out(formatJsonOutput(answer));
-  const hint = answer['code'] === 'unknown' ? '; the JSON API needs a registry of release 0.4 or later' : '';
-  const error = escapeUnprintable(String(answer['error']));
+  const error = escapeUnprintable([answer['error'], answer['remedy']].filter(Boolean).map(String).join('; '));
   // Only a body tells strings from other values.
   const advice = status === 400 && request.body !== '' ? suggestTypedField(command.opts<FieldFlags>(), error) : '';
-  const message = `${error}${hint}${advice} (HTTP ${status})`;
+  const message = `${error}${advice} (HTTP ${status})`;
   throw new CommandError(EXIT_STATUS[status] ?? STATUS.failed, message);
 }
 
