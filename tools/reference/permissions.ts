@@ -32,7 +32,15 @@ export function permissionsPage(): readonly string[] {
   });
   const routes = OPERATIONS.flatMap((each) =>
     each.kind === 'enrolment'
-      ? [[code(each.path), each.method ?? 'POST', ...describePermission(each), describeSize(each)]]
+      ? [
+          [
+            code(each.path),
+            each.method ?? 'POST',
+            ...describePermission(each),
+            describeSize(each),
+            (each.twins ?? []).map((route) => code(route)).join(', '),
+          ],
+        ]
       : [],
   );
   return [
@@ -46,7 +54,7 @@ export function permissionsPage(): readonly string[] {
     '## Enrolment routes',
     'The caller has no client certificate. A user proves a login within the request. Where anyone may call, the operation\n' +
       'checks the token, password or link that it is sent. See the [protocol](protocol.md#enrolment).',
-    table(['Path', 'Verb', 'Callers', 'Web UI', 'Largest request'], routes),
+    table(['Path', 'Verb', 'Callers', 'Web UI', 'Largest request', 'Adapter to'], routes),
     ...describeRootProxy(),
   ];
 }

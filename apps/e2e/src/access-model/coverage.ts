@@ -4,7 +4,7 @@
  */
 import type { AuditEntry } from '@xylem/audit';
 import type { AccessPath, PolicyKey, RecordedChannel, RuleKey } from '@xylem/policy';
-import type { AdminService, ResourceService, ScimService, WorkloadService } from '@xylem/wire/admin';
+import type { AdminService, ResourceService, ScimService, UserService, WorkloadService } from '@xylem/wire/admin';
 import type { Policy, Rule } from './oracle/state.ts';
 import type { Actions, Checks } from './oracle/steps.ts';
 import type { Path } from './oracle/world.ts';
@@ -166,6 +166,37 @@ export const ADMIN_METHODS: Readonly<
   diffResources: READS,
   applyResources: ['apply'],
   listResourceOwners: READS,
+};
+
+/** Most steps reach these methods through their adapters, as the CLI does. */
+export const USER_METHODS: Readonly<Record<keyof typeof UserService, Coverage>> = {
+  getAccount: READS,
+  changePassword: ['passwd'],
+  addSshKey: ['addSshKey'],
+  removeSshKey: { unmodelled: 'the step `removeSshKey` makes this change as an administrator' },
+  listLogins: READS,
+  endLogin: { unmodelled: 'writes the same revocation as the step `logOut`' },
+  getRecordingTrust: READS,
+  getSshAccess: READS,
+  addTotp: ['verify'],
+  removeTotp: { unmodelled: 'has the guards that the step `changePasskeys` checks; see user-routes.test.ts' },
+  renewRecoveryCodes: ['verify'],
+  approvePasskey: { unmodelled: 'needs a passkey from a browser; user-routes.test.ts checks who may approve' },
+  removePasskey: ['changePasskeys'],
+  createDelegation: ['delegate'],
+  listOwnDelegations: READS,
+  revokeOwnDelegation: ['revokeDelegation'],
+  listAccessRequests: READS,
+  getAccessRequest: READS,
+  createAccessRequest: ['requestAccess'],
+  extendAccessRequest: ['extendAccess'],
+  decideAccessRequest: ['decide'],
+  listRequestableNodes: READS,
+  listPublications: READS,
+  publish: ['publish'],
+  unpublish: ['unpublish'],
+  createPublicationKey: ['publish'],
+  revokePublicationKey: ['unpublish'],
 };
 
 /** Every change of access is audited, so this table also covers what users do themselves and what time does. */

@@ -8,12 +8,18 @@ import type { user as wire } from '@xylem/wire/admin';
 import type { CallContext, Operation, RegistryServices } from '../api/services.ts';
 import { describeRequest, describeRequestableRules, listRequestableNodes, summarizeOwnAccess } from './request-view.ts';
 
+export const APPROVAL = {
+  what: 'approve a request',
+  when: ({ action }: { readonly action: string }) => action === 'approve',
+  viaRootProxy: 'recent-login',
+} as const;
+
 /** Requests for temporary access, and the decisions on them. */
 export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.listAccessRequests, {
     route: 'GET /v1/requests',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
     handle: async (request, context) => {
       await context.access.activePolicy.catchUp();
       const all = context.access.requests.listVisible(context.callerName);
@@ -27,13 +33,13 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.getAccessRequest, {
     route: 'GET /v1/requests/{id}',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
     handle: ({ id }, context) => runForOne({ action: 'show', id }, context),
   }),
   operation(UserService.createAccessRequest, {
     route: 'POST /v1/requests',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
     creates: true,
     handle: async ({ target, targets, labels, wholeRule, duration, reason, rule }, context) => {
       const scope = {
@@ -49,7 +55,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.extendAccessRequest, {
     route: 'POST /v1/requests/{id}/extend',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
     creates: true,
     handle: ({ id, duration, reason }, context) =>
       runForOne({ action: 'extend', id, duration, ...(reason !== '' && { reason }) }, context),
@@ -57,7 +63,8 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.decideAccessRequest, {
     route: 'POST /v1/requests/{id}/decide',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
+    except: APPROVAL,
     mayRemoveAccess: true,
     handle: ({ action, id, comment }, context) => {
       if (action === 'approve' || action === 'deny' || action === 'revoke')
@@ -68,7 +75,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.listRequestableNodes, {
     route: 'GET /v1/requestable-nodes',
     caller: 'user',
-    viaRootProxy: 'never',
+    viaRootProxy: 'any-login',
     handle: async (request, context) => {
       await context.access.activePolicy.catchUp();
       const { inventory, callerName, access } = context;

@@ -203,7 +203,10 @@ export class Dispatcher implements Relay {
   ): Promise<object> {
     if (routes.length === 0) throw new RegistryRequestError('unknown', 'path not found');
     const operation = routes.find((each) => (each.method ?? 'POST') === method);
-    if (operation === undefined) throw new RegistryRequestError('unknown', 'method not allowed', '', { status: 405 });
+    if (operation === undefined) {
+      const alternatives = routes.flatMap((each) => each.twins ?? each.method ?? 'POST').join(' or ');
+      throw new RegistryRequestError('unknown', 'method not allowed', `use ${alternatives}`, { status: 405 });
+    }
     const input = method === 'POST' ? await body(operation.maxBodyBytes) : undefined;
     // Anyone can call these routes, so the details are only in the registry's log and in `xylem doctor`.
     if (this.#services.rollbacks.refusal !== undefined)

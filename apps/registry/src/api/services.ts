@@ -76,3 +76,5 @@ export interface RegistryServices {
 export type Operation = Declared<RegistryServices>;
 export type CallContext = Call & RegistryServices;
 export type EnrolmentContext = EnrolmentCall & RegistryServices;
+/** The context of a function that serves both a method and its adapter. */
+export type RequestContext = CallContext | EnrolmentContext;

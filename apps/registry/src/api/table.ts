@@ -17,7 +17,6 @@ import { ROOT_PROXY_OPERATIONS } from '../membership/operations.ts';
 import { SESSION } from '../membership/session-operations.ts';
 import { SITE_OPERATIONS } from '../membership/site-operations.ts';
 import { PRESENT_FACTOR } from '../mfa/operations.ts';
-import { PASSKEY_OPERATIONS } from '../mfa/passkey-operations.ts';
 import { NOTIFICATION_OPERATIONS } from '../notifications/operations.ts';
 import { POLICY_OPERATIONS } from '../policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
@@ -50,7 +49,6 @@ export const OPERATIONS: readonly Operation[] = [
   SESSION,
   ...SITE_OPERATIONS,
   PRESENT_FACTOR,
-  ...PASSKEY_OPERATIONS,
   ...NOTIFICATION_OPERATIONS,
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,

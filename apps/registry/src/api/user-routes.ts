@@ -1,15 +1,18 @@
 /**
  * Adapters that offer the operations of UserService to callers without a client certificate: the CLI, which signs its
  * request, and the web UI, for which a root proxy sends an access token. An adapter only proves the login, calls the
- * function behind the operation, and answers with the resulting state. It has its own permission, because a root proxy
- * may use some of these routes, and almost none of the methods.
+ * function behind the method, and answers with the resulting state. It takes its permission from the methods.
  */
 import {
   ACCESS_REQUESTS_PATH,
   ACCOUNT_PATH,
+  APPROVE_PASSKEY_PATH,
+  DELEGATIONS_PATH,
   LOGINS_PATH,
+  PASSKEYS_PATH,
   PUBLISH_PATH,
   accessCommandSchema,
+  delegationRequestSchema,
   publishRequestSchema,
 } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -23,12 +26,21 @@ import {
   parseRequestJson,
   signedBody,
 } from '@xylem/operations/request-body';
+import { UserService } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { parseJson } from '@xylem/base';
-import { runAccessCommand } from '../access-requests/operations.ts';
+import { ACCESS_REQUEST_OPERATIONS, APPROVAL, runAccessCommand } from '../access-requests/operations.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { endLogin } from '../login/operations.ts';
-import { accountRequestSchema, answerAccountRequest } from '../users/account-operations.ts';
+import { issueDelegation, listDelegations, revokeDelegationById } from '../login/delegation-operations.ts';
+import { LOGIN_OPERATIONS, endLogin } from '../login/operations.ts';
+import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
+import {
+  ACCOUNT_OPERATIONS,
+  accountRequestSchema,
+  answerAccountRequest,
+  approvePasskey,
+  newPasskey,
+} from '../users/account-operations.ts';
 import type { EnrolmentContext, Operation } from './services.ts';
 
 /** Holds a signed request for the largest number of nodes. */
@@ -42,18 +54,44 @@ const revocation = z.object({ action: z.literal('revoke') });
 const accountBody = z.strictObject({ accessToken: accessTokenField, ...accountRequestSchema.shape });
 /** `end` is the `issuedAtMs` of the login to revoke. */
 const loginsBody = z.strictObject({ accessToken: accessTokenField, end: z.int().optional() });
+const passkeysBody = z.strictObject({
+  accessToken: accessTokenField,
+  add: newPasskey.optional(),
+  remove: z.string().max(2_048).optional(),
+});
+
+const METHODS = [...ACCESS_REQUEST_OPERATIONS, ...ACCOUNT_OPERATIONS, ...LOGIN_OPERATIONS, ...PUBLISH_OPERATIONS];
+
+/** Returns the strictest permission of the methods, and their routes. */
+function adapt(...names: readonly (keyof typeof UserService)[]) {
+  const methods = names.map((name) => {
+    const method = METHODS.find(({ path }) => path === UserService[name].path);
+    if (method?.kind === 'unary' && method.caller === 'user') return method;
+    throw new Error(`cannot adapt ${name}, because it is not a method for every user`);
+  });
+  const limit = (['never', 'recent-login'] as const).find((each) =>
+    methods.some(({ viaRootProxy, viaAdapter }) => (viaAdapter ?? viaRootProxy) === each),
+  );
+  return {
+    caller: 'user',
+    viaRootProxy: limit ?? 'any-login',
+    twins: methods.flatMap(({ route }) => route ?? []),
+  } as const;
+}
 
 export const USER_ROUTES: readonly Operation[] = [
   enrolmentOperation(
     { path: ACCESS_REQUESTS_PATH, body: commandBody, maxBodyBytes: MAX_COMMAND_BYTES },
     {
-      caller: 'user',
-      viaRootProxy: 'any-login',
-      except: {
-        what: 'approve a request',
-        when: (body) => 'command' in body && body.command.action === 'approve',
-        viaRootProxy: 'recent-login',
-      },
+      ...adapt(
+        'listAccessRequests',
+        'getAccessRequest',
+        'createAccessRequest',
+        'extendAccessRequest',
+        'decideAccessRequest',
+        'listRequestableNodes',
+      ),
+      except: { ...APPROVAL, when: (body) => 'command' in body && APPROVAL.when(body.command) },
       proof: identifyRequester,
       mayRemoveAccess: (body) =>
         revocation.safeParse('command' in body ? body.command : parseJson(body.request)).success,
@@ -73,8 +111,16 @@ export const USER_ROUTES: readonly Operation[] = [
   enrolmentOperation(
     { path: ACCOUNT_PATH, body: accountBody, ...PASSKEY_LIMITS },
     {
-      caller: 'user',
-      viaRootProxy: 'any-login',
+      ...adapt(
+        'getAccount',
+        'changePassword',
+        'addSshKey',
+        'removeSshKey',
+        'addTotp',
+        'removeTotp',
+        'removePasskey',
+        'renewRecoveryCodes',
+      ),
       proof: authenticateToken,
       mayRemoveAccess: ({ change }) => change !== undefined,
       handle: (body, context, { token }) => answerAccountRequest(body, context, token),
@@ -83,8 +129,7 @@ export const USER_ROUTES: readonly Operation[] = [
   enrolmentOperation(
     { path: LOGINS_PATH, body: loginsBody },
     {
-      caller: 'user',
-      viaRootProxy: 'any-login',
+      ...adapt('listLogins', 'endLogin'),
       proof: authenticateToken,
       mayRemoveAccess: ({ end }) => end !== undefined,
       handle: async ({ end }, { logins, address }, { user, issuedAtMs }) => {
@@ -96,13 +141,61 @@ export const USER_ROUTES: readonly Operation[] = [
   enrolmentOperation(
     { path: PUBLISH_PATH, body: signedBody(z.string().max(1_000)) },
     {
-      caller: 'user',
-      viaRootProxy: 'never',
+      ...adapt('listPublications', 'publish', 'unpublish', 'createPublicationKey', 'revokePublicationKey'),
       proof: authenticateSignature,
       // An empty request only lists the publications.
       mayRemoveAccess: ({ request }) => request !== '{}',
       handle: ({ request }, { access }, { user, issuedAtMs }) =>
         access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
+    },
+  ),
+  enrolmentOperation(
+    { path: DELEGATIONS_PATH, body: signedBody(z.string().max(6_000)) },
+    {
+      ...adapt('listOwnDelegations', 'createDelegation', 'revokeOwnDelegation'),
+      needsBuiltInCa: true,
+      proof: authenticateSignature,
+      mayRemoveAccess: ({ request }) =>
+        delegationRequestSchema.safeParse(parseJson(request)).data?.revoke !== undefined,
+      handle: async ({ request }, context, login) => {
+        const { create, revoke } = parseBody(delegationRequestSchema, parseRequestJson(request));
+        if (create !== undefined) return issueDelegation(create, login, context);
+        if (revoke !== undefined) await revokeDelegationById(login.user, revoke, context);
+        return { delegations: (await listDelegations(login.user, context)).map(({ delegation }) => delegation) };
+      },
+    },
+  ),
+  enrolmentOperation(
+    { path: APPROVE_PASSKEY_PATH, body: signedBody(z.string().max(64)) },
+    {
+      ...adapt('approvePasskey'),
+      proof: authenticateSignature,
+      handle: ({ request }, context, login) => approvePasskey(request, login, context),
+    },
+  ),
+  enrolmentOperation(
+    { path: PASSKEYS_PATH, body: passkeysBody, ...PASSKEY_LIMITS },
+    {
+      ...adapt('getAccount', 'removePasskey'),
+      // This body has no field for the password, which could otherwise replace a recent login.
+      except: {
+        what: 'change passkeys',
+        when: ({ add, remove }) => (add ?? remove) !== undefined,
+        viaRootProxy: 'recent-login',
+      },
+      proof: authenticateToken,
+      handle: async ({ add, remove: id }, context, { token }) => {
+        if (id !== undefined) await answerAccountRequest({ change: { action: 'remove-passkey', id } }, context, token);
+        const account = await answerAccountRequest(
+          { change: add && { action: 'add-passkey', ...add } },
+          context,
+          token,
+        );
+        if (add === undefined) return account;
+        // Respond with an error status, because the web UI of a 0.2 root proxy displays only error messages.
+        const message = `To finish adding the passkey, run: xylem passkeys approve ${account.pendingCode}`;
+        throw new RegistryRequestError('approval-required', message);
+      },
     },
   ),
 ];

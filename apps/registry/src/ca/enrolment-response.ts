@@ -4,7 +4,7 @@ import type { EnrolmentResult } from './enrolments.ts';
 export function buildEnrolmentResponse(
   { identity, generation, certificate, trustGeneration }: EnrolmentResult,
   domain: string,
-): object {
+) {
   return {
     identity,
     domain,

@@ -1,14 +1,14 @@
 /** Issues, lists and revokes delegated logins. Their certificates hold their scope, so the records serve only the list. */
 import { randomInt } from 'node:crypto';
-import { DELEGATIONS_PATH, delegationRequestSchema } from '@xylem/api';
+import { delegationRequestSchema } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
-import { escapeUnprintable, formatTarget, isUdp, normalizeUserName, parseJson } from '@xylem/base';
+import { escapeUnprintable, formatTarget, isUdp, normalizeUserName, parseTarget } from '@xylem/base';
 import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateSignature } from '@xylem/operations/proofs';
+import { operation } from '@xylem/operations/operation';
+import { authenticateConnection } from '@xylem/operations/proofs';
 import type { SignedLogin } from '@xylem/operations/proofs';
-import { parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
+import { parseBody, readTarget } from '@xylem/operations/request-body';
 import {
   AUTHORITY_PREFIX,
   CsrError,
@@ -22,10 +22,10 @@ import {
   rootRevocationName,
 } from '@xylem/pki';
 import { describeDelegatedTarget, findMfaDenial, isClusterTarget } from '@xylem/policy';
-import { AdminService, selectPage } from '@xylem/wire/admin';
+import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../api/services.ts';
+import type { Operation, RegistryServices, RequestContext } from '../api/services.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
 import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
@@ -37,6 +37,8 @@ import { findIsCluster, findReportedPorts, isOfferedByOlderAgent } from '../poli
 const MAX_DELEGATIONS_PER_USER = 40;
 /** The certificate is part of every signed request, which may have 8 KiB. */
 const MAX_SCOPE_CHARACTERS = 2_000;
+/** Each creation signs a certificate, and writes to the store and the audit log. */
+const CREATIONS = { perSecond: 5, burst: 100 };
 
 const SSH_PORT = 22;
 const PREFIX = `${AUTHORITY_PREFIX}delegations/`;
@@ -48,42 +50,50 @@ interface DelegationRecord {
   readonly delegation: Delegation;
 }
 
-const OWN_DELEGATIONS: Operation = enrolmentOperation(
-  { path: DELEGATIONS_PATH, body: signedBody(z.string().max(6_000)) },
-  {
-    caller: 'user',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
-    proof: authenticateSignature,
-    mayRemoveAccess: ({ request }) => delegationRequestSchema.safeParse(parseJson(request)).data?.revoke !== undefined,
-    handle: async ({ request }, context, login) => {
-      const { create, revoke } = parseBody(delegationRequestSchema, parseRequestJson(request));
-      if (create !== undefined) return issue(create, login, context);
-      const valid = (await openRecords(context).list(`${login.user}/`)).filter((each) =>
-        isValid(login.user, each, context),
-      );
-      const revoked = valid.find(({ delegation }) => delegation.id === revoke);
-      if (revoked !== undefined) await revokeDelegation(login.user, revoked, context);
-      return { delegations: valid.flatMap((each) => (each === revoked ? [] : each.delegation)) };
-    },
-  },
-);
+/** A root proxy must not turn an access token into a certificate. */
+const OWN_DELEGATIONS = { caller: 'user', viaRootProxy: 'never', needsBuiltInCa: true } as const;
 
 export const DELEGATION_OPERATIONS: readonly Operation[] = [
-  OWN_DELEGATIONS,
+  operation(UserService.createDelegation, {
+    route: 'POST /v1/me/delegations',
+    ...OWN_DELEGATIONS,
+    creates: true,
+    rateLimit: CREATIONS,
+    handle: async ({ name, durationMs, scope: targets, request, mfaProof }, context) => {
+      const scope = targets.map(({ target, privileges, databases }) => ({
+        ...readTarget(parseTarget(target)),
+        ...(privileges.length > 0 && { privileges }),
+        ...(databases.length > 0 && { databases }),
+      }));
+      const fields = { name, durationMs: Number(durationMs), scope, request, mfaProof };
+      const parent = authenticateConnection(context);
+      const wanted = parseBody(delegationRequestSchema.shape.create.unwrap(), fields);
+      const { delegation, mfaUntilMs, ...issued } = await issueDelegation(wanted, parent, context);
+      return {
+        ...issued,
+        delegation: toWire(context.callerName, delegation),
+        mfaUntilMs: mfaUntilMs === undefined ? undefined : BigInt(mfaUntilMs),
+      };
+    },
+  }),
+  operation(UserService.listOwnDelegations, {
+    route: 'GET /v1/me/delegations',
+    ...OWN_DELEGATIONS,
+    handle: (request, context) => listPage(context.callerName, request, context),
+  }),
+  operation(UserService.revokeOwnDelegation, {
+    route: 'DELETE /v1/me/delegations/{id}',
+    ...OWN_DELEGATIONS,
+    mayRemoveAccess: true,
+    foundIf: 'revoked',
+    handle: ({ id }, context) => revokeDelegationById(context.callerName, id, context),
+  }),
   operation(AdminService.listDelegations, {
     route: 'GET /v1/delegated-logins',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, context) => {
-      const under = request.user === '' ? '' : `${readUserName(request.user)}/`;
-      const valid = (await context.store.list(PREFIX + under, jsonDecoder(recordSchema))).flatMap(({ key, record }) => {
-        const user = key.slice(PREFIX.length, key.lastIndexOf('/'));
-        return record !== undefined && isValid(user, record, context) ? toWire(user, record.delegation) : [];
-      });
-      const { records, nextPageToken } = selectPage(valid, ({ user, id }) => `${user}/${id}`, request);
-      return { delegations: records, nextPageToken };
-    },
+    handle: (request, context) =>
+      listPage(request.user === '' ? undefined : readUserName(request.user), request, context),
   }),
   operation(AdminService.revokeDelegation, {
     route: 'DELETE /v1/delegated-logins/{user}/{id}',
@@ -91,14 +101,42 @@ export const DELEGATION_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     foundIf: 'revoked',
-    handle: async (request, context) => {
-      const user = readUserName(request.user);
-      const { record } = await openRecords(context).read(`${user}/${request.id}`);
-      if (record !== undefined) await revokeDelegation(user, record, context, context.actor);
-      return { revoked: record !== undefined };
-    },
+    handle: ({ user, id }, context) => revokeDelegationById(readUserName(user), id, context, context.actor),
   }),
 ];
+
+/** Returns the valid delegated logins of one user, or of all users. */
+export async function listDelegations(
+  owner: string | undefined,
+  services: RegistryServices,
+): Promise<readonly { user: string; delegation: Delegation }[]> {
+  const prefix = owner === undefined ? PREFIX : `${PREFIX}${owner}/`;
+  return (await services.store.list(prefix, jsonDecoder(recordSchema))).flatMap(({ key, record }) => {
+    const user = key.slice(PREFIX.length, key.lastIndexOf('/'));
+    return record !== undefined && isValid(user, record, services) ? { user, delegation: record.delegation } : [];
+  });
+}
+
+async function listPage(
+  owner: string | undefined,
+  page: Omit<admin.ListDelegationsRequest, 'user'>,
+  services: RegistryServices,
+): Promise<admin.ListDelegationsResponse> {
+  const valid = (await listDelegations(owner, services)).map(({ user, delegation }) => toWire(user, delegation));
+  const { records, nextPageToken } = selectPage(valid, ({ user, id }) => `${user}/${id}`, page);
+  return { delegations: records, nextPageToken };
+}
+
+export async function revokeDelegationById(
+  user: string,
+  id: string,
+  context: RequestContext,
+  actor?: string,
+): Promise<{ revoked: boolean }> {
+  const { record } = await openRecords(context).read(`${user}/${id}`);
+  if (record !== undefined) await revokeDelegation(user, record, context, actor);
+  return { revoked: record !== undefined };
+}
 
 function readUserName(text: string): string {
   const name = normalizeUserName(text);
@@ -149,7 +187,7 @@ async function assertRoomFor(user: string, id: string, context: RegistryServices
 export async function revokeDelegation(
   user: string,
   { parentAtMs, delegation }: DelegationRecord,
-  context: EnrolmentContext | CallContext,
+  context: RequestContext,
   actor = `user/${user}`,
 ): Promise<void> {
   const { store, audit, address } = context;
@@ -173,7 +211,7 @@ function openRecords({ store }: RegistryServices): Collection<DelegationRecord> 
   return new Collection<DelegationRecord>(store, PREFIX, jsonDecoder(recordSchema));
 }
 
-async function issue(wanted: DelegationCreation, parent: SignedLogin, context: EnrolmentContext): Promise<object> {
+export async function issueDelegation(wanted: DelegationCreation, parent: SignedLogin, context: RequestContext) {
   const { caService, domain, logins } = context;
   const { user, issuedAtMs } = parent;
   if (user.startsWith(ADMIN_PREFIX))
@@ -221,6 +259,7 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
   };
   return {
     ...buildEnrolmentResponse(enrolled, domain),
+    delegation,
     ...(mfaAtMs > 0 && { mfaProof: logins.mfa.prove(user, issuedAtMs, certificate.keyFingerprint, mfaAtMs) }),
     ...(mfaUntilMs < untilMs && { mfaUntilMs }),
     warnings: scope.flatMap((target, at) => [
@@ -230,7 +269,7 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
   };
 }
 
-async function storeDelegation(user: string, record: DelegationRecord, context: EnrolmentContext): Promise<void> {
+async function storeDelegation(user: string, record: DelegationRecord, context: RequestContext): Promise<void> {
   const { audit, address } = context;
   const { id, name, untilMs, scope } = record.delegation;
   const details = {
@@ -256,7 +295,7 @@ async function storeDelegation(user: string, record: DelegationRecord, context: 
 function resolveTarget(
   user: string,
   wanted: DelegationCreation['scope'][number],
-  context: EnrolmentContext,
+  context: RequestContext,
 ): DelegatedTarget {
   const { access, store } = context;
   const policy = access.activePolicy;
@@ -320,7 +359,7 @@ function checkTarget(
   question: DelegatedTarget & { readonly user: string },
   delegation: Delegation,
   mfaAtMs: number,
-  { access }: EnrolmentContext,
+  { access }: RequestContext,
 ): number {
   const grant = access.activePolicy.decideDelegation(question, delegation);
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, '');
@@ -332,7 +371,7 @@ function checkTarget(
 async function readMfaTime(
   text: string | undefined,
   { user, issuedAtMs, key }: SignedLogin,
-  { verifier }: EnrolmentContext,
+  { verifier }: RequestContext,
 ): Promise<number> {
   const verdict = await verifier.mfa(text ?? '');
   const proof = verdict.kind === 'refused' ? undefined : verdict.content;

@@ -52,6 +52,8 @@ const passkeyBody = z.strictObject({ response: webAuthnField<AuthenticationRespo
 /** Browsers have no private key, so the access token alone authorizes a logout. */
 const logoutBody = z.union([signedBody(z.literal('')), z.strictObject({ accessToken: accessTokenField })]);
 
+const OWN_LOGINS = { caller: 'user', viaRootProxy: 'never', viaAdapter: 'any-login', needsBuiltInCa: true } as const;
+
 /** How users log in and out. See "Enrolment" in docs/reference/protocol.md. */
 export const LOGIN_OPERATIONS: readonly Operation[] = [
   enrolmentOperation(
@@ -147,9 +149,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
   ),
   operation(UserService.listLogins, {
     route: 'GET /v1/me/logins',
-    caller: 'user',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
+    ...OWN_LOGINS,
     handle: async (request, { logins, callerName }) => {
       const page = selectPage(await logins.listLogins(callerName), ({ issuedAtMs }) => String(issuedAtMs), request);
       const listed = page.records.map((each) => ({
@@ -162,11 +162,9 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
   }),
   operation(UserService.endLogin, {
     route: 'DELETE /v1/me/logins/{issuedAtMs}',
-    caller: 'user',
-    viaRootProxy: 'never',
+    ...OWN_LOGINS,
     mayRemoveAccess: true,
     foundIf: 'ended',
-    needsBuiltInCa: true,
     handle: async ({ issuedAtMs }, { logins, callerName, address }) => ({
       ended: await endLogin(logins, callerName, Number(issuedAtMs), address),
     }),

@@ -143,11 +143,6 @@ export class PasskeyService {
     return this.#deps.users.changePasskeys(user, (passkeys) => passkeys.filter((each) => each.id !== id));
   }
 
-  async of(user: string): Promise<readonly Pick<Passkey, 'id' | 'name' | 'addedAtMs'>[]> {
-    const { record } = await this.#deps.users.find(user);
-    return (record?.passkeys ?? []).map(({ id, name, addedAtMs }) => ({ id, name, addedAtMs }));
-  }
-
   #expected() {
     return {
       expectedChallenge: (challenge: string): boolean => this.#isValidChallenge(challenge),

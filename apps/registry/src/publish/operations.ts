@@ -6,7 +6,7 @@ import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
 import type { user } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import type { Operation } from '../api/services.ts';
+import type { CallContext, Operation } from '../api/services.ts';
 
 /** An edit parses the policy several times, which blocks the event loop. */
 const POLICY_EDITS = { perSecond: 0.5, burst: 60 };
@@ -17,8 +17,8 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/publications',
     caller: 'user',
     viaRootProxy: 'any-login',
-    handle: async (request, { access, callerName, issuedAtMs }) => {
-      const { published } = await access.publications.answer(callerName, issuedAtMs, {});
+    handle: async (request, context) => {
+      const { published } = await runForCaller({}, context);
       const { records, nextPageToken } = selectPage(
         published,
         ({ at, isApp, user: owner }) => (isApp === true ? `${at}/${owner}` : at),
@@ -33,15 +33,14 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, passthroughTo }, { access, callerName, issuedAtMs }) => {
+    handle: async ({ at, to, passthroughTo }, context) => {
       if (to !== '' && passthroughTo !== undefined)
         throw new RegistryRequestError('invalid', 'set only one of to and passthroughTo');
-      const answer = await access.publications.answer(
-        callerName,
-        issuedAtMs,
-        parseBody(publishRequestSchema, { at, to: passthroughTo ?? to, passthrough: passthroughTo !== undefined }),
+      const answer = await runForCaller(
+        { at, to: passthroughTo ?? to, passthrough: passthroughTo !== undefined },
+        context,
       );
-      return { publication: findPublished(answer, callerName), root: answer.root };
+      return { publication: findPublished(answer, context.callerName), root: answer.root };
     },
   }),
   operation(UserService.unpublish, {
@@ -49,8 +48,8 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'never',
     mayRemoveAccess: true,
-    handle: async ({ at }, { access, callerName, issuedAtMs }) => {
-      await access.publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, { remove: at }));
+    handle: async ({ at }, context) => {
+      await runForCaller({ remove: at }, context);
       return {};
     },
   }),
@@ -60,16 +59,11 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     creates: true,
-    handle: async ({ at, to, name, ttlSeconds, pathPrefix, limitedTo }, { access, callerName, issuedAtMs }) => {
+    handle: async ({ at, to, name, ttlSeconds, pathPrefix, limitedTo }, context) => {
       if (pathPrefix === undefined ? limitedTo !== undefined : to !== '')
         throw new RegistryRequestError('invalid', 'set either to, or pathPrefix with limitedTo');
-      const request = parseBody(publishRequestSchema, {
-        at,
-        to: limitedTo ?? to,
-        key: { name, ttlSeconds, pathPrefix },
-      });
-      const answer = await access.publications.answer(callerName, issuedAtMs, request);
-      return { publication: findPublished(answer, callerName), secret: answer.secret ?? '' };
+      const answer = await runForCaller({ at, to: limitedTo ?? to, key: { name, ttlSeconds, pathPrefix } }, context);
+      return { publication: findPublished(answer, context.callerName), secret: answer.secret ?? '' };
     },
   }),
   operation(UserService.revokePublicationKey, {
@@ -77,12 +71,8 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'never',
     mayRemoveAccess: true,
-    handle: async ({ at, name }, { access, callerName, issuedAtMs }) => {
-      await access.publications.answer(
-        callerName,
-        issuedAtMs,
-        parseBody(publishRequestSchema, { remove: at, key: name }),
-      );
+    handle: async ({ at, name }, context) => {
+      await runForCaller({ remove: at, key: name }, context);
       return {};
     },
   }),
@@ -121,6 +111,10 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     handle: async (request, { appPins, callerName }) => ({ fingerprint: await appPins.pin(request, callerName) }),
   }),
 ];
+
+function runForCaller(request: object, { access, callerName, issuedAtMs }: CallContext): Promise<PublishResponse> {
+  return access.publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, request));
+}
 
 function findPublished({ published, at }: PublishResponse, owner: string): user.Publication | undefined {
   return published.filter((each) => each.at === at && each.user === owner).map(encodePublication)[0];

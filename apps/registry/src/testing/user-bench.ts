@@ -7,6 +7,7 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import type { RegistrySettings } from '../config.ts';
 import { openRegistryStore } from '../store/registry-store.ts';
 import { adminChannel } from './enrolment.ts';
+import { RegistryWire } from './permissions/wire.ts';
 import { post, sendRaw } from './raw-enrolment.ts';
 import { createTempDir, startRegistryWithCa } from './world.ts';
 
@@ -38,6 +39,15 @@ export async function openUserBench(t: TestContext, store: RecordStore, settings
     call,
     send,
     enrol,
+    /** Calls a method with the certificate of a login. Fields that are left out are empty. */
+    callAs<Request, Response>(
+      { trust: ca, certificate: cert, key }: Awaited<ReturnType<typeof enrol>>,
+      method: MethodDefinition<Request, Response>,
+      fields: Partial<Request> = {},
+    ): Promise<Response> {
+      const own = new RegistryWire(t, registry).channel({ ca, cert, key: key.reveal() }, 'relayed');
+      return own.unary(method, { ...method.requestDeserialize(Buffer.alloc(0)), ...fields }, DEADLINE_MS);
+    },
     logIn: (user: string) => enrol(LOGIN_PATH, { user, password: PASSWORD }),
     putUser: (name: string, changes: Partial<admin.PutUserRequest> = { password: PASSWORD }) =>
       call(AdminService.putUser, admin.PutUserRequest.fromPartial({ name, replace: true, ...changes })),

@@ -1,17 +1,18 @@
 /**
  * The account API, through which users read their own account and change its credentials, and the invitation API.
  *
- * To add a kind of credential, add its actions to `changeSchema` and to `changeCredential` or `changeFactor`, and its
- * state to `describeAccount`.
- * `authorizeChange` guards every action.
+ * To add a kind of credential, add its methods, its actions in `changeCredential` or `changeFactor`, and its state in
+ * `describeAccount`. `authorizeChange` guards every action.
  */
 import type { RegistrationResponseJSON } from '@simplewebauthn/server';
 import { INVITATION_PATH } from '@xylem/api';
 import type { AccountSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import type { PresentedToken } from '@xylem/operations/proofs';
+import { authenticateConnection, authenticateToken } from '@xylem/operations/proofs';
+import type { PresentedToken, SignedLogin } from '@xylem/operations/proofs';
 import { PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
+import { loginId } from '@xylem/pki';
 import type { AccessToken } from '@xylem/pki/statements';
 import { listUserAccounts } from '@xylem/policy/report';
 import { UserService } from '@xylem/wire/admin';
@@ -28,7 +29,10 @@ import type { UserRecord } from './user-record.ts';
 import { isEnabledAdmin } from './user-warnings.ts';
 
 const password = z.string().max(2_048);
-const newPasskey = z.strictObject({ name: z.string().max(64), response: webAuthnField<RegistrationResponseJSON>() });
+export const newPasskey = z.strictObject({
+  name: z.string().max(64),
+  response: webAuthnField<RegistrationResponseJSON>(),
+});
 
 const changeSchema = z.discriminatedUnion('action', [
   z.strictObject({ action: z.literal('set-password'), password }),
@@ -42,6 +46,7 @@ const changeSchema = z.discriminatedUnion('action', [
 ]);
 type AccountChange = z.output<typeof changeSchema>;
 type CredentialChange = Extract<AccountChange, { action: 'set-password' | 'add-ssh-key' | 'remove-ssh-key' }>;
+type FactorChange = Exclude<AccountChange, CredentialChange>;
 type ChangingLogin = Pick<PresentedToken, 'issuedAtMs'> & { readonly content: Pick<AccessToken, 'by'> };
 
 /** A change to the caller's account. Without one, the account is only read. */
@@ -52,6 +57,9 @@ export const accountRequestSchema = z.strictObject({
 const invitationBody = z
   .strictObject({ token: z.string().max(512), password: password.optional(), passkey: newPasskey.optional() })
   .refine((body) => body.password === undefined || body.passkey === undefined);
+
+/** `authorizeChange` also requires the password or a recent login for a change, whoever connects. */
+const OWN_ACCOUNT = { caller: 'user', viaRootProxy: 'never', viaAdapter: 'any-login', needsBuiltInCa: true } as const;
 
 export const ACCOUNT_OPERATIONS: readonly Operation[] = [
   // A request without a credential only verifies the link, so that opening the link does not use it up.
@@ -78,18 +86,14 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
   ),
   operation(UserService.getAccount, {
     route: 'GET /v1/me',
-    caller: 'user',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
+    ...OWN_ACCOUNT,
     handle: async (_request, context) =>
       accountToWire(context, await context.logins.readAccount(context.callerName, context.issuedAtMs)),
   }),
   operation(UserService.changePassword, {
     route: 'PUT /v1/me/password',
-    caller: 'user',
-    viaRootProxy: 'never',
+    ...OWN_ACCOUNT,
     mayRemoveAccess: true,
-    needsBuiltInCa: true,
     handle: async (request, context) => {
       await changeForCaller(context, { action: 'set-password', password: request.password }, request.currentPassword);
       return {};
@@ -97,23 +101,83 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
   }),
   operation(UserService.addSshKey, {
     route: 'POST /v1/me/ssh-keys',
-    caller: 'user',
-    viaRootProxy: 'never',
+    ...OWN_ACCOUNT,
     creates: true,
-    needsBuiltInCa: true,
     handle: async ({ key, currentPassword }, context) =>
       accountToWire(context, await changeForCaller(context, { action: 'add-ssh-key', key }, currentPassword)),
   }),
   operation(UserService.removeSshKey, {
     route: 'DELETE /v1/me/ssh-keys/{fingerprint}',
-    caller: 'user',
-    viaRootProxy: 'never',
+    ...OWN_ACCOUNT,
     mayRemoveAccess: true,
-    needsBuiltInCa: true,
     handle: async ({ fingerprint }, context) =>
       accountToWire(context, await changeForCaller(context, { action: 'remove-ssh-key', fingerprint }, '')),
   }),
+  operation(UserService.addTotp, {
+    route: 'POST /v1/me/totp',
+    ...OWN_ACCOUNT,
+    handle: async (request, context) => {
+      const { mfaChallenge } = await changeFactorForCaller(context, { action: 'add-totp' }, request);
+      return { ticket: mfaChallenge?.ticket ?? '', uri: mfaChallenge?.enrolment?.uri ?? '' };
+    },
+  }),
+  // Removals use POST, because DELETE would put the access token in the URL.
+  operation(UserService.removeTotp, {
+    route: 'POST /v1/me/totp/remove',
+    ...OWN_ACCOUNT,
+    mayRemoveAccess: true,
+    handle: async (request, context) =>
+      accountToWire(context, (await changeFactorForCaller(context, { action: 'remove-totp' }, request)).record),
+  }),
+  operation(UserService.removePasskey, {
+    route: 'POST /v1/me/passkeys/{id}/remove',
+    ...OWN_ACCOUNT,
+    mayRemoveAccess: true,
+    handle: async ({ id, ...request }, context) =>
+      accountToWire(context, (await changeFactorForCaller(context, { action: 'remove-passkey', id }, request)).record),
+  }),
+  operation(UserService.renewRecoveryCodes, {
+    route: 'POST /v1/me/recovery-codes',
+    ...OWN_ACCOUNT,
+    handle: async (request, context) => {
+      const { recoveryCodes = [] } = await changeFactorForCaller(context, { action: 'new-recovery-codes' }, request);
+      return { recoveryCodes };
+    },
+  }),
+  operation(UserService.approvePasskey, {
+    route: 'POST /v1/me/passkeys/approve',
+    ...OWN_ACCOUNT,
+    viaAdapter: 'never',
+    handle: ({ code }, context) => approvePasskey(code, authenticateConnection(context), context),
+  }),
 ];
+
+/** Requires a login that no root proxy relayed, because a root proxy holds the key of each relayed login. */
+export async function approvePasskey(
+  code: string,
+  { user, key, issuedAtMs }: SignedLogin,
+  { logins }: RegistryServices,
+): Promise<{ user: string; name: string }> {
+  if (!(await logins.listLogins(user)).some(({ approverKey }) => approverKey === key))
+    throw new RegistryRequestError('denied', 'only a new command line login can approve a passkey', 'run: xylem login');
+  checkMayChangeCredentials(await logins.readAccount(user, issuedAtMs), {});
+  return { user, name: await logins.passkeys.approve(user, code) };
+}
+
+async function changeFactorForCaller(
+  context: CallContext,
+  change: FactorChange,
+  request: wire.AddTotpRequest,
+): Promise<ChangeResult> {
+  const { logins, callerName, issuedAtMs, address } = context;
+  const remedy = 'send the content of the file access-token beside your certificate';
+  if (request.accessToken === '') throw new RegistryRequestError('invalid', 'accessToken is missing', remedy);
+  const { user, token } = await authenticateToken(request, context);
+  if (user !== callerName || loginId(user, token.issuedAtMs) !== loginId(user, issuedAtMs))
+    throw new RegistryRequestError('denied', 'accessToken belongs to another login', remedy);
+  const owner = { record: await logins.readAccount(user, token.issuedAtMs), address };
+  return changeFactor(context, owner, token, change, request.currentPassword || undefined);
+}
 
 /** Changes a credential for the holder of a client certificate. An empty password stands for none. */
 async function changeForCaller(context: CallContext, change: CredentialChange, current: string): Promise<UserRecord> {
@@ -128,7 +192,7 @@ export async function answerAccountRequest(
   { change, currentPassword }: z.output<typeof accountRequestSchema>,
   context: EnrolmentContext,
   token: PresentedToken,
-): Promise<AccountSummary> {
+): Promise<AccountSummary & { pendingCode: string | undefined }> {
   const { logins, address } = context;
   const { user } = token.content;
   const owner = { record: await logins.readAccount(user, token.issuedAtMs), address };
@@ -142,14 +206,16 @@ export async function answerAccountRequest(
 }
 
 async function accountToWire(services: RegistryServices, record: UserRecord): Promise<wire.GetAccountResponse> {
-  const { groups, logins, passkeys, mfa, ...account } = await describeAccount(services, record);
+  const { sshAccounts = [], passkeys, mfa, ...account } = await describeAccount(services, record);
   const factors = {
     passkeys: passkeys.map(({ name }) => name),
+    passkeyIds: passkeys.map(({ id }) => id),
+    recoveryCodesLeft: mfa?.recoveryCodesLeft ?? 0,
     hasTotp: (mfa?.totpAddedAtMs ?? 0) > 0,
     isMfaRequired: mfa?.isRequired === true,
   };
   const isAuditor = services.access.activePolicy.mayAudit(record.name) && !account.isAdmin;
-  return { account: { ...account, groups, logins, isAuditor, ...factors } };
+  return { account: { ...account, sshAccounts, isAuditor, ...factors } };
 }
 
 /**
@@ -194,7 +260,7 @@ async function changeFactor(
   services: RegistryServices,
   owner: AccountOwner,
   token: PresentedToken,
-  change: Exclude<AccountChange, CredentialChange>,
+  change: FactorChange,
   currentPassword: string | undefined,
 ): Promise<ChangeResult> {
   const [{ logins }, { factors }, { record, address }] = [services, services.access, owner];

@@ -33,6 +33,11 @@ export type RootProxyAccess = 'never' | 'any-login' | 'recent-login';
 export interface Permission<Caller, Request> {
   readonly caller: Caller;
   readonly viaRootProxy: RootProxyAccess;
+  /**
+   * Replaces `viaRootProxy` for the enrolment route that adapts a method. Only on that route does a root proxy pass on the
+   * browser's address, which the audit events of a user's credentials need.
+   */
+  readonly viaAdapter?: RootProxyAccess;
   /** A stricter `viaRootProxy` for some requests. `what` names them in errors and in the table of permissions. */
   readonly except?: {
     readonly what: string;
@@ -211,6 +216,8 @@ interface EnrolmentContract<Body> {
 
 /** `anyone` means that the request needs no login. Its handler checks the token, password or link that it contains. */
 type EnrolmentDeclaration<Body, Login, Context> = Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', Body> & {
+  /** For an adapter, the routes of the methods that do the same. */
+  readonly twins?: readonly string[];
   /** As for a unary method. */
   readonly mayRemoveAccess?: (body: Body) => boolean;
 } & (
@@ -229,6 +236,7 @@ type EnrolmentDeclaration<Body, Login, Context> = Permission<'anyone' | 'user' |
 export interface EnrolmentOperation<Services>
   extends Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', never>, Omit<EnrolmentContract<unknown>, 'body'> {
   readonly kind: 'enrolment';
+  readonly twins?: readonly string[];
   readonly maxBodyBytes: number;
   /** Validates the body and authenticates the caller. */
   readonly prepare: (
@@ -241,7 +249,8 @@ export interface EnrolmentOperation<Services>
 
 /**
  * Declares a route of the enrolment API, whose callers have no client certificate: they are about to obtain one, or
- * they prove their login within the request. See "Enrolment" in docs/reference/protocol.md.
+ * they prove their login within the request. See "Enrolment" in docs/reference/protocol.md. These routes are frozen,
+ * so declare anything new with `operation`.
  */
 export function enrolmentOperation<Body, Login extends ProvenLogin, Services>(
   { body: schema, ...contract }: EnrolmentContract<Body>,

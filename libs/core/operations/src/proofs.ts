@@ -1,10 +1,17 @@
-/** How a request to the enrolment API proves a login. Each function fails with a RegistryRequestError. */
-import { verifySignedRequest, delegationRevocationName, describeIdentity, isLogin } from '@xylem/pki';
+/** How a request proves a login. Each function fails with a RegistryRequestError. */
+import {
+  verifySignedRequest,
+  delegationRevocationName,
+  describeIdentity,
+  isLogin,
+  keyFingerprint,
+  verifyCertificate,
+} from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
 import type { Delegation } from '@xylem/base';
 import { RegistryRequestError } from './errors.ts';
-import type { EnrolmentCall } from './operation.ts';
+import type { Call, EnrolmentCall } from './operation.ts';
 
 /** What the proofs use of the registry. */
 export interface ProofServices {
@@ -41,7 +48,7 @@ const LOG_IN = 'run: xylem login';
 /** Accepts an access token that has neither expired nor been revoked. */
 export async function authenticateToken(
   { accessToken }: { readonly accessToken: string },
-  { verifier, callers }: ProofContext,
+  { verifier, callers }: ProofServices,
 ): Promise<TokenLogin> {
   const token = await verifier.accessToken(accessToken);
   if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail, LOG_IN);
@@ -54,6 +61,17 @@ export async function authenticateToken(
 /** Accepts a request that is signed with the key of a user's valid login. */
 export function authenticateSignature(request: SignedRequest, context: ProofContext): SignedLogin {
   return requireUser(verifySignature(request, context), context);
+}
+
+/** Like `authenticateSignature`, for a method: the TLS handshake proved the key. A root proxy's access token proves none. */
+export function authenticateConnection(context: Call & ProofServices): SignedLogin {
+  const { peer, caService, domain } = context;
+  const verified = verifyCertificate(peer.certificate, caService.keyring.issuer.ca, Date.now(), {
+    domain,
+    eku: 'client',
+  });
+  if (verified.kind === 'problem') throw new RegistryRequestError('certificate-refused', verified.detail, LOG_IN);
+  return requireUser({ ...verified, key: keyFingerprint(verified.publicKey) }, context);
 }
 
 /** Accepts a request that is signed with the key of an agent's valid certificate. */
@@ -84,7 +102,7 @@ export function checkSignature(
   return verifySignedRequest(path, request, caService.keyring.issuer.ca, domain);
 }
 
-function requireUser(presented: PresentedCertificate, context: ProofContext): SignedLogin {
+function requireUser(presented: PresentedCertificate, context: ProofServices): SignedLogin {
   if (presented.identity.kind !== 'delegate') return requireLogin(presented, context);
   throw new RegistryRequestError(
     'denied',
@@ -96,7 +114,7 @@ function requireUser(presented: PresentedCertificate, context: ProofContext): Si
 /** Also accepts a delegated login, to whose scope the caller must keep. */
 export function requireLogin(
   presented: PresentedCertificate,
-  { callers }: ProofContext,
+  { callers }: ProofServices,
 ): SignedLogin & { readonly delegation: Delegation | undefined } {
   const { identity, issuedAtMs, notAfterMs } = presented;
   if (!isLogin(identity)) throw new RegistryRequestError('invalid', 'this request requires a user certificate');

@@ -146,6 +146,13 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     }
   });
 
+  it('names the routes that replace an enrolment route, and does not blame the release of the registry', async () => {
+    const { status, err } = await server.runAs('bob', 'api', 'GET', '/v1/delegations');
+    assert.equal(status, 2);
+    assert.match(err, /method not allowed; use GET \/v1\/me\/delegations or [^;]* \(HTTP 405\)/);
+    assert.match((await server.runAs('bob', 'api', '/v1/nothing')).err, /path not found \(HTTP 404\)/);
+  });
+
   it('serves every documented route at one address, to one client certificate', async () => {
     const routes = Object.entries<Record<string, { description: string; requestBody?: object }>>(OPENAPI.paths).flatMap(
       ([path, verbs]) => Object.entries(verbs).map(([verb, rest]) => ({ ...rest, verb: verb.toUpperCase(), path })),

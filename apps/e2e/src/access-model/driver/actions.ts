@@ -2,19 +2,10 @@
 import { existsSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  EnrolmentError,
-  logOut,
-  sendAccessCommand,
-  sendAccountRequest,
-  sendPublishRequest,
-  createDelegation,
-  readDelegation,
-} from '@xylem/api';
+import { EnrolmentError, logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/api';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
-import { parseTarget } from '@xylem/base';
 import { createdLoginOf } from '../oracle/machine.ts';
 import { listGainers } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
@@ -26,6 +17,7 @@ import { applyChange, applyHost } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { refused } from './channel.ts';
 import type { Observation } from './channel.ts';
+import { delegate, revokeDelegation } from './delegations.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { forgetCertificates } from './paths/cli.ts';
@@ -212,23 +204,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
   },
-  async delegate({ people, nodes, registry }, { login, to, target, only }) {
-    await eventually("the registry to learn berlin's nodes", async () => {
-      const { agents } = await registry.call(AdminService.listAgents, { pageSize: 0, pageToken: '' });
-      return agents.some((agent) => agent.leaf === 'berlin' && agent.nodes.length > 0);
-    });
-    const parsed = parseTarget(nodes.locate(target).text);
-    if (!parsed.ok) throw new Error(`cannot parse the address of ${target}`);
-    const scope = [{ ...parsed.target, privileges: only === undefined ? undefined : [only] }];
-    const wanted = { name: 'script', durationMs: 3_600_000, scope };
-    return people.addDelegated(login, to, (directory) =>
-      createDelegation(people.session(login).directory, directory, wanted, () => undefined),
-    );
-  },
-  revokeDelegation({ people, registry }, { login }) {
-    const id = readDelegation(people.session(login).directory)?.delegation.id ?? '';
-    return registry.call(AdminService.revokeDelegation, { user: userNameOf(login), id });
-  },
+  delegate,
+  revokeDelegation,
   /** Logs out with a copy of the keys, so that the originals can be tried afterwards. */
   async logOut({ people, directory }, { login }) {
     const copy = mkdtempSync(join(directory, 'copy-'));

@@ -38,7 +38,7 @@ function byStatus({ status, text }: { status: number; text: string }): Observati
 }
 
 /** A text that the call returns is the detail that the oracle predicts. */
-function callRegistry(
+export function callRegistry(
   { people, root }: ModelDeployment,
   login: string,
   call: (channel: GrpcChannel) => Promise<unknown>,

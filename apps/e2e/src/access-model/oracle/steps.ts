@@ -73,9 +73,15 @@ export interface Actions {
   logIn: OfLogin & { readonly signOnGroups?: readonly string[]; readonly signWith?: SigningKey };
   logOut: OfLogin;
   /** Creates the login `to` with `xylem delegate`. Without `only`, it gets the user's current accounts or roles. */
-  delegate: OfLogin & { readonly to: string; readonly target: Target; readonly only?: string };
-  /** An administrator revokes a delegated login. */
-  revokeDelegation: OfLogin;
+  delegate: OfLogin & {
+    readonly to: string;
+    readonly target: Target;
+    readonly only?: string;
+    /** Calls the method instead. The result has no second factor, and no signature for locked nodes. */
+    readonly viaApi?: true;
+  };
+  /** Revokes a delegated login as an administrator, or with `by`, a valid login of the same user. */
+  revokeDelegation: OfLogin & { readonly by?: string };
   /** Verifies a second factor, after setting one up if the user has none. */
   verify: OfLogin;
   passwd: OfLogin;

@@ -10,7 +10,7 @@ import { AdminService, ResourceService, ScimService, UserService, WorkloadServic
 import { reflection } from '@xylem/wire/reflection';
 import { RegistryService, registry } from '@xylem/wire/registry';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
-import { PASSWORD } from './callers.ts';
+import { PASSWORD, newCertificateRequest } from './callers.ts';
 import type { Caller, PermissionBench } from './callers.ts';
 import { callOnce, DEADLINE_MS } from './wire.ts';
 
@@ -58,6 +58,7 @@ const FINGERPRINT = `sha256:${'0'.repeat(64)}`;
 export const newName = (): string => `n${randomUUID().slice(0, 8)}`;
 const named = (): object => ({ name: newName() });
 const nobody = (): object => ({ name: 'nobody' });
+const ownToken = ({ accessToken }: Caller): object => ({ accessToken });
 const ABSENT = Status.INVALID_ARGUMENT;
 const hello = ({ name }: Caller): object => {
   const addresses = { peerAddress: '127.0.0.1:7201', tunnelAddress: '127.0.0.1:7200' };
@@ -133,6 +134,18 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   ChangePassword: { fields: () => ({ password: 'short', currentPassword: PASSWORD }), allowedAs: ABSENT },
   AddSshKey: { fields: () => ({ key: 'none' }), allowedAs: ABSENT },
   RemoveSshKey: { fields: () => ({ fingerprint: 'none' }), allowedAs: ABSENT },
+  GetSshAccess: { fields: () => ({ target: 'web.berlin:22' }) },
+  AddTotp: [{ fields: ownToken }, { variant: "with admin's access token" }],
+  RemoveTotp: { fields: ownToken, allowedAs: ABSENT },
+  RenewRecoveryCodes: { fields: ownToken, allowedAs: ABSENT },
+  ApprovePasskey: { allowedAs: ABSENT },
+  RemovePasskey: { fields: ownToken },
+  CreateDelegation: {
+    fields: () => {
+      const scope = [{ target: 'web.berlin:22', privileges: [], databases: [] }];
+      return { name: 'script', durationMs: 60_000n, scope, request: newCertificateRequest() };
+    },
+  },
   GetAccessRequest: { allowedAs: ABSENT },
   CreateAccessRequest: { allowedAs: ABSENT },
   ExtendAccessRequest: { allowedAs: ABSENT },
@@ -172,8 +185,8 @@ export function grpcRows({ wire, callers, proxy }: PermissionBench): readonly Pe
       const operation = `${method.path.slice(1).replace(/^xylem\.\w+\.v1\./, '')}${variant === undefined ? '' : ` (${variant})`}`;
       const build = (caller: Caller, accessToken: string | undefined): unknown => ({
         ...(method.requestDeserialize(Buffer.alloc(0)) as object),
-        ...fields?.(caller),
         accessToken,
+        ...fields?.(caller),
       });
       const own = (['direct', 'relayed'] as const).map((route): PermissionRow => {
         const attempt = (caller: Caller): Promise<boolean> =>

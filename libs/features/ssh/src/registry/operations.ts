@@ -17,6 +17,7 @@ import type { Call, Operation } from '@xylem/operations/operation';
 import { authenticateAgent, authenticateSignature, requireLogin, verifySignature } from '@xylem/operations/proofs';
 import { parseBody, parsePublicKey, parseRequestJson, readTarget, signedBody } from '@xylem/operations/request-body';
 import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
+import { UserService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import * as z from 'zod';
@@ -45,6 +46,21 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
     viaRootProxy: 'never',
     needsBuiltInCa: true,
     handle: logInBySsh,
+  }),
+  operation(UserService.getSshAccess, {
+    route: 'GET /v1/me/ssh-access/{target}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: ({ target }, context) => {
+      const ssh = new SshCertificateIssuer(context);
+      const { node, leaf, port } = readTarget(parseTarget(target, 'required'));
+      return {
+        logins: [...context.access.activePolicy.loginsFor({ node, leaf, port, user: context.callerName })],
+        authorities: [...ssh.authorities(node, leaf)],
+        portAuthorities: [...ssh.authorities(node, leaf, port)],
+      };
+    },
   }),
   enrolmentOperation(
     { path: SSH_PATH, body: signedBody(sshTargetField) },

@@ -9,6 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import { UnconfirmedChange } from "../../access/v1/access.ts";
 import { GetRecordingTrustRequest, GetRecordingTrustResponse } from "../../recording/v1/recording.ts";
+import { DelegatedTarget, Delegation } from "./admin.ts";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -30,6 +31,11 @@ export interface Account {
   hasTotp: boolean;
   /** The policy's `requireMfa` covers the user. */
   isMfaRequired: boolean;
+  /** The IDs of `passkeys`, in the same order. */
+  passkeyIds: string[];
+  recoveryCodesLeft: number;
+  /** The SSH accounts that the policy grants on at least one node; at most 100. */
+  sshAccounts: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -123,6 +129,163 @@ export interface EndLoginRequest {
 
 export interface EndLoginResponse {
   ended: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetSshAccessRequest {
+  /** Such as `web.berlin:22`. */
+  target: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetSshAccessResponse {
+  /** The accounts that the policy grants. The first is the default. */
+  logins: string[];
+  /** The node's CA keys, as lines for `TrustedUserCAKeys`. */
+  authorities: string[];
+  /** The CA keys of this port alone. */
+  portAuthorities: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddTotpRequest {
+  /** The access token of the caller's login, by which the registry finds out when that login last verified a second factor. */
+  accessToken: string;
+  /** Required unless the login is recent. */
+  currentPassword: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddTotpResponse {
+  /** Valid for five minutes. */
+  ticket: string;
+  /** The `otpauth:` URI for the app. It contains the secret. */
+  uri: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveTotpRequest {
+  /** The access token of the caller's login, by which the registry finds out when that login last verified a second factor. */
+  accessToken: string;
+  /** Required unless the login is recent. */
+  currentPassword: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveTotpResponse {
+  account?:
+    | Account
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RenewRecoveryCodesRequest {
+  /** The access token of the caller's login, by which the registry finds out when that login last verified a second factor. */
+  accessToken: string;
+  /** Required unless the login is recent. */
+  currentPassword: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RenewRecoveryCodesResponse {
+  /** They cannot be shown again. */
+  recoveryCodes: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ApprovePasskeyRequest {
+  /** The code that the web UI shows. */
+  code: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ApprovePasskeyResponse {
+  /** The passkey's name. */
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemovePasskeyRequest {
+  /** The access token of the caller's login, by which the registry finds out when that login last verified a second factor. */
+  accessToken: string;
+  /** Required unless the login is recent. */
+  currentPassword: string;
+  /** One of the account's `passkey_ids`. */
+  id: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemovePasskeyResponse {
+  account?:
+    | Account
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CreateDelegationRequest {
+  /** The name in the audit log and in recordings. */
+  name: string;
+  /** At least 1,000. */
+  durationMs: bigint;
+  /** 1 to 8 targets. A target without `privileges` gets all that the caller may delegate now. */
+  scope: DelegatedTarget[];
+  /** A certificate signing request for the delegated login's ECDSA P-256 key, in PEM format. */
+  request: string;
+  /** The proof of a second factor of the caller's login. Required if the rule for a target has `mfa`. */
+  mfaProof: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CreateDelegationResponse {
+  delegation?:
+    | Delegation
+    | undefined;
+  /** In PEM format. */
+  certificate: string;
+  /** The trusted root CAs, in PEM format. */
+  trust: string;
+  /** The proof of a second factor that the delegated login sends with its dials. */
+  mfaProof?:
+    | string
+    | undefined;
+  /** When that factor becomes too old for one of the targets, if the delegated login lasts longer. */
+  mfaUntilMs?:
+    | bigint
+    | undefined;
+  /** The limits that a target may not enforce in full. */
+  warnings: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListOwnDelegationsRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize: number;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListOwnDelegationsResponse {
+  delegations: Delegation[];
+  /** Empty on the last page. */
+  nextPageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RevokeOwnDelegationRequest {
+  id: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RevokeOwnDelegationResponse {
+  /** False if the caller has no such delegated login. */
+  revoked: boolean;
   /** Absent if every root proxy enforces the change. */
   unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -424,6 +587,9 @@ function createBaseAccount(): Account {
     passkeys: [],
     hasTotp: false,
     isMfaRequired: false,
+    passkeyIds: [],
+    recoveryCodesLeft: 0,
+    sshAccounts: [],
     _unknownFields: {},
   };
 }
@@ -462,6 +628,15 @@ export const Account: MessageFns<Account> = {
     }
     if (message.isMfaRequired !== false) {
       writer.uint32(88).bool(message.isMfaRequired);
+    }
+    for (const v of message.passkeyIds) {
+      writer.uint32(98).string(v!);
+    }
+    if (message.recoveryCodesLeft !== 0) {
+      writer.uint32(104).uint32(message.recoveryCodesLeft);
+    }
+    for (const v of message.sshAccounts) {
+      writer.uint32(114).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -575,6 +750,30 @@ export const Account: MessageFns<Account> = {
             message.isMfaRequired = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.passkeyIds.push(reader.string());
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.recoveryCodesLeft = reader.uint32();
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.sshAccounts.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -611,6 +810,9 @@ export const Account: MessageFns<Account> = {
     message.passkeys = object.passkeys?.map((e) => e) || [];
     message.hasTotp = object.hasTotp ?? false;
     message.isMfaRequired = object.isMfaRequired ?? false;
+    message.passkeyIds = object.passkeyIds?.map((e) => e) || [];
+    message.recoveryCodesLeft = object.recoveryCodesLeft ?? 0;
+    message.sshAccounts = object.sshAccounts?.map((e) => e) || [];
     return message;
   },
 };
@@ -1761,6 +1963,1578 @@ export const EndLoginResponse: MessageFns<EndLoginResponse> = {
   fromPartial<I extends Exact<DeepPartial<EndLoginResponse>, I>>(object: I): EndLoginResponse {
     const message = createBaseEndLoginResponse();
     message.ended = object.ended ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGetSshAccessRequest(): GetSshAccessRequest {
+  return { target: "", _unknownFields: {} };
+}
+
+export const GetSshAccessRequest: MessageFns<GetSshAccessRequest> = {
+  encode(message: GetSshAccessRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.target !== "") {
+      writer.uint32(10).string(message.target);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSshAccessRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSshAccessRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.target = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetSshAccessRequest>, I>>(base?: I): GetSshAccessRequest {
+    return GetSshAccessRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetSshAccessRequest>, I>>(object: I): GetSshAccessRequest {
+    const message = createBaseGetSshAccessRequest();
+    message.target = object.target ?? "";
+    return message;
+  },
+};
+
+function createBaseGetSshAccessResponse(): GetSshAccessResponse {
+  return { logins: [], authorities: [], portAuthorities: [], _unknownFields: {} };
+}
+
+export const GetSshAccessResponse: MessageFns<GetSshAccessResponse> = {
+  encode(message: GetSshAccessResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.logins) {
+      writer.uint32(10).string(v!);
+    }
+    for (const v of message.authorities) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.portAuthorities) {
+      writer.uint32(26).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSshAccessResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSshAccessResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.logins.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.authorities.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.portAuthorities.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetSshAccessResponse>, I>>(base?: I): GetSshAccessResponse {
+    return GetSshAccessResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetSshAccessResponse>, I>>(object: I): GetSshAccessResponse {
+    const message = createBaseGetSshAccessResponse();
+    message.logins = object.logins?.map((e) => e) || [];
+    message.authorities = object.authorities?.map((e) => e) || [];
+    message.portAuthorities = object.portAuthorities?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseAddTotpRequest(): AddTotpRequest {
+  return { accessToken: "", currentPassword: "", _unknownFields: {} };
+}
+
+export const AddTotpRequest: MessageFns<AddTotpRequest> = {
+  encode(message: AddTotpRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.accessToken !== "") {
+      writer.uint32(10).string(message.accessToken);
+    }
+    if (message.currentPassword !== "") {
+      writer.uint32(18).string(message.currentPassword);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddTotpRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddTotpRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.accessToken = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.currentPassword = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddTotpRequest>, I>>(base?: I): AddTotpRequest {
+    return AddTotpRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddTotpRequest>, I>>(object: I): AddTotpRequest {
+    const message = createBaseAddTotpRequest();
+    message.accessToken = object.accessToken ?? "";
+    message.currentPassword = object.currentPassword ?? "";
+    return message;
+  },
+};
+
+function createBaseAddTotpResponse(): AddTotpResponse {
+  return { ticket: "", uri: "", _unknownFields: {} };
+}
+
+export const AddTotpResponse: MessageFns<AddTotpResponse> = {
+  encode(message: AddTotpResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ticket !== "") {
+      writer.uint32(10).string(message.ticket);
+    }
+    if (message.uri !== "") {
+      writer.uint32(18).string(message.uri);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddTotpResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddTotpResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ticket = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.uri = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddTotpResponse>, I>>(base?: I): AddTotpResponse {
+    return AddTotpResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddTotpResponse>, I>>(object: I): AddTotpResponse {
+    const message = createBaseAddTotpResponse();
+    message.ticket = object.ticket ?? "";
+    message.uri = object.uri ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveTotpRequest(): RemoveTotpRequest {
+  return { accessToken: "", currentPassword: "", _unknownFields: {} };
+}
+
+export const RemoveTotpRequest: MessageFns<RemoveTotpRequest> = {
+  encode(message: RemoveTotpRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.accessToken !== "") {
+      writer.uint32(10).string(message.accessToken);
+    }
+    if (message.currentPassword !== "") {
+      writer.uint32(18).string(message.currentPassword);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveTotpRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveTotpRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.accessToken = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.currentPassword = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveTotpRequest>, I>>(base?: I): RemoveTotpRequest {
+    return RemoveTotpRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveTotpRequest>, I>>(object: I): RemoveTotpRequest {
+    const message = createBaseRemoveTotpRequest();
+    message.accessToken = object.accessToken ?? "";
+    message.currentPassword = object.currentPassword ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveTotpResponse(): RemoveTotpResponse {
+  return { account: undefined, unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const RemoveTotpResponse: MessageFns<RemoveTotpResponse> = {
+  encode(message: RemoveTotpResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.account !== undefined) {
+      Account.encode(message.account, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveTotpResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveTotpResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.account = Account.decode(reader, reader.uint32());
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveTotpResponse>, I>>(base?: I): RemoveTotpResponse {
+    return RemoveTotpResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveTotpResponse>, I>>(object: I): RemoveTotpResponse {
+    const message = createBaseRemoveTotpResponse();
+    message.account = (object.account !== undefined && object.account !== null)
+      ? Account.fromPartial(object.account)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRenewRecoveryCodesRequest(): RenewRecoveryCodesRequest {
+  return { accessToken: "", currentPassword: "", _unknownFields: {} };
+}
+
+export const RenewRecoveryCodesRequest: MessageFns<RenewRecoveryCodesRequest> = {
+  encode(message: RenewRecoveryCodesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.accessToken !== "") {
+      writer.uint32(10).string(message.accessToken);
+    }
+    if (message.currentPassword !== "") {
+      writer.uint32(18).string(message.currentPassword);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewRecoveryCodesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewRecoveryCodesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.accessToken = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.currentPassword = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RenewRecoveryCodesRequest>, I>>(base?: I): RenewRecoveryCodesRequest {
+    return RenewRecoveryCodesRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RenewRecoveryCodesRequest>, I>>(object: I): RenewRecoveryCodesRequest {
+    const message = createBaseRenewRecoveryCodesRequest();
+    message.accessToken = object.accessToken ?? "";
+    message.currentPassword = object.currentPassword ?? "";
+    return message;
+  },
+};
+
+function createBaseRenewRecoveryCodesResponse(): RenewRecoveryCodesResponse {
+  return { recoveryCodes: [], _unknownFields: {} };
+}
+
+export const RenewRecoveryCodesResponse: MessageFns<RenewRecoveryCodesResponse> = {
+  encode(message: RenewRecoveryCodesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.recoveryCodes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewRecoveryCodesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewRecoveryCodesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.recoveryCodes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RenewRecoveryCodesResponse>, I>>(base?: I): RenewRecoveryCodesResponse {
+    return RenewRecoveryCodesResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RenewRecoveryCodesResponse>, I>>(object: I): RenewRecoveryCodesResponse {
+    const message = createBaseRenewRecoveryCodesResponse();
+    message.recoveryCodes = object.recoveryCodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseApprovePasskeyRequest(): ApprovePasskeyRequest {
+  return { code: "", _unknownFields: {} };
+}
+
+export const ApprovePasskeyRequest: MessageFns<ApprovePasskeyRequest> = {
+  encode(message: ApprovePasskeyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.code !== "") {
+      writer.uint32(10).string(message.code);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ApprovePasskeyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseApprovePasskeyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ApprovePasskeyRequest>, I>>(base?: I): ApprovePasskeyRequest {
+    return ApprovePasskeyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ApprovePasskeyRequest>, I>>(object: I): ApprovePasskeyRequest {
+    const message = createBaseApprovePasskeyRequest();
+    message.code = object.code ?? "";
+    return message;
+  },
+};
+
+function createBaseApprovePasskeyResponse(): ApprovePasskeyResponse {
+  return { name: "", _unknownFields: {} };
+}
+
+export const ApprovePasskeyResponse: MessageFns<ApprovePasskeyResponse> = {
+  encode(message: ApprovePasskeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ApprovePasskeyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseApprovePasskeyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ApprovePasskeyResponse>, I>>(base?: I): ApprovePasskeyResponse {
+    return ApprovePasskeyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ApprovePasskeyResponse>, I>>(object: I): ApprovePasskeyResponse {
+    const message = createBaseApprovePasskeyResponse();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseRemovePasskeyRequest(): RemovePasskeyRequest {
+  return { accessToken: "", currentPassword: "", id: "", _unknownFields: {} };
+}
+
+export const RemovePasskeyRequest: MessageFns<RemovePasskeyRequest> = {
+  encode(message: RemovePasskeyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.accessToken !== "") {
+      writer.uint32(10).string(message.accessToken);
+    }
+    if (message.currentPassword !== "") {
+      writer.uint32(18).string(message.currentPassword);
+    }
+    if (message.id !== "") {
+      writer.uint32(26).string(message.id);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemovePasskeyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemovePasskeyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.accessToken = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.currentPassword = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemovePasskeyRequest>, I>>(base?: I): RemovePasskeyRequest {
+    return RemovePasskeyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemovePasskeyRequest>, I>>(object: I): RemovePasskeyRequest {
+    const message = createBaseRemovePasskeyRequest();
+    message.accessToken = object.accessToken ?? "";
+    message.currentPassword = object.currentPassword ?? "";
+    message.id = object.id ?? "";
+    return message;
+  },
+};
+
+function createBaseRemovePasskeyResponse(): RemovePasskeyResponse {
+  return { account: undefined, unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const RemovePasskeyResponse: MessageFns<RemovePasskeyResponse> = {
+  encode(message: RemovePasskeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.account !== undefined) {
+      Account.encode(message.account, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemovePasskeyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemovePasskeyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.account = Account.decode(reader, reader.uint32());
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemovePasskeyResponse>, I>>(base?: I): RemovePasskeyResponse {
+    return RemovePasskeyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemovePasskeyResponse>, I>>(object: I): RemovePasskeyResponse {
+    const message = createBaseRemovePasskeyResponse();
+    message.account = (object.account !== undefined && object.account !== null)
+      ? Account.fromPartial(object.account)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseCreateDelegationRequest(): CreateDelegationRequest {
+  return { name: "", durationMs: 0n, scope: [], request: "", mfaProof: "", _unknownFields: {} };
+}
+
+export const CreateDelegationRequest: MessageFns<CreateDelegationRequest> = {
+  encode(message: CreateDelegationRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.durationMs !== 0n) {
+      if (BigInt.asUintN(64, message.durationMs) !== message.durationMs) {
+        throw new globalThis.Error("value provided for field message.durationMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.durationMs);
+    }
+    for (const v of message.scope) {
+      DelegatedTarget.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.request !== "") {
+      writer.uint32(34).string(message.request);
+    }
+    if (message.mfaProof !== "") {
+      writer.uint32(42).string(message.mfaProof);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateDelegationRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateDelegationRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.durationMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.scope.push(DelegatedTarget.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.request = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.mfaProof = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateDelegationRequest>, I>>(base?: I): CreateDelegationRequest {
+    return CreateDelegationRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateDelegationRequest>, I>>(object: I): CreateDelegationRequest {
+    const message = createBaseCreateDelegationRequest();
+    message.name = object.name ?? "";
+    message.durationMs = (object.durationMs !== undefined && object.durationMs !== null)
+      ? BigInt(object.durationMs)
+      : 0n;
+    message.scope = object.scope?.map((e) => DelegatedTarget.fromPartial(e)) || [];
+    message.request = object.request ?? "";
+    message.mfaProof = object.mfaProof ?? "";
+    return message;
+  },
+};
+
+function createBaseCreateDelegationResponse(): CreateDelegationResponse {
+  return {
+    delegation: undefined,
+    certificate: "",
+    trust: "",
+    mfaProof: undefined,
+    mfaUntilMs: undefined,
+    warnings: [],
+    _unknownFields: {},
+  };
+}
+
+export const CreateDelegationResponse: MessageFns<CreateDelegationResponse> = {
+  encode(message: CreateDelegationResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.delegation !== undefined) {
+      Delegation.encode(message.delegation, writer.uint32(10).fork()).join();
+    }
+    if (message.certificate !== "") {
+      writer.uint32(18).string(message.certificate);
+    }
+    if (message.trust !== "") {
+      writer.uint32(26).string(message.trust);
+    }
+    if (message.mfaProof !== undefined) {
+      writer.uint32(34).string(message.mfaProof);
+    }
+    if (message.mfaUntilMs !== undefined) {
+      if (BigInt.asUintN(64, message.mfaUntilMs) !== message.mfaUntilMs) {
+        throw new globalThis.Error("value provided for field message.mfaUntilMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.mfaUntilMs);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(50).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateDelegationResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateDelegationResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.delegation = Delegation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.trust = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.mfaProof = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.mfaUntilMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateDelegationResponse>, I>>(base?: I): CreateDelegationResponse {
+    return CreateDelegationResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateDelegationResponse>, I>>(object: I): CreateDelegationResponse {
+    const message = createBaseCreateDelegationResponse();
+    message.delegation = (object.delegation !== undefined && object.delegation !== null)
+      ? Delegation.fromPartial(object.delegation)
+      : undefined;
+    message.certificate = object.certificate ?? "";
+    message.trust = object.trust ?? "";
+    message.mfaProof = object.mfaProof ?? undefined;
+    message.mfaUntilMs = (object.mfaUntilMs !== undefined && object.mfaUntilMs !== null)
+      ? BigInt(object.mfaUntilMs)
+      : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseListOwnDelegationsRequest(): ListOwnDelegationsRequest {
+  return { pageSize: 0, pageToken: "", _unknownFields: {} };
+}
+
+export const ListOwnDelegationsRequest: MessageFns<ListOwnDelegationsRequest> = {
+  encode(message: ListOwnDelegationsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== 0) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== "") {
+      writer.uint32(18).string(message.pageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListOwnDelegationsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListOwnDelegationsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListOwnDelegationsRequest>, I>>(base?: I): ListOwnDelegationsRequest {
+    return ListOwnDelegationsRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListOwnDelegationsRequest>, I>>(object: I): ListOwnDelegationsRequest {
+    const message = createBaseListOwnDelegationsRequest();
+    message.pageSize = object.pageSize ?? 0;
+    message.pageToken = object.pageToken ?? "";
+    return message;
+  },
+};
+
+function createBaseListOwnDelegationsResponse(): ListOwnDelegationsResponse {
+  return { delegations: [], nextPageToken: "", _unknownFields: {} };
+}
+
+export const ListOwnDelegationsResponse: MessageFns<ListOwnDelegationsResponse> = {
+  encode(message: ListOwnDelegationsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.delegations) {
+      Delegation.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListOwnDelegationsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListOwnDelegationsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.delegations.push(Delegation.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListOwnDelegationsResponse>, I>>(base?: I): ListOwnDelegationsResponse {
+    return ListOwnDelegationsResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListOwnDelegationsResponse>, I>>(object: I): ListOwnDelegationsResponse {
+    const message = createBaseListOwnDelegationsResponse();
+    message.delegations = object.delegations?.map((e) => Delegation.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
+    return message;
+  },
+};
+
+function createBaseRevokeOwnDelegationRequest(): RevokeOwnDelegationRequest {
+  return { id: "", _unknownFields: {} };
+}
+
+export const RevokeOwnDelegationRequest: MessageFns<RevokeOwnDelegationRequest> = {
+  encode(message: RevokeOwnDelegationRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeOwnDelegationRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeOwnDelegationRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokeOwnDelegationRequest>, I>>(base?: I): RevokeOwnDelegationRequest {
+    return RevokeOwnDelegationRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokeOwnDelegationRequest>, I>>(object: I): RevokeOwnDelegationRequest {
+    const message = createBaseRevokeOwnDelegationRequest();
+    message.id = object.id ?? "";
+    return message;
+  },
+};
+
+function createBaseRevokeOwnDelegationResponse(): RevokeOwnDelegationResponse {
+  return { revoked: false, unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const RevokeOwnDelegationResponse: MessageFns<RevokeOwnDelegationResponse> = {
+  encode(message: RevokeOwnDelegationResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revoked !== false) {
+      writer.uint32(8).bool(message.revoked);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeOwnDelegationResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeOwnDelegationResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revoked = reader.bool();
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokeOwnDelegationResponse>, I>>(base?: I): RevokeOwnDelegationResponse {
+    return RevokeOwnDelegationResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokeOwnDelegationResponse>, I>>(object: I): RevokeOwnDelegationResponse {
+    const message = createBaseRevokeOwnDelegationResponse();
+    message.revoked = object.revoked ?? false;
     message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
       ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
@@ -4678,6 +6452,108 @@ export const UserServiceService = {
       Buffer.from(GetRecordingTrustResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetRecordingTrustResponse => GetRecordingTrustResponse.decode(value),
   },
+  /** Returns the caller's accounts on an SSH server, and the CA keys that the server must trust. */
+  getSshAccess: {
+    path: "/xylem.admin.v1.UserService/GetSshAccess" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetSshAccessRequest): Buffer => Buffer.from(GetSshAccessRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetSshAccessRequest => GetSshAccessRequest.decode(value),
+    responseSerialize: (value: GetSshAccessResponse): Buffer =>
+      Buffer.from(GetSshAccessResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetSshAccessResponse => GetSshAccessResponse.decode(value),
+  },
+  /** Starts setting up an authenticator app. To finish, send the `ticket` and a `code` from the app to `POST /v1/mfa`. */
+  addTotp: {
+    path: "/xylem.admin.v1.UserService/AddTotp" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AddTotpRequest): Buffer => Buffer.from(AddTotpRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AddTotpRequest => AddTotpRequest.decode(value),
+    responseSerialize: (value: AddTotpResponse): Buffer => Buffer.from(AddTotpResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AddTotpResponse => AddTotpResponse.decode(value),
+  },
+  /** Removes the caller's authenticator app. */
+  removeTotp: {
+    path: "/xylem.admin.v1.UserService/RemoveTotp" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveTotpRequest): Buffer => Buffer.from(RemoveTotpRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveTotpRequest => RemoveTotpRequest.decode(value),
+    responseSerialize: (value: RemoveTotpResponse): Buffer => Buffer.from(RemoveTotpResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveTotpResponse => RemoveTotpResponse.decode(value),
+  },
+  /** Replaces the caller's recovery codes. */
+  renewRecoveryCodes: {
+    path: "/xylem.admin.v1.UserService/RenewRecoveryCodes" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RenewRecoveryCodesRequest): Buffer =>
+      Buffer.from(RenewRecoveryCodesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RenewRecoveryCodesRequest => RenewRecoveryCodesRequest.decode(value),
+    responseSerialize: (value: RenewRecoveryCodesResponse): Buffer =>
+      Buffer.from(RenewRecoveryCodesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RenewRecoveryCodesResponse => RenewRecoveryCodesResponse.decode(value),
+  },
+  /** Activates a passkey that the caller registered in the web UI. Needs a login that was made on the command line. */
+  approvePasskey: {
+    path: "/xylem.admin.v1.UserService/ApprovePasskey" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ApprovePasskeyRequest): Buffer =>
+      Buffer.from(ApprovePasskeyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ApprovePasskeyRequest => ApprovePasskeyRequest.decode(value),
+    responseSerialize: (value: ApprovePasskeyResponse): Buffer =>
+      Buffer.from(ApprovePasskeyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ApprovePasskeyResponse => ApprovePasskeyResponse.decode(value),
+  },
+  /** Removes one of the caller's passkeys. */
+  removePasskey: {
+    path: "/xylem.admin.v1.UserService/RemovePasskey" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemovePasskeyRequest): Buffer => Buffer.from(RemovePasskeyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemovePasskeyRequest => RemovePasskeyRequest.decode(value),
+    responseSerialize: (value: RemovePasskeyResponse): Buffer =>
+      Buffer.from(RemovePasskeyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemovePasskeyResponse => RemovePasskeyResponse.decode(value),
+  },
+  /** Issues a delegated login: a certificate for part of the caller's access, which ends with the caller's login. */
+  createDelegation: {
+    path: "/xylem.admin.v1.UserService/CreateDelegation" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CreateDelegationRequest): Buffer =>
+      Buffer.from(CreateDelegationRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CreateDelegationRequest => CreateDelegationRequest.decode(value),
+    responseSerialize: (value: CreateDelegationResponse): Buffer =>
+      Buffer.from(CreateDelegationResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CreateDelegationResponse => CreateDelegationResponse.decode(value),
+  },
+  /** Lists the caller's valid delegated logins. */
+  listOwnDelegations: {
+    path: "/xylem.admin.v1.UserService/ListOwnDelegations" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListOwnDelegationsRequest): Buffer =>
+      Buffer.from(ListOwnDelegationsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListOwnDelegationsRequest => ListOwnDelegationsRequest.decode(value),
+    responseSerialize: (value: ListOwnDelegationsResponse): Buffer =>
+      Buffer.from(ListOwnDelegationsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListOwnDelegationsResponse => ListOwnDelegationsResponse.decode(value),
+  },
+  /** Revokes one of the caller's delegated logins, and closes its connections. */
+  revokeOwnDelegation: {
+    path: "/xylem.admin.v1.UserService/RevokeOwnDelegation" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RevokeOwnDelegationRequest): Buffer =>
+      Buffer.from(RevokeOwnDelegationRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RevokeOwnDelegationRequest => RevokeOwnDelegationRequest.decode(value),
+    responseSerialize: (value: RevokeOwnDelegationResponse): Buffer =>
+      Buffer.from(RevokeOwnDelegationResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RevokeOwnDelegationResponse => RevokeOwnDelegationResponse.decode(value),
+  },
   /** Lists the access requests that the caller may see, newest first. */
   listAccessRequests: {
     path: "/xylem.admin.v1.UserService/ListAccessRequests" as const,
@@ -4823,6 +6699,24 @@ export interface UserServiceServer extends UntypedServiceImplementation {
   endLogin: handleUnaryCall<EndLoginRequest, EndLoginResponse>;
   /** Returns the root CAs with which a client verifies session recordings. */
   getRecordingTrust: handleUnaryCall<GetRecordingTrustRequest, GetRecordingTrustResponse>;
+  /** Returns the caller's accounts on an SSH server, and the CA keys that the server must trust. */
+  getSshAccess: handleUnaryCall<GetSshAccessRequest, GetSshAccessResponse>;
+  /** Starts setting up an authenticator app. To finish, send the `ticket` and a `code` from the app to `POST /v1/mfa`. */
+  addTotp: handleUnaryCall<AddTotpRequest, AddTotpResponse>;
+  /** Removes the caller's authenticator app. */
+  removeTotp: handleUnaryCall<RemoveTotpRequest, RemoveTotpResponse>;
+  /** Replaces the caller's recovery codes. */
+  renewRecoveryCodes: handleUnaryCall<RenewRecoveryCodesRequest, RenewRecoveryCodesResponse>;
+  /** Activates a passkey that the caller registered in the web UI. Needs a login that was made on the command line. */
+  approvePasskey: handleUnaryCall<ApprovePasskeyRequest, ApprovePasskeyResponse>;
+  /** Removes one of the caller's passkeys. */
+  removePasskey: handleUnaryCall<RemovePasskeyRequest, RemovePasskeyResponse>;
+  /** Issues a delegated login: a certificate for part of the caller's access, which ends with the caller's login. */
+  createDelegation: handleUnaryCall<CreateDelegationRequest, CreateDelegationResponse>;
+  /** Lists the caller's valid delegated logins. */
+  listOwnDelegations: handleUnaryCall<ListOwnDelegationsRequest, ListOwnDelegationsResponse>;
+  /** Revokes one of the caller's delegated logins, and closes its connections. */
+  revokeOwnDelegation: handleUnaryCall<RevokeOwnDelegationRequest, RevokeOwnDelegationResponse>;
   /** Lists the access requests that the caller may see, newest first. */
   listAccessRequests: handleUnaryCall<ListAccessRequestsRequest, ListAccessRequestsResponse>;
   /** Describes one access request. */
