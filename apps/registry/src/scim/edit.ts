@@ -5,10 +5,10 @@
  * Everything that could concern `active` or `members` is therefore either understood or refused.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { quote } from '@xylem/base';
+import { isRecord, quote } from '@xylem/base';
 import type { Filter } from 'scim2-parse-filter';
 import { ScimError } from './error.ts';
-import { compileFilter, isAttributes, parseFilter } from './filter.ts';
+import { compileFilter, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import { MAX_MEMBERS } from './records.ts';
 import { EXTERNAL_ID, findAttribute, stripSchema } from './schemas.ts';
@@ -47,7 +47,7 @@ const READ_ONLY: ReadonlySet<string> = new Set(['id', 'meta', 'schemas']);
 
 /** Reads a whole resource. Attributes that are not stored are ignored. Throws a ScimError. */
 export function readResource(type: ResourceType, body: unknown): Edit {
-  if (!isAttributes(body)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
+  if (!isRecord(body)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
   const operations = splitValue(type, 'replace', body).filter(
     ({ path }) => findTarget(type, PATH.exec(path)?.[1] ?? '') !== undefined || ACCESS_ATTRIBUTE.test(path),
   );
@@ -75,7 +75,7 @@ function applyOperations(type: ResourceType, current: Attributes, operations: re
 }
 
 function readEntries(list: unknown): Attributes[] {
-  return Array.isArray(list) ? list.filter(isAttributes) : [];
+  return Array.isArray(list) ? list.filter(isRecord) : [];
 }
 
 function readOperation(type: ResourceType, operation: unknown): Operation[] {
@@ -91,18 +91,18 @@ function readOperation(type: ResourceType, operation: unknown): Operation[] {
   if ((path ?? '') !== '') throw new ScimError('invalidPath', `invalid path ${quote(path)}`);
   if (verb === 'remove') throw new ScimError('noTarget', 'a remove operation needs a path');
   // Okta omits the path, and sends the attributes as the value.
-  if (isAttributes(value) && Object.keys(value).length > 0) return splitValue(type, verb, value);
+  if (isRecord(value) && Object.keys(value).length > 0) return splitValue(type, verb, value);
   throw new ScimError('invalidValue', 'an operation without a path needs an object of attributes as its value');
 }
 
 /** Returns one operation for each attribute of an object, including those that are nested under a schema's URN. */
 function splitValue(type: ResourceType, verb: Verb, attributes: Attributes): Operation[] {
   const nested = Object.keys(attributes).map((key) => (/^urn:/i.test(key) ? attributes[key] : undefined));
-  if (nested.length + nested.filter(isAttributes).flatMap(Object.keys).length > MAX_ATTRIBUTES)
+  if (nested.length + nested.filter(isRecord).flatMap(Object.keys).length > MAX_ATTRIBUTES)
     throw new ScimError('invalidSyntax', `an object has more than ${MAX_ATTRIBUTES} attributes`);
   const operations = Object.entries(attributes)
     .flatMap(([key, value]): [string, unknown][] =>
-      /^urn:/i.test(key) && isAttributes(value)
+      /^urn:/i.test(key) && isRecord(value)
         ? Object.entries(value).map(([inner, each]) => [`${key}:${inner}`, each])
         : [[key, value]],
     )
@@ -112,7 +112,7 @@ function splitValue(type: ResourceType, verb: Verb, attributes: Attributes): Ope
 }
 
 function readField(object: unknown, name: string): unknown {
-  return isAttributes(object) ? Object.entries(object).find(([key]) => key.toLowerCase() === name)?.[1] : undefined;
+  return isRecord(object) ? Object.entries(object).find(([key]) => key.toLowerCase() === name)?.[1] : undefined;
 }
 
 function findTarget(type: ResourceType, name: string): Attribute | undefined {
@@ -124,7 +124,7 @@ function applyOperation(type: ResourceType, draft: Draft, operation: Operation):
   const [, name = '', filter, sub] = PATH.exec(path) ?? [];
   const attribute = findTarget(type, name);
   if (attribute === undefined) {
-    const names = [path, ...(isAttributes(value) ? Object.keys(value) : [])];
+    const names = [path, ...(isRecord(value) ? Object.keys(value) : [])];
     const isExtension = /^urn:(?!.*:core:)/i.test(path) && !names.some((each) => ACCESS_ATTRIBUTE.test(each));
     if (isExtension || READ_ONLY.has(name.toLowerCase()) || type.ignored.has(name.toLowerCase())) return;
     throw new ScimError('invalidPath', `a ${type.name} has no attribute ${quote(path)}; see /Schemas`);
@@ -153,7 +153,7 @@ function applyOperation(type: ResourceType, draft: Draft, operation: Operation):
   } else {
     attributes[attribute.name] =
       attribute.type === 'complex'
-        ? { ...(isAttributes(before) && before), ...readComplex(attribute, given) }
+        ? { ...(isRecord(before) && before), ...readComplex(attribute, given) }
         : readSimple(attribute, given);
   }
 }
@@ -228,7 +228,7 @@ function editEntries(
 
 /** Keeps the declared sub-attributes. One that is null becomes undefined. */
 function readComplex({ name, subAttributes }: Attribute, value: unknown): Attributes {
-  if (!isAttributes(value)) throw new ScimError('invalidValue', `${name} needs an object, not ${quote(value)}`);
+  if (!isRecord(value)) throw new ScimError('invalidValue', `${name} needs an object, not ${quote(value)}`);
   const result: Attributes = {};
   for (const [key, each] of Object.entries(value)) {
     const sub = findAttribute(subAttributes, key);

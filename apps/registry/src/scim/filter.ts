@@ -1,5 +1,5 @@
 /** Evaluates filters (RFC 7644, section 3.4.2.2). The parser's own evaluator knows neither attributes nor their case. */
-import { parseJson, quote } from '@xylem/base';
+import { isRecord, parseJson, quote } from '@xylem/base';
 import { parse } from 'scim2-parse-filter';
 import type { Compare, Filter } from 'scim2-parse-filter';
 import * as z from 'zod';
@@ -15,10 +15,6 @@ const STRING = /"(?:[^"\\]|\\.)*"/gs;
 /** Such as `"CORP\tom"`, which is valid JSON by accident. */
 const UNESCAPED_ACCOUNT = /^"[\w.-]+\\[bfnrt][^\\]*"$/;
 const dateTime = z.iso.datetime({ offset: true });
-
-export function isAttributes(value: unknown): value is Attributes {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
 
 /** Throws a ScimError. */
 export function parseFilter(text: string): Filter {
@@ -67,7 +63,7 @@ export function compileFilter(filter: Filter, attributes: readonly Attribute[]):
     // Entra ID asks for `members eq "<id>"`, which compares the sub-attribute `value`.
     const inner = filter.op === '[]' ? filter.valFilter : { ...filter, attrPath: rest.join('.') || 'value' };
     const matches = compileFilter(inner, attribute.subAttributes);
-    return (value) => read(value).filter(isAttributes).some(matches);
+    return (value) => read(value).filter(isRecord).some(matches);
   }
   if (!('compValue' in filter)) return () => false;
   const comparison = attribute.type === 'dateTime' ? normalizeTime(filter) : filter;

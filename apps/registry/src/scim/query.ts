@@ -1,7 +1,7 @@
 /** Reads resources: filters, pages and the choice of attributes (RFC 7644, sections 3.4 and 3.9). */
-import { quote } from '@xylem/base';
+import { isRecord, quote } from '@xylem/base';
 import { ScimError } from './error.ts';
-import { compileFilter, isAttributes, parseFilter } from './filter.ts';
+import { compileFilter, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import type { Resource, ResourceStore } from './resource-store.ts';
 import { EXTERNAL_ID, MAX_RESULTS, stripSchema } from './schemas.ts';
@@ -62,7 +62,7 @@ export function project(type: ResourceType, resource: Attributes, parameters: Pa
   const kept = new Map<string, boolean>();
   const narrow = (value: unknown, prefix: string): unknown => {
     if (Array.isArray(value)) return value.map((each) => narrow(each, prefix));
-    return isAttributes(value) ? pick(value, prefix) : value;
+    return isRecord(value) ? pick(value, prefix) : value;
   };
   const pick = (value: Attributes, prefix: string): Attributes =>
     Object.fromEntries(

@@ -2,7 +2,7 @@
  * Serves SCIM 2.0 (RFC 7644) to identity providers. The requests pass through a root proxy, which can read the token, so
  * SCIM can only take access away: see users.ts and groups.ts.
  */
-import { RateQuota, findJsonExcess, parseJson, quote } from '@xylem/base';
+import { RateQuota, findJsonExcess, isRecord, parseJson, quote } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -10,7 +10,6 @@ import { toRequestError } from '../error-mapping.ts';
 import { applyPatch, readResource } from './edit.ts';
 import type { Edit } from './edit.ts';
 import { ScimError } from './error.ts';
-import { isAttributes } from './filter.ts';
 import type { Attributes } from './filter.ts';
 import { ScimGroups } from './groups.ts';
 import { indexBySubject } from './matching.ts';
@@ -201,7 +200,7 @@ function findDiscoveryDocument(endpoint: string, id: string | undefined, base: s
 }
 
 function readParameters(source: unknown): Parameters {
-  if (!isAttributes(source)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
+  if (!isRecord(source)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
   const values = new Map(Object.entries(source).map(([name, value]) => [name.toLowerCase(), value]));
   const read: Parameters = (name) => {
     const given = [values.get(name.toLowerCase()) ?? []].flat();

@@ -1,3 +1,4 @@
+import { listFirst } from '@xylem/base';
 import type { Severity } from '../ui/state.tsx';
 import { formatDateTime } from '../ui/time.ts';
 
@@ -77,6 +78,5 @@ export function describeNodes({ targets = [], coverage, target }: Request): stri
   if (targets.length > 0) return targets.join(', ');
   if (!coverage) return target;
   const { nodeCount, examples } = coverage;
-  const more = nodeCount > examples.length ? ` and ${nodeCount - examples.length} more` : '';
-  return `${target} (now ${nodeCount === 0 ? 'none' : `${nodeCount}: ${examples.join(', ')}${more}`})`;
+  return `${target} (now ${nodeCount === 0 ? 'none' : `${nodeCount}: ${listFirst(examples, examples.length, nodeCount)}`})`;
 }

@@ -7,6 +7,7 @@ import { BASE_KEY, MIGRATION_MARKER } from './etcd/base.ts';
 import { parseEndpoints } from './etcd/endpoints.ts';
 import { StoreRequests } from './etcd/requests.ts';
 import type { EtcdOptions } from './etcd/store.ts';
+import { putBase } from './etcd/restore.ts';
 
 /** The registry's durable records. All others belong to root proxy sessions and are not migrated. */
 const DURABLE_KEYS = { start: '/xylem/authority/', end: '/xylem/authority0' } as const;
@@ -61,10 +62,6 @@ async function copy(requests: StoreRequests, state: MvccState): Promise<void> {
 
 function isMigrated({ key }: KeyValue): boolean {
   return key >= DURABLE_KEYS.start && key < DURABLE_KEYS.end;
-}
-
-function putBase(value: string): TxnStep {
-  return { type: 'put', key: BASE_KEY, value, lease: 0n };
 }
 
 function txn(step: TxnStep): StoreOperation {

@@ -227,7 +227,7 @@ async function markEnd(path: string, isWanted: () => boolean): Promise<void> {
     try {
       return (await openCarrier(path, 'E')).close();
     } catch (error) {
-      if (!isBlocked(error)) throw error;
+      if (errorCode(error) !== 'EAGAIN') throw error;
       await delay(RETRY_MS);
     }
   }
@@ -265,13 +265,9 @@ function unlessBlocked(transfer: () => number): number | undefined {
   try {
     return transfer();
   } catch (error) {
-    if (isBlocked(error)) return undefined;
+    if (errorCode(error) === 'EAGAIN') return undefined;
     throw error;
   }
-}
-
-function isBlocked(error: unknown): boolean {
-  return errorCode(error) === 'EAGAIN';
 }
 
 function systemError(what: string, status: number): Error {

@@ -343,13 +343,9 @@ function readKeyIfExists(path: string): Secret<string> | undefined {
     return new Secret(readKeyFile(path));
   } catch (error) {
     // Check the error rather than the file system: another process may have created the file since.
-    if (error instanceof KeyFileError && isMissing(error.cause)) return undefined;
+    if (error instanceof KeyFileError && errorCode(error.cause) === 'ENOENT') return undefined;
     throw error;
   }
-}
-
-function isMissing(error: unknown): boolean {
-  return errorCode(error) === 'ENOENT';
 }
 
 /** Deletes the pending key only if it equals `key`. A different key belongs to another process's request. */

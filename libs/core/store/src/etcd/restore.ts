@@ -111,7 +111,7 @@ async function putStep(requests: StoreRequests, { key, value, ttlMs }: SnapshotR
   return { type: 'put', key, value, lease: result.lease };
 }
 
-function putBase(value: string): TxnStep {
+export function putBase(value: string): TxnStep {
   return { type: 'put', key: BASE_KEY, value, lease: 0n };
 }
 
