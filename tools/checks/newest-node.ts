@@ -16,19 +16,32 @@ const VERSION_SENSITIVE_TESTS = [
 /** Disables retries so that an unreachable npm registry does not delay offline work. */
 const FAIL_FAST_FLAGS = ['--fetch-retries=0', '--fetch-timeout=10000'];
 
-/** Tests against the latest Node.js 24 release to find problems before upgrading. */
+/** The long-term support lines that `engines` in package.json admits. The npm package runs on any of them. */
+const MAJOR_VERSIONS = [24, 26];
+
+/** Tests against the latest release of each line, to find problems before users do. */
 export const newestNode: Check = {
   name: 'newest-node',
-  purpose: 'the newest Node 24 passes the version-sensitive tests',
+  purpose: `the newest Node ${MAJOR_VERSIONS.join(' and ')} pass the version-sensitive tests`,
   run: (root) => tryNewestNode(root),
 };
 
 export async function tryNewestNode(root: string, host: Host = detectHost()): Promise<CheckOutcome> {
+  const notes = [];
+  for (const major of MAJOR_VERSIONS) {
+    const outcome = await tryMajorVersion(root, host, major);
+    if (outcome.kind !== 'passed') return outcome;
+    notes.push(outcome.note);
+  }
+  return { kind: 'passed', note: notes.join('; ') };
+}
+
+async function tryMajorVersion(root: string, host: Host, major: number): Promise<CheckOutcome> {
   const pinned = PINNED_NODE.get(host.platform);
   if (pinned === undefined) return { kind: 'skipped', reason: `npm has no Node for ${host.platform}` };
   const query = [
     'view',
-    `${pinned.name}@24`,
+    `${pinned.name}@${major}`,
     'version',
     'dist.integrity',
     '--json',
@@ -49,7 +62,7 @@ export async function tryNewestNode(root: string, host: Host = detectHost()): Pr
     throw error;
   }
   const { ok, output } = await runCheckCommand(root, executable, ['--test', ...VERSION_SENSITIVE_TESTS]);
-  if (ok) return { kind: 'passed', note: `Node ${version} passes too; tools/launcher/pinned.mjs can be updated to it` };
+  if (ok) return { kind: 'passed', note: `Node ${version} passes` };
   const remedy = `Fix the failing tests; ${pinned.version} stays pinned in tools/launcher/pinned.mjs until then.`;
   return { kind: 'failed', output: `The tests fail on the newest Node, ${version}. ${remedy}\n${output}` };
 }
@@ -66,7 +79,7 @@ function parseNewestRelease(json: string): NodeRelease {
     .flat()
     .map((release) => ({ version: release.version, integrity: release['dist.integrity'] }));
   const [newest] = releases.sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }));
-  if (newest === undefined) throw new Error('the npm registry has no Node 24');
+  if (newest === undefined) throw new Error('the npm registry has no matching version of Node');
   return newest;
 }
 
