@@ -21,7 +21,7 @@ jobs:
       image: node:24-bookworm
       options: --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # The compatibility suite builds earlier releases from history.
           fetch-depth: 0

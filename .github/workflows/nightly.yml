@@ -22,7 +22,7 @@ jobs:
       # The Docker engine that one test starts cannot keep its data on the container's own overlay.
       options: --privileged --volume /tmp/xylem-compose-check
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0
       - uses: ./.github/actions/test-tools
@@ -42,5 +42,5 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: git push origin "$GITHUB_SHA:refs/extended-tests/$GITHUB_SHA"

@@ -33,12 +33,13 @@ const NODE = `echo.berlin:${ECHO_PORT}`;
 const MIB = 1_048_576;
 const [ROUNDS, WORKERS, DIALS, BULK_BYTES] = [3, 32, 2_000, 384 * MIB];
 
-/** Creates a cgroup below this process's own, and returns its directory. Returns undefined if that is not allowed. */
+/** Creates a cgroup, and returns its directory. Returns undefined if that is not allowed. */
 function createMemoryGroup(bytes: number): string | undefined {
   try {
     const own = readFileSync('/proc/self/cgroup', 'utf8');
     const v1 = /:memory:(.*)/.exec(own)?.[1];
-    const group = `/sys/fs/cgroup${v1 === undefined ? /^0::(.*)/m.exec(own)?.[1] : `/memory${v1}`}/xylem-${randomUUID()}`;
+    // In cgroup v2, the children of a group that holds processes get no controllers, so the new group is at the top.
+    const group = `/sys/fs/cgroup${v1 === undefined ? '' : `/memory${v1}`}/xylem-${randomUUID()}`;
     const limit = `${group}/${v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes'}`;
     mkdirSync(group);
     if (!existsSync(limit)) {

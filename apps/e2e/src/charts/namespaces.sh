@@ -20,7 +20,10 @@ if [ "$1" != --inside ]; then
       if [[ $group == */cpuset/* ]]; then cp "$group"/../cpuset.{cpus,mems} "$group"; fi
       echo $BASHPID >"$group/cgroup.procs"
     done
-    exec unshare --net --pid --mount-proc --uts --ipc --cgroup --kill-child bash "$0" --inside "$@"
+    # In cgroup v2, the group at the root of the new namespace must hold no process, not even the parent that waits.
+    leave='if [ -e "$0/cgroup.controllers" ]; then mkdir "$0/init"; echo $$ >"$0/init/cgroup.procs"; fi; exec "$@"'
+    exec unshare --cgroup sh -ec "$leave" "${groups[0]}" \
+      unshare --net --pid --mount-proc --uts --ipc --kill-child bash "$0" --inside "$@"
   ) &
   # The pause lets the kernel end the processes of the namespace.
   trap 'kill -KILL $! 2>/dev/null && sleep 5; rm -rf "$TMPDIR"; find "${groups[@]}" -type d -delete' EXIT
@@ -49,8 +52,6 @@ type=$(stat -f -c %T /sys/fs/cgroup)
 umount --recursive /sys/fs/cgroup
 if [ "$type" = cgroup2fs ]; then
   mount -t cgroup2 none /sys/fs/cgroup
-  mkdir /sys/fs/cgroup/init
-  echo $$ >/sys/fs/cgroup/init/cgroup.procs
 else
   mount -t tmpfs tmpfs /sys/fs/cgroup
   for name in $(cut -d: -f2 /proc/self/cgroup); do
