@@ -5,6 +5,7 @@
 #   docker-compose run --rm user ssh web.berlin hostname
 #
 # The `ha` profile adds two etcd members and a second registry. The `metrics` profile adds Prometheus and Grafana.
+# The xylem/* images are built here and never pulled, because on Docker Hub those names may belong to anyone.
 
 x-limits: &limits
   restart: unless-stopped
@@ -29,6 +30,7 @@ x-service: &service
 x-root-proxy: &root-proxy
   <<: *service
   image: &image xylem/xylem
+  pull_policy: never
   build:
     &build {
       context: .,
@@ -50,6 +52,7 @@ x-root-proxy: &root-proxy
 x-leaf-agent: &leaf-agent
   <<: *service
   image: *image
+  pull_policy: never
   build: *build
   command: [leaf-agent, --config, /etc/xylem/config.yaml]
   depends_on:
@@ -60,6 +63,7 @@ x-leaf-agent: &leaf-agent
 x-node: &node
   <<: *limits
   image: xylem/demo-node
+  pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
   depends_on:
     ssh-keys: { condition: service_completed_successfully }
@@ -67,6 +71,7 @@ x-node: &node
 x-etcd: &etcd
   <<: *limits
   image: xylem/etcd
+  pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: etcd, args: *bases }
   healthcheck: { test: [CMD, etcdctl, endpoint, health], interval: 30s, timeout: 10s, retries: 2 }
   # etcd is on a separate network, because only registries may access it.
@@ -75,6 +80,7 @@ x-etcd: &etcd
 x-registry: &registry
   <<: *service
   image: *image
+  pull_policy: never
   build: *build
   command: [registry, --config, /etc/xylem/config.yaml]
   networks: [store, root]
@@ -84,6 +90,7 @@ services:
   enrolment:
     <<: *service
     image: xylem/enrolment
+    pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: enrolment, args: *bases }
     environment:
       HOME: /tmp
@@ -108,6 +115,7 @@ services:
   # Generates the SSH keys of the demo user and the nodes on first start. They are unrelated to Xylem's certificates.
   ssh-keys:
     image: xylem/demo-node
+    pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
     entrypoint: [sh, /usr/local/bin/keys.sh]
     network_mode: none
@@ -226,6 +234,7 @@ services:
   # A client machine with curl, ssh and xylem that logs in by password. Start it with `docker-compose run --rm user ...`.
   user:
     image: xylem/user
+    pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: user, args: *bases }
     profiles: [tools]
     depends_on:

@@ -131,6 +131,7 @@ async function startEngine(): Promise<void> {
   // Prefer Debian's Docker client, which matches the engine, over any other in PATH.
   engine.env = { ...engine.env, DOCKER_HOST: socket, PATH: `/usr/bin:/usr/sbin:${engine.env['PATH'] ?? ''}` };
   log('starting a Docker engine');
+  runOrThrow('sh', ['tools/testing/delegate-cgroups.sh']);
   engine.daemon = spawn(
     'dockerd',
     [
@@ -170,7 +171,14 @@ function expectIsolation(proxy: string, node: string): void {
   // The proxy image contains no other tools, so the probe runs in a second container on the proxy's network.
   const network = `container:${compose(['ps', '-q', proxy]).trim()}`;
   const probe = ['timeout', '3', 'bash', '-c', `: </dev/tcp/${address}/22 && echo reached || echo unreachable`];
-  const { status, stdout } = run('docker', ['run', '--rm', '--network', network, 'xylem-base/debian', ...probe]);
+  const { status, stdout } = run('docker', [
+    'run',
+    '--rm',
+    '--network',
+    network,
+    'localhost/xylem-base/debian',
+    ...probe,
+  ]);
   // timeout(1) exits with 124 when the command times out.
   if (status !== 124 && stdout.trim() !== 'unreachable')
     throw new Error(
