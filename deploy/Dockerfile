@@ -18,7 +18,7 @@ COPY --from=manifests /manifests .
 COPY tools/launcher.mjs tools/launcher.mjs
 COPY tools/launcher tools/launcher
 RUN node tools/launcher.mjs tools/launcher/fetch.mjs
-COPY tsconfig.base.json nx.json ./
+COPY LICENSE tsconfig.base.json nx.json ./
 COPY libs libs
 COPY apps apps
 COPY tools tools
@@ -26,15 +26,11 @@ RUN npm run package -- --executable && mv dist/xylem-* /usr/bin/xylem
 
 FROM ${DEBIAN_IMAGE} AS files
 RUN apt-get update && apt-get install -y --no-install-recommends libjemalloc2
-COPY --from=build /usr/bin/xylem /usr/bin/xylem
+COPY deploy/image-files.sh /
 WORKDIR /image
-# The charts mount tokens below /run/xylem, and may run as any user.
-RUN mkdir -m 1777 tmp && mkdir -p etc/xylem etc/ssl/certs usr/bin \
- && cp --parents $(LD_PRELOAD=libjemalloc.so.2 ldd /usr/bin/xylem | grep -o '/[^ ]*') . \
- && install -D -m 644 /usr/share/doc/libjemalloc2/copyright usr/share/doc/libjemalloc2/copyright \
- && echo 'xylem:x:10001:10001::/var/lib/xylem:/sbin/nologin' >etc/passwd && echo 'xylem:x:10001:' >etc/group \
- && install -d -o 10001 -g 10001 -m 700 var/lib/xylem && install -d -o 10001 -g 10001 -m 711 run/xylem
+RUN sh /image-files.sh "$(uname -m)"
 
+# tools/shipping/image.ts takes the settings of a release's image from this stage.
 FROM scratch AS xylem
 COPY --from=files /image /
 COPY --from=build /usr/bin/xylem /usr/bin/xylem

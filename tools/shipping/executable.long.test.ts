@@ -25,6 +25,7 @@ test(
     };
     assert.deepEqual(xylem('--version'), { status: 0, text: `${version}\n` });
     assert.match(xylem('--help').text, /^Usage: xylem/);
+    assert.match(xylem('licenses').text, /Apache License.*^ssh2 \d.*^Node\.js is licensed .*OpenSSL/ms);
     for (const service of ['registry', 'root-proxy', 'leaf-agent']) {
       const { status, text } = xylem(service, '--help');
       assert.equal(status, 0, text);

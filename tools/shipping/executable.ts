@@ -21,9 +21,11 @@ import { PINNED_NODE } from '../launcher/pinned.mjs';
 import { bundleProgram } from './bundle.ts';
 import type { Program } from './bundle.ts';
 import { signAdHoc } from './mach-o.ts';
+import { thirdPartyNotices } from './notices.ts';
 import { removeAuthenticodeSignature, updatePeChecksum } from './portable-executable.ts';
 import { run } from './run.ts';
 
+const REPOSITORY = join(import.meta.dirname, '..', '..');
 /** Sentinel that Node.js defines for single executable applications. */
 const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
 /** Path of postject, which injects a resource into an executable. */
@@ -49,6 +51,8 @@ export async function fetchPinnedNode(platform: ExecutablePlatform): Promise<str
 /** Embeds `program` in the pinned Node.js. Returns whether it includes a code cache, which halves startup time. */
 export async function makeExecutable(program: Program, platform: ExecutablePlatform, file: string): Promise<boolean> {
   const node = await fetchPinnedNode(platform);
+  // Node.js has one licence text for all platforms.
+  const notices = thirdPartyNotices(REPOSITORY, await fetchPinnedNode('linux-x64'));
   const directory = mkdtempSync(join(tmpdir(), 'xylem-executable-'));
   try {
     const parts = join(directory, 'parts');
@@ -59,7 +63,12 @@ export async function makeExecutable(program: Program, platform: ExecutablePlatf
     const { bytes, index } = concatenateFiles(files);
     // Only Linux can both run a file with appended data and keep reading it after an upgrade has replaced it.
     const isAppended = platform.startsWith('linux-');
-    const blob = makeSeaBlob(directory, { index: JSON.stringify(index), ...(isAppended ? {} : { chunks: bytes }) });
+    const blob = makeSeaBlob(directory, {
+      index: JSON.stringify(index),
+      LICENSE: readFileSync(join(REPOSITORY, 'LICENSE')),
+      'THIRD-PARTY-NOTICES': notices,
+      ...(isAppended ? {} : { chunks: bytes }),
+    });
     const executable = join(directory, 'xylem');
     injectSeaBlob(platform, node, blob, executable);
     if (isAppended) appendFileSync(executable, bytes);
@@ -139,7 +148,8 @@ function compile(platform: ExecutablePlatform, node: string, parts: string): boo
   const command = platform === ownExecutablePlatform() ? [node] : emulator === undefined ? undefined : [emulator, node];
   if (command === undefined) return false;
   try {
-    run([...command, join(import.meta.dirname, 'compile.cjs'), parts, '--help']);
+    // The cache depends on V8's random seed, which does not affect whether V8 accepts it.
+    run([...command, '--random-seed=1', join(import.meta.dirname, 'compile.cjs'), parts, '--help']);
     return true;
   } catch {
     return false;

@@ -9,5 +9,6 @@ test('the notices cover direct, transitive and web UI dependencies, but no devel
   for (const name of ['@grpc/grpc-js', 'ssh2', 'asn1', 'preact'])
     assert.match(notices, new RegExp(`^${name} \\d`, 'm'));
   assert.match(notices, /Permission is hereby granted/);
-  assert.doesNotMatch(notices, /^(nx|knip|@xylem\/\w+) \d/m);
+  assert.doesNotMatch(notices, /^\S+ \d\S* \(.*\)\n\n-{80}/m, 'every package has a licence text');
+  assert.doesNotMatch(notices, /^(esbuild|nx|knip|@xylem\/\w+) \d/m);
 });

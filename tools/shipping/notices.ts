@@ -1,10 +1,12 @@
 /** Collects the licences of the third-party packages that Xylem bundles. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /** The workspaces whose dependencies, followed transitively, make up the shipped program. */
 const SHIPPED_WORKSPACE = 'apps/cli';
 const LICENCE_FILE = /^(licen[cs]e|copying|notice)\b/i;
+/** Packages without a licence file, and their source files that begin with the notices. */
+const NOTICES_IN_SOURCE = new Map([['@bufbuild/protobuf', ['dist/esm/index.js', 'dist/esm/wire/varint.js']]]);
 
 interface LockEntry {
   readonly version?: string;
@@ -14,8 +16,30 @@ interface LockEntry {
   readonly dependencies?: Readonly<Record<string, string>>;
 }
 
-/** Returns the text of THIRD-PARTY-NOTICES: the name, version and licence text of every production dependency. */
-export function thirdPartyNotices(root: string): string {
+interface BundledPackage {
+  readonly name: string;
+  readonly version: string;
+  readonly license: string | undefined;
+  readonly directory: string;
+}
+
+/**
+ * Returns the text of THIRD-PARTY-NOTICES: the name, version and licence text of every production dependency.
+ * `node` is the path of the Node.js executable that is distributed with them, if any.
+ */
+export function thirdPartyNotices(root: string, node?: string): string {
+  const sections = listBundledPackages(root).map(({ name, version, license = 'see below', directory }) => {
+    const files = readdirSync(directory).filter((file) => LICENCE_FILE.test(file));
+    const texts = files.map((file) => readFileSync(join(directory, file), 'utf8').trim());
+    for (const file of NOTICES_IN_SOURCE.get(name) ?? [])
+      texts.push(...(/^(?:\/\/.*\n)+/.exec(readFileSync(join(directory, file), 'utf8')) ?? []));
+    return [`${name} ${version} (${license})`, ...texts].join('\n\n');
+  });
+  if (node !== undefined) sections.push(readFileSync(join(dirname(node), '..', 'LICENSE'), 'utf8').trim());
+  return `${['Xylem includes the software below.', ...sections].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+}
+
+export function listBundledPackages(root: string): readonly BundledPackage[] {
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
     readonly packages: Readonly<Record<string, LockEntry>>;
   };
@@ -26,21 +50,17 @@ export function thirdPartyNotices(root: string): string {
     if (entry?.link === true && entry.resolved !== undefined) paths.add(entry.resolved);
     for (const name of Object.keys(entry?.dependencies ?? {})) {
       const found = searchPaths(path, name).find((candidate) => candidate in packages);
-      if (found !== undefined) paths.add(found);
+      // esbuild only builds the web UI.
+      if (found !== undefined && name !== 'esbuild') paths.add(found);
     }
   }
-  const sections = [...paths]
+  return [...paths]
     .filter((path) => path.includes('node_modules/') && packages[path]?.link !== true && existsSync(join(root, path)))
     .sort()
     .map((path) => {
-      const { version = '', license = 'see below' } = packages[path] ?? {};
-      const files = readdirSync(join(root, path)).filter((file) => LICENCE_FILE.test(file));
-      const texts = files.map((file) => readFileSync(join(root, path, file), 'utf8').trim());
-      return [`${path.split('node_modules/').at(-1) ?? ''} ${version} (${license})`, ...texts].join('\n\n');
+      const { version = '', license } = packages[path] ?? {};
+      return { name: path.split('node_modules/').at(-1) ?? '', version, license, directory: join(root, path) };
     });
-  const intro =
-    'Xylem includes the packages below. Its executable also includes Node.js: https://github.com/nodejs/node/blob/main/LICENSE';
-  return `${[intro, ...sections].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
 }
 
 /** Returns the places where Node looks for `name` when the package at `path` imports it, nearest first. */

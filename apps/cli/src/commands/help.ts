@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs';
+import { getAsset, isSea } from 'node:sea';
 import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -7,7 +9,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { SERVICES, startService } from '../host/services.ts';
 import { useFullHelp } from './first-screen.ts';
 
-/** Registers `xylem help` and `xylem version`. */
+/** Registers `xylem help`, `xylem version` and `xylem licenses`. */
 export function addHelpCommands(program: Command, terminal: Terminal): void {
   program
     .command('help [command...]')
@@ -36,4 +38,17 @@ export function addHelpCommands(program: Command, terminal: Terminal): void {
     .action(({ json }: JsonFlag) =>
       terminal.out(json === true ? formatJsonOutput({ version: VERSION }) : `${VERSION}\n`),
     );
+  program
+    .command('licenses')
+    .description('print the licences of Xylem and of the software that it includes')
+    .action(() => terminal.out(readLicences()));
+}
+
+function readLicences(): string {
+  // Only a bundle defines __dirname. In the npm package, the files are in the directory above it.
+  if (typeof __dirname === 'undefined')
+    return 'xylem is running from source; see LICENSE and each package in node_modules\n';
+  return ['LICENSE', 'THIRD-PARTY-NOTICES']
+    .map((name) => (isSea() ? getAsset(name, 'utf8') : readFileSync(`${__dirname}/../${name}`, 'utf8')))
+    .join('\n');
 }

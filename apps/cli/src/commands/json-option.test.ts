@@ -13,7 +13,7 @@ const WITHOUT_JSON = {
   'is a dialogue on the terminal': ['mfa add'],
   'runs a service': ['server', 'registry', 'root-proxy', 'leaf-agent', 'tokens kubernetes'],
   "relays another program's data": ['ssh', 'scp', 'connect', 'db connect', 'recordings play'],
-  'prints help, or text for another program to load': ['help', 'completion', 'ssh-config', 'export'],
+  'prints help, or text for another program to load': ['help', 'licenses', 'completion', 'ssh-config', 'export'],
   'always prints JSON': ['api'],
   'only confirms a change, or reports through its exit status': [
     'apps unshare',

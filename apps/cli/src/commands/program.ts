@@ -103,7 +103,7 @@ const GROUPS = new Map([
   ],
   ['Parts of xylem machines, by topic:', ['sites', 'devices', 'agents', 'labels']],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
-  ['Other:', ['help', 'version']],
+  ['Other:', ['help', 'version', 'licenses']],
 ]);
 
 const COMMANDS: readonly AddCommand[] = [

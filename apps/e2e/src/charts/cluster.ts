@@ -76,13 +76,16 @@ export function isInNamespaces(): boolean {
   return process.argv.includes(INSIDE_FLAG);
 }
 
-/** Runs a file, which calls `runScenario`, in the cluster's namespaces and with the packaged executable. */
-export async function enterNamespaces(file: string, signal: AbortSignal): Promise<string> {
-  await installDebianPackages('containerd', 'runc', 'containernetworking-plugins', 'nftables');
+/** Runs a file, which calls `runScenario`, in the cluster's namespaces. The executable is built unless one is given. */
+export async function enterNamespaces(file: string, signal: AbortSignal, executable?: string): Promise<string> {
+  await installDebianPackages('containerd', 'runc', 'containernetworking-plugins', 'nftables', 'libjemalloc2');
   await KubernetesServer.installPrograms();
   await installCondaPackage('coredns');
   const env = Object.fromEntries(Object.entries(childEnvironment()).filter(([name]) => !/_proxy$/i.test(name)));
-  const scenario = [process.execPath, join(REPOSITORY, 'tools', 'as-shipped.ts'), file, INSIDE_FLAG];
+  const scenario =
+    executable === undefined
+      ? [process.execPath, join(REPOSITORY, 'tools', 'as-shipped.ts'), file, INSIDE_FLAG]
+      : ['env', `SHIPPED_XYLEM=${executable}`, process.execPath, join(REPOSITORY, file), INSIDE_FLAG];
   const child = spawn('bash', [join(import.meta.dirname, 'namespaces.sh'), ...scenario], { env, signal });
   const [log, errors] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
   assert.equal(child.exitCode, 0, `${log.slice(-12_000)}${errors}`);

@@ -1,12 +1,10 @@
 /** Builds container images without a registry, and imports them into containerd. */
-import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { VERSION } from '@xylem/service/version';
 import { REPOSITORY, xylemCommand } from '@xylem/harness';
-import { installDebianPackages } from '@xylem/testkit';
 
 export const PAUSE_IMAGE = 'localhost/pause:1';
 /** A second tag of the same image, to which the charts can be upgraded. */
@@ -17,15 +15,12 @@ const TIMEOUT_MS = 180_000;
 export async function importImages(directory: string): Promise<void> {
   const [executable] = xylemCommand();
   const dockerfile = readFileSync(join(REPOSITORY, 'deploy', 'Dockerfile'), 'utf8');
-  const build = /^WORKDIR \/image\n(?:#.*\n)*RUN ((?:.*\\\n)*.*)/m.exec(dockerfile)?.[1];
-  assert.ok(build !== undefined, 'deploy/Dockerfile has no RUN instruction in /image');
   const variables = /^ENV (LD_PRELOAD.*)/m.exec(dockerfile)?.[1]?.split(' ');
-  await installDebianPackages('libjemalloc2');
   await importImage(
     join(directory, 'xylem'),
     [VERSION, NEXT_TAG].map((tag) => `xylem/xylem:${tag}`),
     ['/usr/bin/xylem'],
-    `${build.replace('/usr/bin/xylem', `'${executable}'`)}; install '${executable}' usr/bin/xylem`,
+    `sh '${REPOSITORY}/deploy/image-files.sh' $(uname -m); install '${executable}' usr/bin/xylem`,
     variables,
   );
   const copySleep = `cp --parents /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*') .`;
