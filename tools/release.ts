@@ -53,9 +53,7 @@ async function release(version: string, url: string | undefined): Promise<void> 
   git('add', '--all');
   git('commit', '--quiet', '--message', `release: ${version}`);
   git('tag', '--annotate', '--message', `Xylem ${version}`, `v${version}`);
-  console.log(
-    `v${version} is tagged. To publish it: git push --follow-tags, and dist/ to ${url ?? '<releases>'}/${version}/`,
-  );
+  console.log(`v${version} is tagged. To publish it, run git push --follow-tags; see docs/internals/releasing.md.`);
 }
 
 function git(...args: readonly string[]): string {

@@ -9,6 +9,10 @@ License: Apache-2.0
 %global debug_package %{nil}
 %global _build_id_links none
 %global _binary_payload w6.gzdio
+# Keep the build machine and the time of the build out of the package.
+%global _buildhost localhost
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
 
 %description
 The xylem CLI, registry, root proxy and leaf agent.

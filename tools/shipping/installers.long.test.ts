@@ -9,6 +9,7 @@ import { gzipSync } from 'node:zlib';
 
 import { publishFakeRelease } from '../testing/fake-release.ts';
 import { REPOSITORY } from '../testing/fixture.ts';
+import { parseImageName } from './image.ts';
 import { parseReleaseUrl, writeInstallers } from './installers.ts';
 
 const COMMON_TOOLS = ['chmod', 'curl', 'gunzip', 'gzip', 'mkdir', 'mktemp', 'mv', 'rm'];
@@ -82,4 +83,10 @@ test('a release URL cannot contain anything that a script would interpret', () =
   const paths = ["it's", '"', '#{x}', '$x', '`x`', 'a b', '?x=1', 'a\n'].map((path) => `https://example.com/${path}`);
   for (const url of ['', 'example.com', 'ftp://example.com', 'https://user:secret@example.com', ...paths])
     assert.throws(() => parseReleaseUrl(url), /Invalid release URL/, url);
+});
+
+test('an image name must include its registry, and no tag', () => {
+  assert.equal(parseImageName('ghcr.io/Some-Owner/Xylem'), 'ghcr.io/some-owner/xylem');
+  for (const name of ['xylem', 'xylem/xylem', 'ghcr.io', 'ghcr.io/a:1', 'ghcr.io/a b'])
+    assert.throws(() => parseImageName(name), /Invalid image name/, name);
 });

@@ -30,7 +30,7 @@ export function parseReleaseUrl(text: string): string {
 
 /**
  * Writes the installers for the platforms that `artifacts` cover, and returns their paths. Each accepts only files with
- * the hashes of `artifacts`, which must be published at `<url>/<version>/`.
+ * the hashes of `artifacts`, which must be published at `<url>/<version>/`, or on GitHub at `.../download/v<version>/`.
  */
 export function writeInstallers(
   { version, directory }: ReleaseArtifacts,
@@ -38,11 +38,16 @@ export function writeInstallers(
   url?: string,
 ): readonly string[] {
   const base = url ?? PLACEHOLDER_URL;
+  const homepage = base.replace(/\/download\/v$/, '');
   const find: FindDownload = (platform, extension) => {
     const name = releaseFileName(version, platform, extension);
     const path = artifacts.find((artifact) => basename(artifact) === name);
     if (path === undefined) return undefined;
-    return { name, url: `${base}/${version}/${name}`, sha256: hash('sha256', readFileSync(path)) };
+    return {
+      name,
+      url: `${base}${base.endsWith('/download/v') ? '' : '/'}${version}/${name}`,
+      sha256: hash('sha256', readFileSync(path)),
+    };
   };
   const files = EXECUTABLE_PLATFORMS.flatMap((platform) => {
     const file = find(platform, '.gz');
@@ -50,8 +55,8 @@ export function writeInstallers(
   });
   const texts = {
     ...renderInstallScripts(files, { url }),
-    'xylem.rb': renderFormula(version, base, find),
-    'xylem.json': renderScoopManifest(version, base, find('win-x64', '.zip')),
+    'xylem.rb': renderFormula(version, homepage, find),
+    'xylem.json': renderScoopManifest(version, homepage, find('win-x64', '.zip')),
   };
   return Object.entries(texts).flatMap(([name, text]) => {
     if (text === undefined) return [];

@@ -22,7 +22,7 @@ import { concatenateFiles, wrapChunk } from './executable.ts';
 import { thirdPartyNotices } from './notices.ts';
 import { run } from './run.ts';
 
-const ARCHITECTURES = {
+export const ARCHITECTURES = {
   'linux-x64': { deb: 'amd64', rpm: 'x86_64' },
   'linux-arm64': { deb: 'arm64', rpm: 'aarch64' },
 } as const;
@@ -33,6 +33,8 @@ export interface ReleaseArtifacts {
   readonly version: string;
   /** Output directory for the packages. */
   readonly directory: string;
+  /** The path of the Node.js whose licence accompanies the executables. */
+  readonly node?: string;
 }
 
 /** Builds the .deb and .rpm packages, which install the executable, systemd units and system users. */
@@ -44,7 +46,7 @@ export function makeSystemPackages(
   const scratch = mkdtempSync(join(tmpdir(), 'xylem-packages-'));
   try {
     const files = join(scratch, 'files');
-    layOut(release.root, files, executable);
+    layOut(release, files, executable);
     const rpm = makeRpm(release, ARCHITECTURES[platform].rpm, scratch, files);
     return [makeDeb(release, ARCHITECTURES[platform].deb, files), rpm];
   } finally {
@@ -52,7 +54,7 @@ export function makeSystemPackages(
   }
 }
 
-function layOut(root: string, files: string, executable: string): void {
+function layOut({ root, node }: ReleaseArtifacts, files: string, executable: string): void {
   const units = join(files, 'usr/lib/systemd/system');
   for (const directory of [join(files, 'usr/bin'), join(files, 'usr/lib/sysusers.d'), join(files, 'etc/xylem'), units])
     mkdirSync(directory, { recursive: true, mode: 0o755 });
@@ -61,14 +63,14 @@ function layOut(root: string, files: string, executable: string): void {
   for (const unit of globSync('*.{service,socket}', { cwd: systemd }))
     copyFileSync(join(systemd, unit), join(units, unit));
   copyFileSync(join(systemd, 'xylem.sysusers.conf'), join(files, 'usr/lib/sysusers.d/xylem.conf'));
-  writeLicences(root, join(files, 'usr/share/doc/xylem'));
+  writeLicences(root, join(files, 'usr/share/doc/xylem'), node);
 }
 
 /** Writes Xylem's licence and the third-party notices into `directory`. */
-export function writeLicences(root: string, directory: string): void {
+export function writeLicences(root: string, directory: string, node?: string): void {
   mkdirSync(directory, { recursive: true, mode: 0o755 });
   copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
-  writeFileSync(join(directory, 'THIRD-PARTY-NOTICES'), thirdPartyNotices(root));
+  writeFileSync(join(directory, 'THIRD-PARTY-NOTICES'), thirdPartyNotices(root, node));
 }
 
 function makeRpm(
@@ -137,14 +139,16 @@ export function writeNpmDirectory({ root, version }: ReleaseArtifacts, program: 
 
 /** Builds the archive for Windows, which has no built-in support for gzip files. Scoop installs from it. */
 export async function makeWindowsArchive(
-  { root, version, directory }: ReleaseArtifacts,
+  { root, version, directory, node }: ReleaseArtifacts,
   executable: string,
 ): Promise<string> {
   const file = join(directory, releaseFileName(version, 'win-x64', '.zip'));
   const zip = new ZipFile();
-  zip.addBuffer(readFileSync(executable), 'xylem.exe');
-  zip.addBuffer(readFileSync(join(root, 'LICENSE')), 'LICENSE');
-  zip.addBuffer(Buffer.from(thirdPartyNotices(root)), 'THIRD-PARTY-NOTICES');
+  // A fixed local time gives the same archive in every time zone.
+  const options = { mtime: new Date(2000, 0), forceDosTimestamp: true };
+  zip.addBuffer(readFileSync(executable), 'xylem.exe', options);
+  zip.addBuffer(readFileSync(join(root, 'LICENSE')), 'LICENSE', options);
+  zip.addBuffer(Buffer.from(thirdPartyNotices(root, node)), 'THIRD-PARTY-NOTICES', options);
   zip.end();
   await pipeline(zip.outputStream, createWriteStream(file));
   return file;

@@ -68,7 +68,12 @@ staging=$(mkdir -p "$directory" && mktemp -d "$directory/.xylem-XXXXXX") ||
 trap 'rm -rf "$staging"' EXIT
 trap 'exit 1' HUP INT TERM
 
-url=\${releases%/}/$version/$file download=$staging/download
+# GitHub names a release's directory after its tag, such as v1.2.0.
+case $releases in
+  */download/v) url=$releases$version/$file ;;
+  *) url=\${releases%/}/$version/$file ;;
+esac
+download=$staging/download
 if command -v curl >/dev/null; then
   curl -gfsSL${curl} --connect-timeout 30 --speed-limit 1 --speed-time 60 -o "$download" "$url"
 else
@@ -142,7 +147,7 @@ try { $null = [IO.Directory]::CreateDirectory($staging) } catch {
   throw "install.ps1: cannot write to $Directory; run this as an administrator, or pass another directory after the URL"
 }
 try {
-  $source = "$($Url.TrimEnd('/'))/$version/$file"
+  $source = "$($Url.TrimEnd('/'))/$version/$file".Replace("/download/v/$version/", "/download/v$version/")
   $download = [IO.Path]::Combine($staging, 'download')
   try {
     ${download}
