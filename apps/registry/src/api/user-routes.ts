@@ -177,6 +177,7 @@ export const USER_ROUTES: readonly Operation[] = [
     { path: PASSKEYS_PATH, body: passkeysBody, ...PASSKEY_LIMITS },
     {
       ...adapt('getAccount', 'removePasskey'),
+      mayRemoveAccess: ({ remove }) => remove !== undefined,
       // This body has no field for the password, which could otherwise replace a recent login.
       except: {
         what: 'change passkeys',

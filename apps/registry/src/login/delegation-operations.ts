@@ -65,7 +65,7 @@ export const DELEGATION_OPERATIONS: readonly Operation[] = [
         ...(privileges.length > 0 && { privileges }),
         ...(databases.length > 0 && { databases }),
       }));
-      const fields = { name, durationMs: Number(durationMs), scope, request, mfaProof };
+      const fields = { name, durationMs: Number(durationMs), scope, request, mfaProof: mfaProof.trim() };
       const parent = authenticateConnection(context);
       const wanted = parseBody(delegationRequestSchema.shape.create.unwrap(), fields);
       const { delegation, mfaUntilMs, ...issued } = await issueDelegation(wanted, parent, context);

@@ -172,7 +172,8 @@ async function changeFactorForCaller(
   const { logins, callerName, issuedAtMs, address } = context;
   const remedy = 'send the content of the file access-token beside your certificate';
   if (request.accessToken === '') throw new RegistryRequestError('invalid', 'accessToken is missing', remedy);
-  const { user, token } = await authenticateToken(request, context);
+  // The file ends in a line feed.
+  const { user, token } = await authenticateToken({ accessToken: request.accessToken.trim() }, context);
   if (user !== callerName || loginId(user, token.issuedAtMs) !== loginId(user, issuedAtMs))
     throw new RegistryRequestError('denied', 'accessToken belongs to another login', remedy);
   const owner = { record: await logins.readAccount(user, token.issuedAtMs), address };
