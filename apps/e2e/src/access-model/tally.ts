@@ -1,4 +1,12 @@
-import { ACCESS_PATHS, ADMIN_METHODS, AUDIT_EVENTS, POLICY_KEYS, RECORDED_CHANNELS, RULE_KEYS } from './coverage.ts';
+import {
+  ACCESS_PATHS,
+  ADMIN_METHODS,
+  AUDIT_EVENTS,
+  POLICY_KEYS,
+  RECORDED_CHANNELS,
+  RULE_KEYS,
+  USER_METHODS,
+} from './coverage.ts';
 import type { Attempt, Fate, Step } from './oracle/steps.ts';
 import { PATHS, channelOf, keysOf } from './oracle/world.ts';
 import type { Path } from './oracle/world.ts';
@@ -33,9 +41,11 @@ export class Tally {
       const fates = path === 'terminal-reattach' ? [] : ['open', 'closed'];
       return ['allowed', 'refused', ...fates].map((outcome) => `${path} ${outcome}`);
     });
-    const steps = [...Object.values(ADMIN_METHODS), ...Object.values(AUDIT_EVENTS)].flatMap((coverage) =>
-      'unmodelled' in coverage ? [] : coverage.map((kind) => `${kind} allowed`),
-    );
+    const steps = [
+      ...Object.values(ADMIN_METHODS),
+      ...Object.values(USER_METHODS),
+      ...Object.values(AUDIT_EVENTS),
+    ].flatMap((coverage) => ('unmodelled' in coverage ? [] : coverage.map((kind) => `${kind} allowed`)));
     const refusals = [...this.#checks].map((kind) => `${kind} refused`);
     const keys = [...Object.values(POLICY_KEYS), ...Object.values(RULE_KEYS)].map((key) => `key ${key}`);
     const recordings = Object.entries(RECORDED_CHANNELS).flatMap(([channel, recorders]) =>
