@@ -13,6 +13,7 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/status/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],
+  ['apps/root-proxy/src/auth/revocation-checker.ts', 'earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],
   ['libs/core/policy/src/rules/denial.ts', 'earlier releases'],
   ['libs/features/ssh/src/cli/sshd/config.ts', 'OpenSSH'],

@@ -22,6 +22,7 @@ const sidebar = readFileSync('docs/README.md', 'utf8')
     return { text: section.split('\n')[0], items: groups.length > 0 ? groups : listLinks(section) };
   });
 
+// oxlint-disable-next-line import/no-default-export -- VitePress reads the default export.
 export default {
   title: 'Xylem',
   description: 'The manual of Xylem',

@@ -6,7 +6,7 @@ interface MenuItem {
   /** The names of its views by path. The menu links to the first. */
   readonly views: Readonly<Record<string, string>>;
   /** Further screens on which the item is highlighted. */
-  readonly details?: readonly string[];
+  readonly subpages?: readonly string[];
 }
 
 export const MACHINES_PATH = '/administration/members';
@@ -17,17 +17,17 @@ export const MENU: readonly MenuItem[] = [
     name: 'Sites',
     icon: 'sites',
     views: { '/': 'Sites', [MACHINES_PATH]: 'Machines', '/mesh': 'Mesh' },
-    details: ['files', 'machines'],
+    subpages: ['files', 'machines'],
   },
   { name: 'Apps', icon: 'apps', views: { '/apps': 'Web apps', '/published': 'Published ports' } },
-  { name: 'Terminals', icon: 'terminal', views: { '/terminals': 'Terminals' }, details: ['watch'] },
+  { name: 'Terminals', icon: 'terminal', views: { '/terminals': 'Terminals' }, subpages: ['watch'] },
   { name: 'Activity', icon: 'connections', views: { '/connections': 'Connections', '/recordings': 'Recordings' } },
   { name: 'Access', icon: 'clock', views: { '/access': 'Access' } },
   {
     name: 'Users',
     icon: 'person',
     views: { '/administration/users': 'Users', '/groups': 'Groups' },
-    details: ['users', 'administration'],
+    subpages: ['users', 'administration'],
   },
   { name: 'Policy', icon: 'shield', views: { '/administration/policy': 'Policy' } },
   {
@@ -59,6 +59,6 @@ export function findMenuItem(path: string): MenuItem | undefined {
   const [, screen = '', part = ''] = path.split('/');
   return (
     MENU.find(({ views }) => `/${screen}/${part}` in views) ??
-    MENU.find(({ views, details }) => `/${screen}` in views || details?.includes(screen))
+    MENU.find(({ views, subpages }) => `/${screen}` in views || subpages?.includes(screen))
   );
 }

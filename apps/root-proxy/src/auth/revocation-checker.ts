@@ -156,6 +156,7 @@ export class RevocationChecker {
 
 export function formatRevocationMessage({ identity, reason }: RevocationRecord): string {
   if (isRootRevocationName(identity)) return formatDistrustMessage(identity);
+  // Every release stores a logout with this reason and no code.
   if (identity.startsWith('login/') && reason === 'logged out') return 'the user logged out';
   // The text is also sent in HTTP headers, which take ASCII only.
   return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${toPrintableAscii(reason)}`;

@@ -99,7 +99,9 @@ function checkControl(
   const [first] = ends;
   const remainingService = [
     dialsForMs > 0 ? `new connections work for ${formatApproximateDuration(dialsForMs)}` : 'new connections fail',
-    ...(first === undefined ? [] : [`open connections stay up for ${formatApproximateDuration(first.leftMs)}`]),
+    ...(first === undefined
+      ? []
+      : [`open connections stay up for at least ${formatApproximateDuration(first.leftMs)}`]),
   ].join(', ');
   const meanwhile = `during the outage, ${remainingService}; users cannot log in and machines cannot join`;
   const outage = (
