@@ -34,7 +34,7 @@ fleetTokenSecret: ''
 joinSecret: '' # default: <release>-join
 
 image:
-  repository: xylem/xylem # a local build, which is not pulled; the charts of a release name its image here
+  repository: xylem/xylem # a local build, so set pullPolicy to Never; the charts of a release name its image here
   tag: '' # default: the chart's appVersion
   digest: '' # sha256:...
   pullPolicy: IfNotPresent

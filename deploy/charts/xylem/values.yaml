@@ -2,7 +2,7 @@
 address: '' # root.example.com:443
 
 image:
-  repository: xylem/xylem # a local build, which is not pulled; the charts of a release name its image here
+  repository: xylem/xylem # a local build, so set pullPolicy to Never; the charts of a release name its image here
   tag: '' # default: the chart's appVersion
   digest: '' # sha256:...
   pullPolicy: IfNotPresent

@@ -60,22 +60,18 @@ for (const chart of ['xylem', 'xylem-agent']) {
       { objectStorage: { bucket: 'b', prefix: 2_026, secretName: 's' }, kubectl: { enabled: true, groups: [1] } },
       { service: { type: 'NodePort' }, idToken: { pin: 'sha256:0' }, etcd: { endpoints: ['e'], secretName: 'e' } },
     ];
-    // The delay before a root proxy stops and the pull policy are the only intended differences.
-    const renderComparable = (...args) =>
-      JSON.parse(
-        JSON.stringify(render(...args), (key, value) =>
-          ['lifecycle', 'imagePullPolicy'].includes(key) ? undefined : value,
-        ),
-      );
-    const expected = files.map((values) => renderComparable(chart, values, earlier));
+    // The delay before a root proxy stops is the only intended difference.
+    const renderWithoutDelay = (...args) =>
+      JSON.parse(JSON.stringify(render(...args), (key, value) => (key === 'lifecycle' ? undefined : value)));
+    const expected = files.map((values) => renderWithoutDelay(chart, values, earlier));
     assert.deepEqual(
-      files.map((values) => renderComparable(chart, values)),
+      files.map((values) => renderWithoutDelay(chart, values)),
       expected,
     );
     // --reuse-values combines the new templates with the earlier defaults.
     update(`charts/${chart}/templates`);
     update(`charts/${chart}/values.schema.json`);
-    assert.deepEqual(renderComparable(chart, {}, earlier), expected[0]);
+    assert.deepEqual(renderWithoutDelay(chart, {}, earlier), expected[0]);
   });
 
   test(`${chart} gives a probe one handler, and a node selector only strings`, () => {
@@ -87,12 +83,6 @@ for (const chart of ['xylem', 'xylem-agent']) {
       timeoutSeconds: 5,
       failureThreshold: 6,
     });
-  });
-
-  test(`${chart} pulls any image except the default, whose name it does not own`, () => {
-    const policies = (image) => new Set(JSON.stringify(render(chart, { image })).match(/(?<="imagePullPolicy":")\w+/g));
-    assert.deepEqual(policies({}), new Set(['Never']));
-    assert.deepEqual(policies({ repository: 'registry.example/xylem' }), new Set(['IfNotPresent']));
   });
 
   test(`${chart} names a wrong value`, () => {

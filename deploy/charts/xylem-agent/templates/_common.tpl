@@ -101,8 +101,7 @@ nodeSelector: {{- include "xylem.common.strings" (list .) | nindent 2 }}
 {{- $image := (first .).image }}
 {{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
 image: "{{ $image.repository }}:{{ $image.tag | default (last .) }}{{ with $image.digest }}@{{ . }}{{ end }}"
-{{- /* xylem/xylem is the name of a local build. On Docker Hub, that name may belong to anyone. */}}
-imagePullPolicy: {{ if and (eq (toString $image.repository) "xylem/xylem") (not $image.digest) }}Never{{ else }}{{ $image.pullPolicy }}{{ end }}
+imagePullPolicy: {{ $image.pullPolicy }}
 securityContext: {{- include "xylem.common.override" (list $context (first .).containerSecurityContext) | nindent 2 }}
 {{- end }}
 
