@@ -19,7 +19,11 @@ for (const [version, cgroup, file, unlimited] of [
 
 test('a reservation in cgroup v1 is no limit', (t) => {
   t.mock.method(process, 'constrainedMemory', () => 128);
-  const files = { '/proc/self/cgroup': '4:memory:/a', '/sys/fs/cgroup/memory/a/memory.limit_in_bytes': '512' };
+  const files = {
+    '/proc/self/cgroup': '4:memory:/a',
+    '/sys/fs/cgroup/memory/a/memory.limit_in_bytes': '512',
+    '/sys/fs/cgroup/memory/a/memory.soft_limit_in_bytes': '128',
+  };
   assert.equal(
     detectMemoryLimit((file) => files[file] ?? ''),
     512,

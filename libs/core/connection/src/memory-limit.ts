@@ -13,8 +13,11 @@ export function detectMemoryLimit(read = readOrEmpty): number {
     return files.map((file) => Number(read(`/sys/fs/cgroup${file}`)) || Infinity);
   });
   // In cgroup v1, Node reports the soft limit if it is lower, although that only reserves memory.
-  const isKnown = version1 !== undefined && limits.some(Number.isFinite);
-  return Math.min(totalmem(), (isKnown ? 0 : process.constrainedMemory()) || Infinity, ...limits);
+  const reported = process.constrainedMemory() || Infinity;
+  const isReservation = [version1 ?? '', ''].some(
+    (path) => Number(read(`/sys/fs/cgroup/memory${path}/memory.soft_limit_in_bytes`)) === reported,
+  );
+  return Math.min(totalmem(), isReservation ? Infinity : reported, ...limits);
 }
 
 function readOrEmpty(file: string): string {
