@@ -75,7 +75,7 @@ describe('the web UI under a public host name', { timeout: 240_000 }, () => {
     const client = ['--root', balancer.address, '--identity-dir', deployment.userDir];
     const [admin, user] = await Promise.all([deployment.administer('doctor'), deployment.xylem(['doctor', ...client])]);
     for (const { out } of [admin, user]) assert.match(out, /^ok {4}web certificate: \d+ days left/m);
-    assert.match(admin.out, /^warn {2}web certificate: refused\.test failed: .*; next attempt in 1\d min$/m);
+    assert.match(admin.out, /^warn {2}web certificate: refused\.test failed: .*; next attempt in 1\d min; check /m);
     assert.doesNotMatch(user.out, /refused\.test/);
     const [started] = deployment.recorder.events(EVENT.serviceStarted, 'r1');
     const metrics = await (await fetch(`http://127.0.0.1:${String(started?.fields['opsPort'])}/metrics`)).text();

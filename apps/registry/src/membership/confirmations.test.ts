@@ -18,6 +18,7 @@ test('a cloned root proxy is named once, until a minute after its last attempt t
   assert.deepEqual(confirmations.listWarnings(), [
     {
       component: 'membership',
+      subject: 'p1',
       detail: 'a second root proxy named p1 runs at 192.0.2.7:40001; stop it, or join it under a name of its own',
     },
   ]);

@@ -106,7 +106,7 @@ describe('a closed site', () => {
     await eventually(login, /^closed by their owners: web\.berlin$/m);
     assert.doesNotMatch(login(), /available nodes/);
     await site('open');
-    await eventually(() => succeed('machines', 'ls'), /^berlin\/a1 +online /m);
+    await eventually(() => succeed('machines', 'ls'), /^berlin\/a1 +online +\d/m);
   });
 });
 
