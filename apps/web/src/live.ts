@@ -3,7 +3,7 @@ import type { Signal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
 import { nextBackoffMs } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
-import { summarizeMachines } from '@xylem/status';
+import { summarizeMachines } from '@xylem/status/machines';
 import { call, decode } from './calls.ts';
 import type { Method } from './calls.ts';
 import { RequestFailedError, sessionUrl, loadSession, session } from './session.ts';

@@ -1,4 +1,4 @@
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';

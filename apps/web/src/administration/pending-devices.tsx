@@ -1,5 +1,5 @@
 import { useEffect } from 'preact/hooks';
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';

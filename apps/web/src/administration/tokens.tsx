@@ -1,4 +1,4 @@
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { CommandButton } from '../commands/command-button.tsx';

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import type { admin } from '@xylem/wire/admin';
 import { useMemo } from 'preact/hooks';
 import { UserLink } from '../people/links.tsx';

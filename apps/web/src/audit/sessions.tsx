@@ -1,7 +1,7 @@
 import { describeActor, describeSessionEnd } from '@xylem/audit/view';
 import type { AuditSession } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
-import { formatApproximateDuration, formatSize } from '@xylem/status';
+import { formatApproximateDuration, formatSize } from '@xylem/status/format';
 import { linkToAudit, linkToRecording, linkToRequest } from '../route.ts';
 import { State } from '../ui/state.tsx';
 import { Table } from '../ui/table.tsx';

@@ -1,7 +1,7 @@
 import { describeActor } from '@xylem/audit/view';
 import { formatTarget, errorMessage } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { call } from '../calls.ts';

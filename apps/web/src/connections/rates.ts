@@ -1,6 +1,6 @@
 import type { access } from '@xylem/wire/access';
 
-export { formatSize } from '@xylem/status';
+export { formatSize } from '@xylem/status/format';
 
 export type LiveConnection = access.LiveConnection;
 

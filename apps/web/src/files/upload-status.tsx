@@ -1,4 +1,4 @@
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { useEffect } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { screen } from '../route.ts';

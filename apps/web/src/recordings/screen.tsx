@@ -2,7 +2,7 @@ import { useSignalEffect } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
 import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines, RECORDING_ID } from '@xylem/recordings/view';
 import type { ListedRecording, MatchingLine } from '@xylem/recordings/view';
-import { formatApproximateDuration, formatSize } from '@xylem/status';
+import { formatApproximateDuration, formatSize } from '@xylem/status/format';
 import { formatCommand } from '../commands/shell.ts';
 import { unresponsiveProxies } from '../live.ts';
 import { linkToRecording, path } from '../route.ts';

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { formatPlaybackTime, listActivities, transcribe } from '@xylem/recordings/view';
-import { formatSize } from '@xylem/status';
+import { formatSize } from '@xylem/status/format';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Query, QueryResult } from '../ui/query.tsx';
 import { Search } from '../ui/search.tsx';

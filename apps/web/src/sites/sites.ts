@@ -1,4 +1,4 @@
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { formatPort, udpPort } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 

@@ -1,4 +1,4 @@
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 
 /** Formats a time as `in 3 h` or `5 min ago`. */
 export function formatRelativeTime(timeMs: bigint | number, nowMs = Date.now()): string {

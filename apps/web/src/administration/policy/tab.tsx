@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { formatApproximateDuration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status/format';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';

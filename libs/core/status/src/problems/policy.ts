@@ -1,4 +1,3 @@
-import { findUnapprovableRules, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels, getNodeLabels, matchesLabelSelector } from '@xylem/policy/labels';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
@@ -7,7 +6,10 @@ import type { Finding } from './finding.ts';
 import { fetchUsers } from './sources.ts';
 import type { Call } from './sources.ts';
 
-export async function checkApprovers(call: Call, yaml: string): Promise<readonly Finding[]> {
+export async function checkApprovers(call: Call): Promise<readonly Finding[]> {
+  const { yaml } = await call(AdminService.getPolicy, { version: 0n });
+  if (!yaml.includes('requestable')) return [];
+  const { findUnapprovableRules, readPolicy } = await import('./policy-parser.ts');
   const read = readPolicy(yaml);
   if (!read.ok) throw new Error("this release cannot read the policy; use the registry's release");
   const people = (await fetchUsers(call)).map((user) => ({
@@ -22,6 +24,7 @@ export async function checkApprovers(call: Call, yaml: string): Promise<readonly
 
 export async function checkRules(call: Call): Promise<readonly Finding[]> {
   const { yaml } = await call(AdminService.getPolicy, { version: 0n });
+  const { readPolicy } = await import('./policy-parser.ts');
   const read = readPolicy(yaml || 'rules: []');
   if (!read.ok) return [found('policy-unreadable', { what: 'policy', cause: 'this release cannot read it' })];
   // Only a policy that selects by labels needs them, and a registry that accepts such a policy can list them.

@@ -6,6 +6,7 @@ import { found } from './finding.ts';
 import type { Finding } from './finding.ts';
 import { checkRegistryHealth } from './health.ts';
 import { checkMesh, checkUpgrades } from './mesh.ts';
+import { checkApprovers, checkRules } from './policy.ts';
 import { checkApprovals, checkAuthority, checkIdentities } from './registry.ts';
 import type { Sources } from './sources.ts';
 import { PROBLEMS } from './table.ts';
@@ -13,10 +14,10 @@ import type { CheckName, Problem, Surface } from './table.ts';
 
 type Result = readonly Finding[] | undefined;
 
-/** In the order of the output. The policy's parser is large, so it is loaded only when a check needs it. */
+/** In the order of the output. */
 const CHECKS: Readonly<Record<CheckName, (sources: Sources, surface: Surface) => Result | Promise<Result>>> = {
   administrators: ({ registry }, surface) => registry && checkAdministrators(registry, surface === 'production'),
-  rules: async ({ registry }) => registry && (await import('./policy.ts')).checkRules(registry),
+  rules: ({ registry }) => registry && checkRules(registry),
   durability: ({ status, searchAudit }) => status && searchAudit && checkDurability(status, searchAudit),
   mesh: ({ status, clientAheadMs }) => status && checkMesh(status, clientAheadMs),
   health: async ({ status, registry }) => {
@@ -30,11 +31,7 @@ const CHECKS: Readonly<Record<CheckName, (sources: Sources, surface: Surface) =>
   'API keys': ({ registry }) => registry && checkApiKeys(registry),
   tokens: ({ registry }) => registry && checkTokens(registry),
   users: ({ registry }) => registry && checkUsers(registry),
-  approvers: async ({ registry }) => {
-    const policy = await registry?.(AdminService.getPolicy, { version: 0n });
-    if (registry === undefined || !policy?.yaml.includes('requestable')) return undefined;
-    return (await import('./policy.ts')).checkApprovers(registry, policy.yaml);
-  },
+  approvers: ({ registry }) => registry && checkApprovers(registry),
 };
 
 /**
