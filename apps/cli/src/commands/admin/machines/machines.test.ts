@@ -81,7 +81,7 @@ after(async () => {
 
 describe('a closed site', () => {
   it('is marked by machines ls, machines show, policy check and login', async () => {
-    const site = (verb: string) => runCommand(['site', verb, '--dir', join(directory, 'a1')]);
+    const site = (verb: string) => runXylem(['site', verb, '--dir', join(directory, 'a1')], { HOME: directory });
     await site('close');
     await eventually(() => succeed('machines', 'ls'), /^berlin\/a1 +online \(closed by its owner\) /m);
     assert.match(await succeed('machines', 'show', 'berlin/a1'), /^web\.berlin \(closed\) /m);
