@@ -1,4 +1,4 @@
-import { networkInterfaces } from 'node:os';
+import { listInterfaceAddresses } from '@xylem/net';
 import { onClockJump } from '@xylem/platform';
 
 const CHECK_INTERVAL_MS = 2_000;
@@ -23,13 +23,8 @@ export function watchNetworkChanges(changed: (cause: string) => void): () => voi
 
 /** Lists this machine's addresses, except link-local ones, which change whenever a container starts or stops. */
 function listAddresses(): readonly string[] | undefined {
-  try {
-    const all = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
-    return all
-      .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
-      .map(({ address }) => address);
-  } catch {
-    // A sandbox may forbid the call. Missed heartbeats then reveal a dead lane.
-    return undefined;
-  }
+  // If a sandbox hides the addresses, missed heartbeats reveal a dead lane instead.
+  return listInterfaceAddresses()
+    ?.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+    .map(({ address }) => address);
 }

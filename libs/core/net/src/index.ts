@@ -33,6 +33,7 @@ export {
 } from './host-port.ts';
 export type { HostPort } from './host-port.ts';
 export { HttpProxy } from './http-proxy.ts';
+export { listInterfaceAddresses } from './interface-addresses.ts';
 export { canonicalIp, ipFromBytes, ipToBytes, isWildcardHost, localHostFor } from './ip-address.ts';
 export { TCP_KEEPALIVE, openTls } from './open-tls.ts';
 export type { TlsDialOptions } from './open-tls.ts';

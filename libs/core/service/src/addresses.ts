@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import {
   canonicalIp,
   HttpProxy,
   ipFromBytes,
   ipToBytes,
   isWildcardHost,
+  listInterfaceAddresses,
   parseHostPort,
   proxyUrlForAddress,
 } from '@xylem/net';
@@ -41,7 +41,7 @@ export function reachableHost(listen: string): string {
 /** Returns a local address, preferring IPv4 and falling back to loopback. */
 function ownAddress(): string {
   // Skip `xylem0`, the interface of `xylem names`, which accepts no traffic from other machines.
-  const all = Object.entries(networkInterfaces()).flatMap(([name, entries = []]) => (name === 'xylem0' ? [] : entries));
+  const all = (listInterfaceAddresses() ?? []).filter(({ name }) => name !== 'xylem0');
   const outside = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
   const transient = transientIpv6Addresses();
   const found =

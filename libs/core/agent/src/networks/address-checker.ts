@@ -17,7 +17,7 @@ import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
 import { systemResolver } from '../dns/resolve.ts';
 import type { Resolver } from '../dns/resolve.ts';
-import { AliasFinder, THIS_MACHINE, isRestricted } from './aliases.ts';
+import { AliasFinder, isRestricted } from './aliases.ts';
 import { inferPort, isSameSocket, listDatabasePorts } from './database-ports.ts';
 import type { DatabasePort } from './database-ports.ts';
 import { listOfferedSubnets } from './schema.ts';
@@ -71,6 +71,10 @@ const OWN_METRICS = nodeDialFailure('denied', "it is the agent's own metrics add
 const UNKNOWN_ALIASES = nodeDialFailure(
   'unreachable',
   'the agent cannot resolve a host name that the policy restricts, so it cannot rule out that this is the same host; check DNS at the site',
+);
+const UNKNOWN_OWN_ADDRESSES = nodeDialFailure(
+  'unreachable',
+  "the agent cannot list its machine's addresses, so it cannot rule out that this is a restricted host; allow AF_NETLINK in the agent's sandbox (RestrictAddressFamilies in systemd)",
 );
 const NEEDS_AAAA = 'the policy restricts IPv6 addresses, so DNS at the site must answer both A and AAAA queries';
 
@@ -169,7 +173,8 @@ export class AddressChecker {
     const ordinary = orderAddresses(found.filter((each) => !isSpecialAddress(each)));
     const all = [...new Set([...resolved, ...ordinary, ...(address.undialled ?? [])])].slice(0, MAX_ADDRESSES);
     const isOpsPort = networks !== undefined && port === this.#deps.opsPort;
-    if (isOpsPort && this.#aliases.identifyHosts(resolved).includes(THIS_MACHINE)) return OWN_METRICS;
+    const isOwnMetrics = isOpsPort && this.#aliases.isSameHost(resolved, ['127.0.0.1']);
+    if (isOwnMetrics !== false) return isOwnMetrics === true ? OWN_METRICS : UNKNOWN_OWN_ADDRESSES;
     const {
       aliases: named,
       unresolved,
@@ -178,7 +183,8 @@ export class AddressChecker {
     // A restricted name that failed to resolve might be this host, so refuse a new dial to the restricted ports. An
     // open connection keeps the aliases that it already had.
     const isUnknown = unresolved.some((alias) => isRestricted(policy, { ...query, ...alias }, alias.port));
-    if (isUnknown && !isOpen) return UNKNOWN_ALIASES;
+    if (isUnknown && !isOpen)
+      return this.#aliases.listOwnLabels() === undefined ? UNKNOWN_OWN_ADDRESSES : UNKNOWN_ALIASES;
     // The lookup may have missed a late AAAA answer that contains a restricted name's address. Check again, this time
     // waiting for the AAAA answer.
     if (hasIpv6Name && needsLookup && !needsIpv6 && found.every((each) => isIPv4(each)))

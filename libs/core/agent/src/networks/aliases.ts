@@ -1,9 +1,9 @@
 /**
  * Finds the restricted aliases of a dialled address: node names, and DNS names that appear literally in policy rules.
  */
-import { networkInterfaces } from 'node:os';
 import { BoundedMap, formatAddressLabel, formatSubnetAddress, isUdp, parseSubnet, portNumber } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
+import { listInterfaceAddresses } from '@xylem/net';
 import { findMfaRequirement, findRestrictingRule, isLoopbackLabel, listRestrictingRules } from '@xylem/policy';
 import type { Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
 import { listAddressLabels } from '../nodes/address-book.ts';
@@ -25,8 +25,6 @@ interface FoundAliases {
   readonly hasIpv6Name: boolean;
 }
 
-/** The key shared by all addresses of the agent's own machine, because one service may listen on all of them. */
-export const THIS_MACHINE = 'this machine';
 const CACHE_MS = 5_000;
 /** Maximum number of restricted host names whose addresses are cached. The dialled name itself is never cached. */
 const MAX_CACHED_NAMES = 8_192;
@@ -54,27 +52,38 @@ export class AliasFinder {
   readonly #cache = new BoundedMap<string, { readonly at: number; readonly found: Promise<readonly string[]> }>(
     MAX_CACHED_NAMES,
   );
-  #own: { readonly at: number; readonly labels: ReadonlySet<string> } | undefined;
+  #own: { readonly at: number; readonly labels: ReadonlySet<string> | undefined } | undefined;
 
   constructor(nodes: NodeList, resolve: Resolver) {
     this.#nodes = nodes;
     this.#resolve = resolve;
   }
 
-  /** Returns keys that are equal for addresses of the same host, as far as the agent can tell. */
-  identifyHosts(addresses: readonly string[]): readonly string[] {
+  /** Returns the labels of this machine's addresses, or undefined if a sandbox hides them. */
+  listOwnLabels(): ReadonlySet<string> | undefined {
     if (this.#own === undefined || performance.now() - this.#own.at > CACHE_MS) {
-      const own = Object.values(networkInterfaces()).flatMap((entries = []) => entries.map(({ address }) => address));
-      this.#own = { at: performance.now(), labels: new Set(listAddressLabels(own)) };
+      const own = listInterfaceAddresses()?.map(({ address }) => address);
+      this.#own = { at: performance.now(), labels: own && new Set(listAddressLabels(own)) };
     }
-    const { labels } = this.#own;
-    return listAddressLabels(addresses).map((label) =>
-      labels.has(label) || isLoopbackLabel(label) ? THIS_MACHINE : label,
-    );
+    return this.#own.labels;
   }
 
   /**
-   * Returns the restricted names that resolve to one of the addresses, and separately the names whose lookup failed.
+   * Reports whether two lists have an address of the same host, or returns undefined if the agent cannot tell. All
+   * addresses of the agent's own machine count as one host, because one service may listen on all of them.
+   */
+  isSameHost(first: readonly string[], second: readonly string[]): boolean | undefined {
+    const [left, right] = [listAddressLabels(first), listAddressLabels(second)];
+    if (left.length === 0 || right.length === 0) return false;
+    if (left.some((label) => right.includes(label))) return true;
+    const own = this.listOwnLabels();
+    const isOwn = (label: string): boolean => own?.has(label) === true || isLoopbackLabel(label);
+    return (left.some(isOwn) && right.some(isOwn)) || (own === undefined ? undefined : false);
+  }
+
+  /**
+   * Returns the restricted names that resolve to one of the addresses, and separately the names that could not be
+   * compared with them.
    *
    * @param query The dial, with the port that the agent connects to.
    * @param isAnyPort Whether a restriction on any port counts.
@@ -87,15 +96,15 @@ export class AliasFinder {
     isAnyPort = false,
   ): Promise<FoundAliases> {
     const restricted = this.#listRestrictedNames(policy, query, isAnyPort);
-    const dialled = new Set(restricted.length === 0 ? [] : this.identifyHosts(addresses));
     const aliases: TargetAlias[] = [];
     const unresolved: TargetAlias[] = [];
     let hasIpv6Name = false;
     for (let start = 0; start < restricted.length; start += CONCURRENT_LOOKUPS) {
       const lookups = restricted.slice(start, start + CONCURRENT_LOOKUPS).map(async ({ alias, host }) => {
         const found = signal.aborted ? undefined : await this.#lookUp(host, addresses).catch(() => undefined);
-        if (found === undefined) unresolved.push(alias);
-        else if (this.identifyHosts(found).some((key) => dialled.has(key))) aliases.push(alias);
+        const isSame = found && this.isSameHost(found, addresses);
+        if (isSame === undefined) unresolved.push(alias);
+        else if (isSame) aliases.push(alias);
         return found?.some((address) => address !== host && parseOrdinaryIpv6(address) !== undefined);
       });
       if ((await Promise.all(lookups)).includes(true)) hasIpv6Name = true;
@@ -103,11 +112,10 @@ export class AliasFinder {
     return { aliases, unresolved, hasIpv6Name };
   }
 
-  /** Reports whether a host resolves to one of the addresses. Also returns true if the lookup fails. */
+  /** Reports whether a host resolves to one of the addresses. Also returns true if the agent cannot tell. */
   async mayBeHost(host: string, addresses: readonly string[]): Promise<boolean> {
     const found = await this.#lookUp(host, addresses).catch(() => undefined);
-    const dialled = this.identifyHosts(addresses);
-    return found === undefined || this.identifyHosts(found).some((key) => dialled.includes(key));
+    return found === undefined || this.isSameHost(found, addresses) !== false;
   }
 
   /** Reports whether the policy restricts an IPv6 address or subnet, directly or as the address of a node. */

@@ -1,5 +1,7 @@
 /** Tests the configuration of networks, and address checks with a fake resolver. Nothing here opens a connection. */
 import assert from 'node:assert/strict';
+import { syncBuiltinESMExports } from 'node:module';
+import os from 'node:os';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { STANDBY_CONNECTION } from '@xylem/connection';
@@ -59,6 +61,22 @@ test('a DNS failure for a denied node refuses only the dials that could reach it
 test("a network does not expose the agent's metrics", async () => {
   assert.equal(await check('127-0-0-1', OPS_PORT, resolveDb), 'denied');
   assert.equal(await check('127-0-0-1', 80, resolveDb), 'allowed');
+});
+
+test("a sandbox that hides the machine's addresses refuses only the dials that could reach a restricted host", async (t) => {
+  const hidden = t.mock.method(os, 'networkInterfaces', () => {
+    throw new Error('uv_interface_addresses returned Unknown system error 97');
+  });
+  syncBuiltinESMExports();
+  t.after(() => {
+    hidden.mock.restore();
+    syncBuiltinESMExports();
+  });
+  assert.equal(await check('192-0-2-10', 6_432, resolveDb), 'denied');
+  assert.equal(await check('192-0-2-11', 6_432, resolveDb), 'unreachable');
+  assert.equal(await check('192-0-2-11', 80, resolveDb), 'allowed');
+  assert.equal(await check('127-0-0-1', OPS_PORT, resolveDb), 'denied');
+  assert.equal(await check('192-0-2-11', OPS_PORT, resolveDb), 'unreachable');
 });
 
 test('a standby channel needs the policy but not DNS, like the open connections that wait for it', async () => {

@@ -1,4 +1,5 @@
-import { arch, hostname, networkInterfaces, release, type as systemName } from 'node:os';
+import { arch, hostname, release, type as systemName } from 'node:os';
+import { listInterfaceAddresses } from '@xylem/net';
 import { readTextOrEmpty } from '@xylem/platform';
 import type { tunnel } from '@xylem/wire';
 
@@ -19,13 +20,6 @@ function readDistribution(): string | undefined {
  * interface are included, because they may be routed to this machine.
  */
 export function listMachineAddresses(): string[] {
-  try {
-    return Object.values(networkInterfaces())
-      .flatMap((addresses) => addresses ?? [])
-      .filter(({ address }) => !/^(?:fe80:|127\.|::1$)/.test(address))
-      .map(({ address }) => address);
-  } catch {
-    // A sandbox such as systemd's RestrictAddressFamilies can forbid listing the interfaces.
-    return [];
-  }
+  const all = (listInterfaceAddresses() ?? []).map(({ address }) => address);
+  return all.filter((address) => !/^(?:fe80:|127\.|::1$)/.test(address));
 }

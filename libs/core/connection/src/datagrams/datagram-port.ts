@@ -2,8 +2,7 @@ import { createSocket } from 'node:dgram';
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
-import { networkInterfaces } from 'node:os';
-import { canonicalIp, isWildcardHost } from '@xylem/net';
+import { canonicalIp, isWildcardHost, listInterfaceAddresses } from '@xylem/net';
 import type { DatagramEndpoint } from './datagram-endpoint.ts';
 import { UdpFlowTable } from './flows.ts';
 
@@ -145,11 +144,6 @@ async function bind(socket: Socket, host: string, port: number): Promise<Socket>
 
 /** Returns this machine's addresses, or none if a sandbox forbids listing them. */
 function localAddresses(): readonly string[] {
-  try {
-    return Object.entries(networkInterfaces()).flatMap(([name, entries = []]) =>
-      entries.map(({ address }) => (address.startsWith('fe80:') ? `${address}%${name}` : address)),
-    );
-  } catch {
-    return [];
-  }
+  const all = listInterfaceAddresses() ?? [];
+  return all.map(({ address, name }) => (address.startsWith('fe80:') ? `${address}%${name}` : address));
 }

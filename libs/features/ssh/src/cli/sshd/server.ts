@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { hostname, networkInterfaces } from 'node:os';
+import { hostname } from 'node:os';
 import { promisify } from 'node:util';
 import { errorMessage, foldCase } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
-import { parseAddress } from '@xylem/net';
+import { listInterfaceAddresses, parseAddress } from '@xylem/net';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { promptYesNo, canPrompt } from '@xylem/client/terminal/prompt';
 import type { NodeEntry } from '@xylem/client/host/nodes';
@@ -89,7 +89,7 @@ function isOwnSshServer(address: string): boolean {
   const { host = '', port } = parseAddress(address, SSH_PORT) ?? {};
   if (port !== SSH_PORT) return false;
   if (LOOPBACK.test(host) || foldCase(host) === foldCase(hostname())) return true;
-  return Object.values(networkInterfaces()).some((list) => list?.some((own) => own.address === host));
+  return listInterfaceAddresses()?.some((own) => own.address === host) === true;
 }
 
 /**
