@@ -7,7 +7,7 @@
  * engine if there is one. Otherwise it starts a temporary engine with its own data directory.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { eventually } from '@xylem/testkit/eventually';
@@ -23,6 +23,8 @@ const UPGRADE_LIMIT_MS = 8 * 60_000;
 const PAUSED_LIMIT_MS = 10_000;
 /** Host port that is mapped to the load balancer. */
 const PORT = '17200';
+/** Leaves the deployment and its engine running, for inspection. */
+const KEEP = process.argv.includes('--keep');
 
 interface ProcessResult {
   readonly status: number;
@@ -107,6 +109,7 @@ function installMissing(): void {
     ['docker-compose', 'docker-compose'],
     ['debootstrap', 'debootstrap'],
     ['iptables', 'iptables'],
+    ['ip', 'iproute2'],
   ] as const;
   const missing = packages
     .filter(([tool]) => run('sh', ['-c', `command -v ${tool}`]).status !== 0)
@@ -132,20 +135,10 @@ async function startEngine(): Promise<void> {
   engine.env = { ...engine.env, DOCKER_HOST: socket, PATH: `/usr/bin:/usr/sbin:${engine.env['PATH'] ?? ''}` };
   log('starting a Docker engine');
   runOrThrow('sh', ['tools/testing/delegate-cgroups.sh']);
-  engine.daemon = spawn(
-    'dockerd',
-    [
-      '--data-root',
-      join(home, 'data'),
-      '--exec-root',
-      join(home, 'exec'),
-      '--pidfile',
-      join(home, 'pid'),
-      '-H',
-      socket,
-    ],
-    { stdio: 'ignore', env: engine.env },
-  );
+  // The script cleans up when its stdin closes, so Ctrl-C must not reach it. With --keep, `sleep` holds its stdin open.
+  const script = `${KEEP ? 'sleep infinity | ' : ''}sh tools/testing/temporary-docker.sh "$0"`;
+  const options = { cwd: ROOT, env: engine.env, detached: true };
+  engine.daemon = spawn('sh', ['-c', script, home], { ...options, stdio: ['pipe', 'ignore', 'ignore'] });
   await eventually('the Docker engine', () => run('docker', ['info']).status === 0);
 }
 
@@ -392,14 +385,9 @@ async function main(): Promise<void> {
     process.stdout.write(run('docker-compose', ['logs', '--tail=20']).stdout);
     log(error instanceof Error ? error.message : String(error));
   } finally {
-    // Do not let the Docker engine keep this process alive.
-    engine.daemon?.unref();
-    if (!process.argv.includes('--keep')) {
-      run('docker-compose', ['down', '-v', '--remove-orphans', '-t', '5'], 180_000);
-      engine.daemon?.kill('SIGTERM');
-      const socket = join(engine.home, 'docker.sock');
-      if (existsSync(socket)) rmSync(socket, { force: true });
-    }
+    if (KEEP) engine.daemon?.unref();
+    else run('docker-compose', ['down', '-v', '--remove-orphans', '-t', '5'], 180_000);
+    engine.daemon?.stdin?.end();
   }
   process.exitCode = failed ? 1 : 0;
 }

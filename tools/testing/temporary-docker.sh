@@ -1,0 +1,20 @@
+#!/bin/sh
+# Runs a Docker engine with its files in the directory $1, on the socket in DOCKER_HOST, until stdin closes. Stdin also
+# closes when the caller is killed. The script then undoes the engine's changes to the host's network, which dockerd
+# itself leaves behind: bridges, IP forwarding, and a FORWARD policy that drops other programs' traffic.
+forwarding=$(cat /proc/sys/net/ipv4/ip_forward)
+policy=$(iptables -S FORWARD | sed -n 's/^-P FORWARD //p')
+[ -e /sys/class/net/docker0 ] && had_bridge=yes
+
+dockerd --data-root "$1/data" --exec-root "$1/exec" --pidfile "$1/pid" -H "$DOCKER_HOST" &
+engine=$!
+cat >/dev/null
+
+docker ps --all --quiet | xargs --no-run-if-empty timeout 60 docker rm --force
+timeout 60 docker network prune --force
+timeout 60 docker volume prune --force
+kill "$engine"
+wait "$engine"
+[ -n "$had_bridge" ] || ip link delete docker0
+echo "$forwarding" >/proc/sys/net/ipv4/ip_forward
+iptables -P FORWARD "$policy"
