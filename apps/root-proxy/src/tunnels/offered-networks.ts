@@ -24,7 +24,7 @@ export function parseOfferedNetworks(list: wire.NetworkList | undefined): readon
   return `invalid network ${JSON.stringify(entries[index]?.pattern.slice(0, 128))}: it needs a canonical subnet or DNS suffix, and 1 to ${MAX_PORTS_PER_NODE} port ranges`;
 }
 
-/** Reads a list for display. Entries that this version cannot read are not shown. */
+/** Parses a list of networks, skipping the entries that this version cannot read. */
 export function readNetworkList(list: wire.NetworkList | undefined): readonly NetworkPorts[] {
   return (list?.entries ?? []).flatMap(({ pattern, ports }) => {
     const parsed = parseNetworkPattern(pattern);

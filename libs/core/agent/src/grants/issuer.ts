@@ -253,7 +253,7 @@ function refuseForOwner(denial: Denial, { user }: DialRequester): DialRefusal {
 /**
  * Determines whether a dial is for SSH, and whether the agent can record the session. The agent can record it if a
  * user's own SSH client asks for the host key. A resume request that names no open connection, such as a request for a
- * standby channel, has no session to record.
+ * standby channel, carries no session. It therefore counts as recorded, unless a root proxy dials for the user.
  */
 function describeSsh(
   { open, target, resumed }: OfferedDial,

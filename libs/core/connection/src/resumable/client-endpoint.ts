@@ -19,8 +19,8 @@ export class ResumableClientEndpoint extends ResumableEndpoint implements Detach
     if (recovered !== undefined) buffer.takeAttempt(recovered.attempt);
     super(lane, { detached: (detail) => scheduler.add(this, detail), active: () => scheduler.wake(this) }, buffer);
     this.path = path;
-    // After a handover, the agent counts early data as received, so this endpoint must skip those bytes. It can skip
-    // them only in a resume, after it has read them from its socket, so force another resume.
+    // An agent that has restarted reports the early data as received, so this endpoint must not send it again. Only a
+    // resume can discard those bytes, once they have been read from the local socket, so reset the lane to force one.
     if ((recovered?.receivedBytes ?? 0) > 0)
       lane.reset('tunnel-lost', 'the connection is being resumed on another lane');
   }

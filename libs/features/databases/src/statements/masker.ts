@@ -16,7 +16,7 @@ interface Span {
   /** Matches the span's closing delimiter, and the escapes and nested openings that affect where the span ends. */
   readonly marks: RegExp;
   readonly isSecret: boolean;
-  /** Set at the start of a string that may be code. */
+  /** The kind of code that the string may contain, such as the body of a function, until it has been examined. */
   code: CodeKind | undefined;
   depth: number;
 }
