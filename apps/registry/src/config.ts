@@ -147,13 +147,13 @@ const keys = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      'maximum number of unexpired delegated logins per user, including revoked ones; by default, revoked logins count towards no limit',
+      'maximum number of unexpired delegated logins per user, including revoked ones; if unset, only the fixed limit on valid delegated logins applies',
     ),
   stopAfterRollback: z
     .boolean()
     .optional()
     .describe(
-      'refuse logins and changes after any rollback of the store until you run xylem restore --accept-rollback; by default, they are refused only if the rollback makes etcd reuse revision numbers',
+      'refuse logins and changes after any rollback of the store until you run xylem restore --accept-rollback; by default, logins and changes are refused only if the rollback makes etcd reuse revision numbers',
     ),
   authority: z
     .strictObject({

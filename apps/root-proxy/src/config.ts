@@ -208,7 +208,7 @@ const schema = z.strictObject({
         .max(100_000)
         .optional()
         .describe(
-          'agent TLS handshakes started per second (default 50, or more while CPU time is available); the limit for HTTP clients is twice this value; excess handshakes are queued or rejected',
+          'maximum number of TLS handshakes with agents to start per second (default 50, or more while CPU time is available); the limit for HTTP clients is twice this value; excess handshakes are queued or rejected',
         ),
     })
     .prefault({}),

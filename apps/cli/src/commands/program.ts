@@ -101,7 +101,7 @@ const GROUPS = new Map([
       'api',
     ],
   ],
-  ['Parts of xylem machines, by topic:', ['sites', 'devices', 'agents', 'labels']],
+  ['Machine administration by topic (see also xylem machines):', ['sites', 'devices', 'agents', 'labels']],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
   ['Other:', ['help', 'version', 'licenses']],
 ]);

@@ -37,6 +37,8 @@ export type AccessWebhookSettings = z.output<typeof webhook>;
 export const notificationKeys = z.strictObject({
   intervalMs: durationMs({ min: 100, max: 3_600_000 })
     .optional()
-    .describe('time between checks for problems; all notification delays scale with this value; default: 30 s'),
+    .describe(
+      'time between checks for problems; changing it also changes all notification delays in proportion; default: 30 s',
+    ),
   webUrl,
 });

@@ -47,16 +47,18 @@ const keys = z.strictObject({
   clientAuthMethod: z
     .enum(['client_secret_basic', 'client_secret_post', 'client_secret_jwt'])
     .optional()
-    .describe('how the client secret is sent; default: the first listed method that the provider supports'),
+    .describe(
+      'how the client secret is sent; default: the first of client_secret_basic, client_secret_post and client_secret_jwt that the provider supports',
+    ),
   redirectUrl: redirectUrl
     .optional()
     .describe(
-      'redirect URI that the CLI and the web UI share; default with a client secret or key: https://<root>/signed-in',
+      'redirect URI that the CLI and the web UI share; if a client secret or key is set, the default is https://<root>/signed-in',
     ),
   webClientId: clientId
     .optional()
     .describe(
-      'separate client for the web UI, so that a root proxy cannot obtain CLI logins; the secret, key and redirectUrl then apply only to the web UI client',
+      'ID of a separate OIDC client for the web UI, so that a root proxy cannot obtain CLI logins; the client secret, client key and redirectUrl then apply only to the web UI client',
     ),
   caFile: readableFile().optional().describe('PEM file with additional CA certificates to trust for the provider'),
   userClaim: claimName.default('email').describe('claim that contains the user name, or a path into nested claims'),
@@ -69,7 +71,7 @@ const keys = z.strictObject({
     .max(32)
     .optional()
     .describe(
-      "values of the ID token's amr claim, any of which proves a second factor; default: mfa, or two different kinds of method, such as pwd and otp",
+      "values of the ID token's amr claim, any of which proves a second factor; by default, the claim must contain mfa, or two different kinds of method such as pwd and otp",
     ),
   mfaAcrValues: z
     .array(z.string().min(1).max(256))

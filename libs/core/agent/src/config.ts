@@ -35,7 +35,9 @@ const schema = z.strictObject({
       .string()
       .min(1)
       .optional()
-      .describe('file containing an OIDC ID token that a workload rule accepts; read again for every certificate'),
+      .describe(
+        'file containing an OIDC ID token that a workload rule accepts; reread whenever the agent needs a new certificate',
+      ),
     githubAudience: z
       .string()
       .min(1)
@@ -78,7 +80,7 @@ const schema = z.strictObject({
     .boolean()
     .default(false)
     .describe(
-      'minimize idle traffic on a link that is charged by volume: one tunnel, and as few keepalives as the NAT allows',
+      'minimize idle traffic on a link that is charged by volume: the agent keeps only one tunnel, and sends just enough keepalives to keep the NAT mapping open',
     ),
   nodes: nodesSchema
     .default([])
@@ -92,7 +94,7 @@ const schema = z.strictObject({
   labels: reportedLabelsSchema
     .optional()
     .describe(
-      'self-reported labels of all entries in nodes, such as { os: debian }; for display and search only, never for the policy',
+      'labels that the agent reports for every node under the nodes key, such as { os: debian }; for display and search only, never for the policy',
     ),
   networks: networksSchema.default([]).describe('subnets, DNS suffixes and ports that users may connect to'),
   discover: serviceDiscoverySchema,
@@ -102,7 +104,7 @@ const schema = z.strictObject({
     .string()
     .min(1)
     .optional()
-    .describe('directory of the file site-closed, which xylem site close writes (default: identity.dir)'),
+    .describe('directory in which xylem site close writes its marker file, named site-closed (default: identity.dir)'),
   lock: z
     .strictObject({
       signersFile: z
@@ -120,7 +122,9 @@ const schema = z.strictObject({
         .array(dnsLabelSchema('node name'))
         .min(1)
         .optional()
-        .describe('lock only the hosts of these nodes (default: everything that the agent offers)'),
+        .describe(
+          'apply the lock only to these nodes, and to every other name and address of their hosts (default: everything that the agent offers)',
+        ),
     })
     .optional(),
   upgrade: z

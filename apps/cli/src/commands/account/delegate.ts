@@ -59,7 +59,7 @@ export function addDelegateCommand(program: Command, terminal: Terminal): void {
     .argument('<target...>')
     .option(
       '--role <name>',
-      'limit the delegated login to this database role or Kubernetes group (repeatable; default: all that you have now)',
+      'limit the delegated login to this database role or Kubernetes group (repeatable; default: all of your current roles and groups)',
       append,
     )
     .option(

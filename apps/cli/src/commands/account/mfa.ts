@@ -51,7 +51,10 @@ export function addMfaCommands(program: Command, terminal: Terminal): void {
     });
   addAccountCommand(mfa, 'add', 'set up an authenticator app (TOTP), replacing the current one')
     .option('--password-file <file>', PASSWORD_FILE_HELP)
-    .option('--code-file <file>', "use - to read the new app's first code from standard input")
+    .option(
+      '--code-file <file>',
+      'pass - as the file to read the first code of the new authenticator app from standard input',
+    )
     .action(async (flags: MfaFlags, self: Command) => {
       const { mfaChallenge } = await change(self, 'add-totp', flags);
       if (mfaChallenge === undefined)

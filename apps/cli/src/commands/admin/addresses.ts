@@ -31,7 +31,7 @@ export function addAddressesCommand(program: Command, terminal: Terminal): void 
       printFromRegistry(terminal, self, async (registry) => formatUsage(await fetchAddressUsage(registry), json)),
     );
   withAdminOptions(group.command('add <address>'))
-    .description("announce an address before the server moves there; the default port is the server's")
+    .description("tell machines a new address before the server moves there; the port defaults to the server's port")
     .option(...JSON_OPTION)
     .action((text: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {

@@ -244,7 +244,7 @@ export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
     .option('--all', 'select every agent')
     .option(
       '--from <path>',
-      'the release: a SHA256SUMS file, a release file or their directory',
+      'release to install, given as a SHA256SUMS file, a release file or the directory that contains them',
       '/usr/share/xylem/downloads',
     )
     .option('--to <version>', 'the version to install (default: the newest in --from)')

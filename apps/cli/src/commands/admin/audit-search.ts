@@ -66,7 +66,12 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
     .option('--sessions', 'show one row per session instead of single events')
     .option('--label <key=value>', 'show the sessions on nodes that had this label at the time (repeatable)', append)
     .option('--request <id>', 'show the sessions that this access request allowed')
-    .addOption(new Option('--events', 'with --label or --request, show single events').conflicts('sessions'))
+    .addOption(
+      new Option(
+        '--events',
+        'with --label or --request, show individual events instead of one row per session',
+      ).conflicts('sessions'),
+    )
     .option('--session <id>', 'show the events of this session')
     .option('--since <time>', `show events at or after this time: ${AUDIT_TIME_FORMS}`)
     .option('--until <time>', 'show events before this time')

@@ -166,10 +166,16 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
 export function addDecisionCommands(parent: Command, terminal: Terminal): void {
   withAdminOptions(parent.command('approve [device...]'))
     .description('let waiting devices join; give each ID, or a unique prefix of at least 4 characters')
-    .option('--all', 'approve every new device that is waiting, except re-flashed ones')
+    .option(
+      '--all',
+      'approve every new device that is waiting, except re-flashed devices, whose hardware has joined before',
+    )
     .option('--returning', 'with --all, approve the machines that return after a long absence instead of new devices')
     .option('--yes', 'with --all, do not ask for confirmation')
-    .option('--replace', 'give the device the site that it asked for, and revoke the machine that has that site')
+    .option(
+      '--replace',
+      'if the site that the device asked for is taken, revoke the machine there and give the site to the device',
+    )
     .option(...JSON_OPTION)
     .action(
       async (given: readonly string[], { all = false, replace, returning }: DeviceApprovalFlags, self: Command) => {

@@ -25,7 +25,7 @@ const MAX_SECONDS = 2 ** 31;
 
 export const KEEP_PUBLICATIONS_OPTION = [
   '--keep-publications',
-  "keep the user's published ports, share links and keys, which a reset normally removes; do not use this if a credential was stolen",
+  "keep the user's published ports, share links and keys, which are normally removed when credentials are reset; do not use this if a credential was stolen",
 ] as const;
 
 /** Reads `--keep-publications`. Rejects with a CommandError if the registry would ignore it. */

@@ -141,6 +141,6 @@ export function addReplaceCommands(machines: Command, terminal: Terminal): void 
   add('replace <machine>', "print the join token with which new hardware takes over a machine's name");
   add(
     'rename <machine> <site[/agent]>',
-    'check the policy, copy the labels, and print the join token that gives a machine a new name',
-  ).option('--force', 'continue even if other rules or labels apply to the new name');
+    "print the join token that renames a machine, after checking that the same policy rules apply and copying the site's labels",
+  ).option('--force', 'continue even if the new name changes which policy rules or labels apply to the machine');
 }

@@ -188,7 +188,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     .description('create a join token, or with --uses a fleet token for many devices, and print it to standard output')
     .option(
       '--leaf <name>',
-      'site that the agent joins; with --uses, a template with {hostname} or {id} (default: device-{hostname})',
+      'site that the agent joins; for a fleet token, the name may contain {hostname} or {id}, and defaults to device-{hostname}',
     )
     .option('--role <role>', 'role to join as: agent or proxy', 'agent')
     .option(
@@ -197,7 +197,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     )
     .option(
       '--ttl <lifetime>',
-      'token lifetime, such as 10m or 2h; at most 24h, or with --uses 24h by default and at most 366d',
+      'token lifetime, such as 10m or 2h; a fleet token lasts 24h by default and at most 366d; a single-use token lasts at most 24h',
       DEFAULT_TOKEN_TTL,
     )
     .option('--source <cidr>', 'accept the token only from this IP address or network (repeatable)', append)

@@ -35,15 +35,17 @@ const DEFAULT_WAIT_MS = 120_000;
 const EXAMPLES = `
 Examples:
   xylem up --autostart                        start now, and with every desktop session
-  sudo xylem names install                    once; then: psql -h db.berlin.xylem.internal
+  sudo xylem names install                    set up DNS names once, for psql -h db.berlin.xylem.internal
   xylem forward --save 15432:db.berlin:5432   keep a port forwarded, without sudo
-  xylem status                                show what is running, and whether a login is due`;
+  xylem status                                show what is running, and whether you need to log in again`;
 
 /** Registers `xylem up` and `xylem down`. */
 export function addBackgroundCommands(program: Command, terminal: Terminal): void {
   program
     .command('up')
-    .description('start the background client, which serves names, saved forwards and the proxy for all profiles')
+    .description(
+      'start the background client, which provides DNS names for nodes, saved forwards and the SOCKS and HTTP proxy for all profiles',
+    )
     .option('--autostart', 'also start with every desktop session')
     .option('--no-autostart', 'stop starting automatically with the desktop session')
     .addOption(
@@ -52,7 +54,10 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
       ),
     )
     .addOption(new Option('--on-demand').hideHelp())
-    .option('--wait <duration>', 'how long a connection waits for a login or second factor, up to 10m (default: 2m)')
+    .option(
+      '--wait <duration>',
+      'how long a new connection waits for you to log in or verify a second factor; at most 10m (default: 2m)',
+    )
     .option('--allow-origin <origin>', 'allow web pages from this origin to reach nodes by name (repeatable)', append)
     .option('--id-token-file <file>', "renew a service account's login with the ID token in this file")
     .option('--service-account <name>', 'service account to log in as, if the ID token matches several')
@@ -69,7 +74,7 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
   program
     .command('down')
     .description(
-      'stop the background client and reset its connections except SSH sessions; logins and saved forwards are kept',
+      'stop the background client and close its connections; open SSH sessions continue, and logins and saved forwards are kept',
     )
     .option('--no-autostart', 'also stop starting automatically with the desktop session')
     .option(...JSON_OPTION)

@@ -37,13 +37,13 @@ const MAX_NAMED_USERS = 10;
 const APP_OPTIONS = {
   formPostOrigins: [
     '--form-post-origin <origin|hidden>',
-    "identity provider that may post the app's own login form (repeatable)",
+    "origin of an identity provider that may post forms to the app, for the app's own single sign-on; hidden accepts any website that hides its origin (repeatable)",
   ],
   formPostPaths: ['--form-post-path <path>', 'accept posts from --form-post-origin only at this path (repeatable)'],
   corsOrigins: ['--cors-origin <origin>', 'origin whose pages may call the app as the user (repeatable)'],
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
-  protocol: ['--protocol <http1|http2>', 'HTTP version towards the app'],
+  protocol: ['--protocol <http1|http2>', 'HTTP version of the requests that are sent to the app'],
 } as const;
 
 const EXAMPLES = `
@@ -73,7 +73,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
   };
   const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
   withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
-  add('ls', 'list the apps; xylem ls shows those that you may open', listApps);
+  add('ls', 'list all apps; to see only those that you may open, run xylem ls', listApps);
   add('show <host>', 'check an app, and show its options, users and keys', (registry, self) =>
     showApp(registry, self, 0),
   );

@@ -177,12 +177,16 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
     isDefault: true,
   })
-    .option('--key <name>', 'require a key for the host name, and create and print a key with this name', once)
+    .option(
+      '--key <name>',
+      'create and print an access key with this name; clients then need a key to reach the published host',
+      once,
+    )
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option('--path <prefix>', 'limit the key to this path and those below it')
     .option(
       '--passthrough',
-      "forward the host name's TLS connections without decrypting them; the node has the certificate",
+      "forward the host name's TLS connections without decrypting them; the node must serve its own certificate",
     )
     .option(...JSON_OPTION)
     .action(async (what: string, flags: PublishFlags, self: Command) => {

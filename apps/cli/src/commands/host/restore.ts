@@ -24,7 +24,10 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
     .option('--policy <file>', "restore with this policy instead of the backup's")
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
-    .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
+    .option(
+      '--check',
+      'verify the backup and show which revocations and other removals of access would be replayed, without restoring',
+    )
     .option('--accept-rollback', 'accept a store that was rolled back to a snapshot, instead of restoring a backup')
     .addOption(
       new Option(

@@ -17,7 +17,11 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
       'also listen on this port; when --port changes, the previous port is kept automatically (repeatable)',
       append,
     )
-    .option('--close-port <number>', 'stop serving an earlier port, unless a machine needs it (repeatable)', append)
+    .option(
+      '--close-port <number>',
+      'stop listening on a port that was kept open, unless a machine still needs that port (repeatable)',
+      append,
+    )
     .option('--force', 'with --close-port, close the port even if machines need it')
     .option(
       '--acme <email>',

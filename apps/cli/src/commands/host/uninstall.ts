@@ -79,7 +79,7 @@ export function addUninstallCommand(program: Command, terminal: Terminal, featur
   program
     .command('uninstall')
     .description(
-      "remove this machine's Xylem services, names and SSH setup; keys and data are kept unless you add --purge",
+      "remove this machine's Xylem services, DNS name helper and SSH setup; keys and data are kept unless you add --purge",
     )
     .option('--dir <directory>', 'uninstall only the service in this directory (default: all)')
     .option('--purge', "also delete the services' keys and data and, without --dir, your logins")

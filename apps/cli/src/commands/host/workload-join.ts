@@ -29,7 +29,7 @@ export function withWorkloadJoinOptions(command: Command): Command {
   return command
     .option(
       '--id-token-file <file>',
-      "join with a workload's OIDC ID token, which the agent reads again for every certificate",
+      "join with the workload's OIDC ID token in this file; the agent rereads the file whenever it needs a new certificate",
     )
     .option(...AUDIENCE_OPTION)
     .option('--pin <pin>', 'with an ID token, the CA pin (sha256:...) that xylem workload-rules add prints')

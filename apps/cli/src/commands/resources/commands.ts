@@ -69,7 +69,7 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .option('--owner <name>', 'export only the resources of this owner')
     .option(
       '--partial',
-      'omit the Deployment document, so that the files can be applied to any deployment, and resources that they omit are removed only with --prune (default: XYLEM_EXPORT_PARTIAL)',
+      'omit the Deployment document; the files can then be applied to any deployment, and xylem apply removes resources that are not in the files only with --prune (default: XYLEM_EXPORT_PARTIAL)',
     )
     .addHelpText('after', EXAMPLE)
     .action(async ({ out, owner = '', partial = isExportPartial() }: ExportFlags, self: Command) => {
@@ -88,13 +88,17 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
 
 function withDesiredOptions(command: Command): Command {
   return withAdminOptions(command)
-    .option('--owner <name>', 'who manages these resources, such as a repository (default: "default")')
-    .addOption(
-      new Option('--prune', "remove the owner's resources that are not in the files, as complete: true does").conflicts(
-        'release',
-      ),
+    .option(
+      '--owner <name>',
+      'name of the owner that manages these resources, such as a Git repository (default: "default")',
     )
-    .option('--release', "stop managing the owner's resources that are not in the files, and keep them")
+    .addOption(
+      new Option(
+        '--prune',
+        'remove the owner\'s resources that are not in the files, as "complete: true" in the Deployment document does',
+      ).conflicts('release'),
+    )
+    .option('--release', "keep the owner's resources that are not in the files, but stop managing those resources")
     .option('--take-over', 'take over resources that belong to another owner')
     .option('--other-deployment', 'accept files that name another deployment')
     .option(...JSON_OPTION)

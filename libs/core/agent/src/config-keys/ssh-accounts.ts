@@ -16,7 +16,7 @@ export const sshAccountsSchema = z
       .min(1)
       .default('/etc/ssh/xylem_authority')
       .describe(
-        "TrustedUserCAKeys file of this machine's SSH server; accounts are checked only for the nodes whose CA keys are in this file",
+        "TrustedUserCAKeys file of this machine's SSH server; the agent checks that a login's Unix account exists only if this file has the node's SSH CA key",
       ),
     helperSocket: z
       .string()

@@ -115,7 +115,7 @@ export const METRIC = {
   relayedTunnels: metric(
     'gauge',
     'xylem.tunnels_relayed',
-    'Number of open tunnels relayed through a second root proxy, as reported by the agent and by both root proxies.',
+    'Number of open tunnels relayed through a second root proxy. The agent and both root proxies each count the same tunnel.',
   ),
   tunnelsOpened: metric('counter', 'xylem.tunnels_opened', 'Total tunnels established.'),
   tunnelsClosed: metric('counter', 'xylem.tunnels_closed', 'Total tunnels closed, by reason.', ['reason']),
@@ -172,7 +172,7 @@ export const METRIC = {
   heldBackSeconds: metric(
     'counter',
     'xylem.held_back_seconds',
-    'Total seconds that reads were throttled, summed over connections, by cause: the user or leaf cluster bandwidth limit, or fair scheduling (turn).',
+    'Total seconds that reads were throttled, summed over connections, by cause: user or leaf (the bandwidth limit of a user or site), or turn (fair scheduling between connections).',
     ['by'],
   ),
   relays: metric(
@@ -309,7 +309,7 @@ export const METRIC = {
   clonedIdentities: metric(
     'counter',
     'xylem.identities.cloned',
-    'Alias of xylem_identities_rivals_total. The identity is not locked automatically.',
+    'Alias of xylem_identities_rivals_total: total detections of two machines using the same identity. A detection does not lock the identity.',
   ),
   storeReachable: metric('gauge', 'xylem.store.reachable', 'Whether the store is reachable (1) or not (0).'),
   storeOperations: metric(
@@ -327,7 +327,7 @@ export const METRIC = {
   watchRestarts: metric(
     'counter',
     'xylem.watch.restarts',
-    'Total restarts of the membership watch on the store, by cause: lost (watch resumed) or relisted (all keys reloaded).',
+    'Total restarts of the membership watch on the store, by cause: lost (the watch was interrupted and resumed) or relisted (all keys had to be reloaded).',
     ['cause'],
   ),
   storeWritable: metric('gauge', 'xylem.store.writable', 'Whether the store accepts writes (1) or rejects them (0).'),
@@ -339,7 +339,7 @@ export const METRIC = {
   changeUnconfirmed: metric(
     'gauge',
     'xylem.change.unconfirmed',
-    'Set to 1 for each root proxy that has not confirmed the latest change of access.',
+    'Set to 1 for each root proxy that has not confirmed that it enforces the latest access change, such as a revocation.',
     ['proxy'],
   ),
   rootProxyMissing: metric(
@@ -450,7 +450,10 @@ export const EVENT = {
   serviceReady: 'service.ready',
   /** A leaf agent reloaded its configuration or discovered a change, and now offers the listed nodes. */
   nodesOffered: 'nodes.offered',
-  /** The owner of a site has opened, closed, locked or unlocked it, or a timed opening has ended. */
+  /**
+   * The owner of a site has opened, closed, locked or unlocked it, or the time given to `xylem site open --for` has run
+   * out.
+   */
   siteChanged: 'site.changed',
   /** A leaf agent cannot use its site's open/closed state, lock or site log; `detail` gives the cause. */
   siteProblem: 'site.problem',
@@ -460,8 +463,8 @@ export const EVENT = {
    */
   handoverParked: 'handover.parked',
   /**
-   * A leaf agent took over connections that its previous process parked `parkedMs` ago. `connections` counts the
-   * restored connections, and `reset` counts the rest.
+   * A leaf agent took over the connections that its previous process handed over `parkedMs` ago. `connections` counts
+   * the restored connections, and `reset` counts the rest.
    */
   handoverCollected: 'handover.collected',
   /** After an upgrade, the old process is exiting because its last session has ended. */
@@ -476,7 +479,7 @@ export const EVENT = {
   serviceDiscoveryFailed: 'service_discovery.failed',
   /** A leaf agent resumed watching the Kubernetes API server or Docker engine in `source`. */
   serviceDiscoveryRecovered: 'service_discovery.recovered',
-  /** A Kubernetes Service or Docker container has opted in but is not offered; `detail` gives the reason. */
+  /** A Kubernetes Service or Docker container is marked for Xylem but is not offered as a node; `detail` says why. */
   serviceDiscoverySkipped: 'service_discovery.skipped',
   /** A leaf agent rejected an invalid configuration on reload and kept its previous node list. */
   configurationRefused: 'configuration.refused',
@@ -498,7 +501,9 @@ export const EVENT = {
   identityJoinFailed: 'identity.join_failed',
   /** The service presented a fleet token, or returned after a long absence, and is waiting for an administrator's approval. */
   identityApprovalPending: 'identity.approval_pending',
-  /** The agent's identity was obtained on other hardware, so the agent joins again as a new device. */
+  /**
+   * The agent's identity was issued to other hardware, as with a cloned disk, so the agent joins again as a new device.
+   */
   identityCloned: 'identity.cloned',
   /** The agent joined with a fleet token but could not delete the token file. */
   identityTokenKept: 'identity.token_kept',
@@ -634,7 +639,10 @@ export const EVENT = {
    * are retried.
    */
   databaseFailed: 'database.failed',
-  /** The relay of an SSH connection or a recorded `kubectl exec` refused a request, or closed a channel or connection. */
+  /**
+   * While relaying an SSH connection or a recorded `kubectl exec`, an agent or root proxy refused a request, or closed
+   * a channel or connection.
+   */
   relayRefused: 'relay.refused',
   /** An SSH session recording could not be written or maintained. */
   recordingFailed: 'recording.failed',
@@ -653,8 +661,9 @@ export const EVENT = {
   /** An incoming connection failed or was rejected during its handshake. */
   handshakeFailed: 'handshake.failed',
   /**
-   * An `X-Forwarded-For` header was ignored, because `http.balancers` does not include the sender or the Google
-   * frontend that the header lists. Logged once a minute.
+   * An `X-Forwarded-For` header was ignored, because `http.balancers` does not include the sender. Also logged if
+   * `http.balancers` lacks the frontend address that a Google Cloud load balancer adds to the header. Logged once a
+   * minute.
    */
   forwardedForIgnored: 'request.forwarded_for_ignored',
   /** A request was rejected as invalid, unauthenticated or unauthorized. */
@@ -664,7 +673,10 @@ export const EVENT = {
   enrolmentRefused: 'enrolment.refused',
   /** The registry detected two machines using the same identity. */
   identityRivals: 'identity.rivals',
-  /** An alias of `identity.rivals`, logged with `locked: false` because the identity is not locked. */
+  /**
+   * Logged together with `identity.rivals`, as an alias. Despite the name, the identity is not locked, and `locked` is
+   * always false.
+   */
   identityLocked: 'identity.locked',
   /** The wall clock jumped by `forwardMs`, for example after system sleep. The service renews whatever has expired. */
   clockStepped: 'clock.stepped',
@@ -687,7 +699,10 @@ export const EVENT = {
   pageCertificateHintFailed: 'page_certificate.hint_failed',
   /** The registry stored the initial policy from `policy.file`. */
   policySet: 'policy.set',
-  /** A large `xylem apply` skipped a change, cannot be continued yet, or was abandoned; `detail` says which. */
+  /**
+   * While carrying out a large `xylem apply` in batches, the registry skipped a change, could not continue for now, or
+   * abandoned the apply; `detail` says which.
+   */
   applyProblem: 'apply.problem',
   /** The registry could not store the initial policy yet and will retry. */
   policyDelayed: 'policy.delayed',

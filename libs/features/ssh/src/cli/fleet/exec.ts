@@ -137,7 +137,7 @@ export function addExecCommand(program: Command, terminal: Terminal): void {
     .usage('[options] -- <command...>')
     .option('--leaf <name>', 'select the nodes of this site')
     .option('--all', 'select every node that you can connect to')
-    .option('--login <name>', 'account to log in as (default: your first SSH login on each node)')
+    .option('--login <name>', 'account to log in as (default: on each node, the first account that you may use)')
     .option('--port <number>', 'SSH port; nodes without it are skipped', '22')
     .option('--parallel <number>', `number of nodes to run on at the same time; at most ${MAX_PARALLEL}`, '10')
     .option('--timeout <duration>', 'time limit for each node, including the time to connect', '5m')
