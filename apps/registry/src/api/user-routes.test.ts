@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createCsr, generatePrivateKey, signRequest, userKey } from '@xylem/pki';
+import { createCsr, generatePrivateKey, signRequest, userKey, verifySshCertificate } from '@xylem/pki';
 import { ACCOUNT_PATH, DELEGATIONS_PATH, LOGIN_PATH, MFA_PATH, PASSKEYS_PATH } from '@xylem/api';
 import { AdminService, UserService, admin } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
@@ -36,6 +36,7 @@ async function openBench(t) {
   const bench = await openUserBench(t, await embedded(t));
   await bench.setPolicy(`rules:
   - { name: web, allow: [everyone], sites: [berlin], nodes: [web], logins: [deploy, root] }
+  - { name: git, allow: [everyone], sites: [berlin], nodes: ['web:2222'], logins: [git] }
   - { name: vault, allow: [everyone], sites: [berlin], nodes: [vault], mfa: 5m }`);
   for (const user of ['alice', 'bob']) await bench.putUser(user);
   const [alice, bob] = [await bench.logIn('alice'), await bench.logIn('bob')];
@@ -52,16 +53,40 @@ async function openBench(t) {
   return { ...bench, alice, bob, delegate, sign };
 }
 
+test('the SSH methods and their adapters grant the same accounts, and deny the same requests', async (t) => {
+  const { callAs, send, sign, alice } = await openBench(t);
+  const target = 'web.berlin:22';
+  const post = (path: string, text: string) => send(path, sign(path, text));
+  const { logins, authorities, portAuthorities } = await callAs(alice, UserService.getSshAccess, { target });
+  assert.deepEqual(logins, ['deploy', 'root']);
+  const targets = [target, 'db.berlin:22'];
+  assert.deepEqual((await post('/v1/ssh/logins', JSON.stringify({ targets }))).logins, ['deploy', '']);
+
+  const adapted = await post('/v1/ssh', target);
+  assert.partialDeepStrictEqual(adapted, { logins, authorities, portAuthorities });
+  const issued = await callAs(alice, UserService.createSshCertificate, { target });
+  assert.deepEqual(issued.logins, logins);
+  for (const { certificate } of [adapted, issued])
+    assert.equal(verifySshCertificate(certificate, authorities.join('\n'), Date.now())?.user, 'alice');
+
+  const denial = 'the policy does not allow the login name dba';
+  assert.partialDeepStrictEqual(await post('/v1/ssh', `dba@${target}`), { status: 200, certificate: '', denial });
+  await assert.rejects(callAs(alice, UserService.createSshCertificate, { target, login: 'dba' }), new RegExp(denial));
+  await assert.rejects(callAs(alice, UserService.createSshCertificate, { target: 'web.berlin' }), /port/);
+  const login = 'x'.repeat(257);
+  await assert.rejects(callAs(alice, UserService.createSshCertificate, { target, login }), /check login/);
+});
+
+test("an account that is granted on one of a node's SSH servers gets a certificate from that port's CA", async (t) => {
+  const { callAs, alice } = await openBench(t);
+  const request = { target: 'web.berlin:2222' };
+  const { portAuthorities } = await callAs(alice, UserService.getSshAccess, request);
+  const { portCertificate } = await callAs(alice, UserService.createSshCertificate, request);
+  assert.equal(verifySshCertificate(portCertificate, portAuthorities.join('\n'), Date.now())?.user, 'alice');
+});
+
 test("the methods and their adapter manage the same delegated logins, and only the caller's", async (t) => {
   const { callAs, send, sign, delegate, alice, bob } = await openBench(t);
-  const { logins, authorities, portAuthorities } = await callAs(alice, UserService.getSshAccess, {
-    target: 'web.berlin:22',
-  });
-  assert.deepEqual(logins, ['deploy', 'root']);
-  assert.partialDeepStrictEqual(await send('/v1/ssh', sign('/v1/ssh', 'web.berlin:22')), {
-    authorities,
-    portAuthorities,
-  });
   await assert.rejects(delegate(alice, 'web.berlin', { durationMs: 0n }), /check durationMs/);
   await assert.rejects(delegate(alice, 'web.berlin', {}, ['dba']), /no rule lets you delegate dba/);
   const { delegation } = await delegate(alice, 'web.berlin', {}, ['deploy']);

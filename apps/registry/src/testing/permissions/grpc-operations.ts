@@ -135,6 +135,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   AddSshKey: { fields: () => ({ key: 'none' }), allowedAs: ABSENT },
   RemoveSshKey: { fields: () => ({ fingerprint: 'none' }), allowedAs: ABSENT },
   GetSshAccess: { fields: () => ({ target: 'web.berlin:22' }) },
+  CreateSshCertificate: { fields: () => ({ target: 'web.berlin:22' }) },
   AddTotp: [{ fields: ownToken }, { variant: "with admin's access token" }],
   RemoveTotp: { fields: ownToken, allowedAs: ABSENT },
   RenewRecoveryCodes: { fields: ownToken, allowedAs: ABSENT },

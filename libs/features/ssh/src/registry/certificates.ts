@@ -39,7 +39,7 @@ interface SshCertificateIssueResult {
   readonly certificate: string;
   readonly logins: readonly string[];
   readonly notAfterMs: number;
-  /** The node's CA public keys, as returned by `SshCertificateIssuer.authorities`. */
+  /** The node's CA public keys, as returned by `SshCertificateIssuer.listAuthorities`. */
   readonly authorities: readonly string[];
   /** The reason for a denial, or an empty string if a certificate was issued. */
   readonly denial: string;
@@ -72,16 +72,21 @@ export class SshCertificateIssuer {
     this.#deps = { keyring: caService.keyring, policy: access.activePolicy, users: access.directory, audit };
   }
 
-  /** Returns the lines for the `TrustedUserCAKeys` file of the node, or of one port. There are two during a CA rotation. */
-  authorities(node: string, leaf: string, port?: number): readonly string[] {
-    return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, `${node}.${leaf}`, port).line);
+  /**
+   * Returns the lines for the `TrustedUserCAKeys` files of the node and of the port. Each list has two lines during a CA
+   * rotation.
+   */
+  listAuthorities({ node, leaf, port }: Target): { authorities: string[]; portAuthorities: string[] } {
+    const list = (onlyPort?: number): string[] =>
+      this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, `${node}.${leaf}`, onlyPort).line);
+    return { authorities: list(), portAuthorities: list(port) };
   }
 
   answer(request: SshCertificateIssueRequest): SshCertificateIssueResult {
     const { user, leaf, node, port, key, login, isForRootProxy = false, agent, delegation } = request;
     const { policy, audit, keyring } = this.#deps;
     const question = { user, leaf, node, port };
-    const keys = { authorities: this.authorities(node, leaf), portAuthorities: this.authorities(node, leaf, port) };
+    const keys = this.listAuthorities(question);
     const logins = delegation ? this.#listDelegatedLogins(question, delegation, login) : policy.loginsFor(question);
     if (typeof logins === 'string')
       return {

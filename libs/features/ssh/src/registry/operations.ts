@@ -11,10 +11,18 @@ import {
   sshSignRequestSchema,
 } from '@xylem/api';
 import { isName, isTargetHost, parseTarget } from '@xylem/base';
+import type { Delegation, Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
-import { authenticateAgent, authenticateSignature, requireLogin, verifySignature } from '@xylem/operations/proofs';
+import {
+  authenticateAgent,
+  authenticateConnection,
+  authenticateSignature,
+  requireLogin,
+  verifySignature,
+} from '@xylem/operations/proofs';
+import type { SignedLogin } from '@xylem/operations/proofs';
 import { parseBody, parsePublicKey, parseRequestJson, readTarget, signedBody } from '@xylem/operations/request-body';
 import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
 import { UserService } from '@xylem/wire/admin';
@@ -27,7 +35,14 @@ import type { SshServices } from './services.ts';
 
 /** Matches the `login@` part of `login@node.leaf:port`. */
 const LOGIN_PREFIX = /^(.{1,256})@/;
-const sshTargetField = z.string().refine((text) => parseSshTarget(text).ok);
+const sshTargetField = z.string().refine((text) => parseTarget(splitLogin(text).target, 'required').ok);
+/** Limits `login` as `LOGIN_PREFIX` does, because a denied login name is written to the audit log. */
+const certificateRequest = z.object({ target: z.string(), login: z.string().regex(/^.{0,256}$/) });
+
+/** The permission of the methods for users, and of their adapters. */
+const OWN_SSH = { caller: 'user', viaRootProxy: 'never' } as const;
+const GET_ACCESS = { route: 'GET /v1/me/ssh-access/{target}', ...OWN_SSH } as const;
+const CREATE_CERTIFICATE = { route: 'POST /v1/me/ssh-certificates', ...OWN_SSH } as const;
 
 /** SSH certificates, logins at the gateway, and the state of Unix accounts. */
 export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
@@ -48,41 +63,52 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
     handle: logInBySsh,
   }),
   operation(UserService.getSshAccess, {
-    route: 'GET /v1/me/ssh-access/{target}',
-    caller: 'user',
-    viaRootProxy: 'never',
+    ...GET_ACCESS,
     needsBuiltInCa: true,
-    handle: ({ target }, context) => {
-      const ssh = new SshCertificateIssuer(context);
-      const { node, leaf, port } = readTarget(parseTarget(target, 'required'));
+    handle: ({ target }, context) => ({
+      logins: [...listLogins(target, context.callerName, context)],
+      ...listAuthorities(target, context),
+    }),
+  }),
+  operation(UserService.createSshCertificate, {
+    ...CREATE_CERTIFICATE,
+    needsBuiltInCa: true,
+    creates: true,
+    handle: (request, context) => {
+      const { target, login } = parseBody(certificateRequest, request);
+      const { certificate, logins, notAfterMs, portBound, denial } = issueForUser(
+        { target, login: login === '' ? undefined : login },
+        authenticateConnection(context),
+        context,
+      );
+      if (certificate === '') throw new RegistryRequestError('denied', denial);
       return {
-        logins: [...context.access.activePolicy.loginsFor({ node, leaf, port, user: context.callerName })],
-        authorities: [...ssh.authorities(node, leaf)],
-        portAuthorities: [...ssh.authorities(node, leaf, port)],
+        certificate,
+        logins: [...logins],
+        notAfterMs: BigInt(notAfterMs),
+        portCertificate: portBound?.certificate,
       };
     },
   }),
+  // This adapter also serves delegated logins and agents, which cannot call the methods.
   enrolmentOperation(
     { path: SSH_PATH, body: signedBody(sshTargetField) },
     {
+      ...OWN_SSH,
       caller: 'user-or-agent',
-      viaRootProxy: 'never',
+      twins: [GET_ACCESS.route, CREATE_CERTIFICATE.route],
       proof: (body, context) => {
         const presented = verifySignature(body, context);
         const { identity } = presented;
-        const isOwnSite = identity.kind === 'agent' && identity.leaf === readTarget(parseSshTarget(body.request)).leaf;
-        return isOwnSite ? { ...presented, user: undefined, delegation: undefined } : requireLogin(presented, context);
+        const isOwnSite =
+          identity.kind === 'agent' && identity.leaf === readSshTarget(splitLogin(body.request).target).leaf;
+        return isOwnSite ? { ...presented, user: undefined } : requireLogin(presented, context);
       },
-      handle: ({ request }, context, { user, delegation, publicKey: key }) => {
-        const ssh = new SshCertificateIssuer(context);
-        const { node, leaf, port } = readTarget(parseSshTarget(request));
-        const login = LOGIN_PREFIX.exec(request)?.[1];
-        if (user !== undefined) return ssh.answer({ user, leaf, node, port, key, login, delegation });
+      handle: ({ request }, context, caller) => {
+        const wanted = splitLogin(request);
+        if (caller.user !== undefined) return issueForUser(wanted, caller, context);
         // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
-        const keys = {
-          authorities: ssh.authorities(node, leaf),
-          portAuthorities: ssh.authorities(node, leaf, port),
-        };
+        const keys = listAuthorities(wanted.target, context);
         return { ...keys, certificate: '', logins: [], notAfterMs: 0, denial: 'only users can log in to SSH servers' };
       },
     },
@@ -91,12 +117,12 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
   enrolmentOperation(
     { path: SSH_LOGINS_PATH, body: signedBody(z.string().max(6_000)) },
     {
-      caller: 'user',
-      viaRootProxy: 'never',
+      ...OWN_SSH,
+      twins: [GET_ACCESS.route],
       proof: authenticateSignature,
-      handle: ({ request }, { access }, { user }) => ({
+      handle: ({ request }, context, { user }) => ({
         logins: parseBody(sshLoginsRequestSchema, parseRequestJson(request)).targets.map(
-          (text) => access.activePolicy.loginsFor({ ...readTarget(parseTarget(text, 'required')), user })[0] ?? '',
+          (target) => listLogins(target, user, context)[0] ?? '',
         ),
       }),
     },
@@ -111,7 +137,7 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
       handle: (body, context, { user }) => {
         const { caService, domain } = context;
         const request = parseBody(sshSignRequestSchema, parseRequestJson(body.request));
-        const target = readTarget(parseTarget(request.target, 'required'));
+        const target = readSshTarget(request.target);
         const dial = { ...target, nonce: Buffer.from(request.nonce, 'base64') };
         const hostKey = verifyHostKey(
           Buffer.from(request.attestation, 'base64'),
@@ -142,7 +168,7 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
       handle: (body, context, { leaf, agent }) => {
         const ssh = new SshCertificateIssuer(context);
         const { ticket, login, ...request } = parseBody(sshRecordedRequestSchema, parseRequestJson(body.request));
-        const target = readTarget(parseTarget(request.target, 'required'));
+        const target = readSshTarget(request.target);
         const user = target.leaf === leaf ? ssh.verifyTicket(target, ticket) : undefined;
         if (user === undefined)
           throw new RegistryRequestError(
@@ -177,6 +203,23 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
     },
   ),
 ];
+
+function listLogins(target: string, user: string, { access }: SshServices): readonly string[] {
+  return access.activePolicy.loginsFor({ ...readSshTarget(target), user });
+}
+
+function listAuthorities(target: string, services: SshServices) {
+  return new SshCertificateIssuer(services).listAuthorities(readSshTarget(target));
+}
+
+/** Issues a certificate for the key of the caller's login. */
+function issueForUser(
+  { target, login }: ReturnType<typeof splitLogin>,
+  { user, publicKey: key, delegation }: SignedLogin & { readonly delegation?: Delegation | undefined },
+  services: SshServices,
+) {
+  return new SshCertificateIssuer(services).answer({ ...readSshTarget(target), user, key, login, delegation });
+}
 
 /** Issues the certificate with which a root proxy logs in for the holder of an access token. */
 async function issueForRootProxy(
@@ -215,8 +258,12 @@ async function logInBySsh(
   }
 }
 
-function parseSshTarget(text: string): ReturnType<typeof parseTarget> {
-  return parseTarget(text.replace(LOGIN_PREFIX, ''), 'required');
+function splitLogin(text: string): { readonly target: string; readonly login: string | undefined } {
+  return { target: text.replace(LOGIN_PREFIX, ''), login: LOGIN_PREFIX.exec(text)?.[1] };
+}
+
+function readSshTarget(text: string): Target {
+  return readTarget(parseTarget(text, 'required'));
 }
 
 function readKey(base64: string): KeyObject {

@@ -150,6 +150,31 @@ export interface GetSshAccessResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface CreateSshCertificateRequest {
+  /** Such as `web.berlin:22`. */
+  target: string;
+  /** If set, the request is denied unless the policy grants this account. */
+  login: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CreateSshCertificateResponse {
+  /**
+   * A line in OpenSSH's format. If SSH sessions on the node must pass through its agent, for example to be recorded, only
+   * that agent accepts the certificate.
+   */
+  certificate: string;
+  /** The accounts that the policy grants. The first is the default. */
+  logins: string[];
+  notAfterMs: bigint;
+  /**
+   * Present if the policy grants some accounts on this port, but not on the node's other SSH servers. Those accounts need
+   * this certificate instead, which is from the CA of the port.
+   */
+  portCertificate?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface AddTotpRequest {
   /** The access token of the caller's login, by which the registry finds out when that login last verified a second factor. */
   accessToken: string;
@@ -2132,6 +2157,201 @@ export const GetSshAccessResponse: MessageFns<GetSshAccessResponse> = {
     message.logins = object.logins?.map((e) => e) || [];
     message.authorities = object.authorities?.map((e) => e) || [];
     message.portAuthorities = object.portAuthorities?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseCreateSshCertificateRequest(): CreateSshCertificateRequest {
+  return { target: "", login: "", _unknownFields: {} };
+}
+
+export const CreateSshCertificateRequest: MessageFns<CreateSshCertificateRequest> = {
+  encode(message: CreateSshCertificateRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.target !== "") {
+      writer.uint32(10).string(message.target);
+    }
+    if (message.login !== "") {
+      writer.uint32(18).string(message.login);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateSshCertificateRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateSshCertificateRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.target = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.login = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateSshCertificateRequest>, I>>(base?: I): CreateSshCertificateRequest {
+    return CreateSshCertificateRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateSshCertificateRequest>, I>>(object: I): CreateSshCertificateRequest {
+    const message = createBaseCreateSshCertificateRequest();
+    message.target = object.target ?? "";
+    message.login = object.login ?? "";
+    return message;
+  },
+};
+
+function createBaseCreateSshCertificateResponse(): CreateSshCertificateResponse {
+  return { certificate: "", logins: [], notAfterMs: 0n, portCertificate: undefined, _unknownFields: {} };
+}
+
+export const CreateSshCertificateResponse: MessageFns<CreateSshCertificateResponse> = {
+  encode(message: CreateSshCertificateResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.certificate !== "") {
+      writer.uint32(10).string(message.certificate);
+    }
+    for (const v of message.logins) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.notAfterMs !== 0n) {
+      if (BigInt.asIntN(64, message.notAfterMs) !== message.notAfterMs) {
+        throw new globalThis.Error("value provided for field message.notAfterMs of type int64 too large");
+      }
+      writer.uint32(24).int64(message.notAfterMs);
+    }
+    if (message.portCertificate !== undefined) {
+      writer.uint32(34).string(message.portCertificate);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateSshCertificateResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateSshCertificateResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.logins.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.notAfterMs = reader.int64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.portCertificate = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateSshCertificateResponse>, I>>(base?: I): CreateSshCertificateResponse {
+    return CreateSshCertificateResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateSshCertificateResponse>, I>>(object: I): CreateSshCertificateResponse {
+    const message = createBaseCreateSshCertificateResponse();
+    message.certificate = object.certificate ?? "";
+    message.logins = object.logins?.map((e) => e) || [];
+    message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
+      ? BigInt(object.notAfterMs)
+      : 0n;
+    message.portCertificate = object.portCertificate ?? undefined;
     return message;
   },
 };
@@ -6463,6 +6683,18 @@ export const UserServiceService = {
       Buffer.from(GetSshAccessResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetSshAccessResponse => GetSshAccessResponse.decode(value),
   },
+  /** Issues an OpenSSH certificate for the key of the caller's login, valid on one node for at most five minutes. */
+  createSshCertificate: {
+    path: "/xylem.admin.v1.UserService/CreateSshCertificate" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CreateSshCertificateRequest): Buffer =>
+      Buffer.from(CreateSshCertificateRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CreateSshCertificateRequest => CreateSshCertificateRequest.decode(value),
+    responseSerialize: (value: CreateSshCertificateResponse): Buffer =>
+      Buffer.from(CreateSshCertificateResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CreateSshCertificateResponse => CreateSshCertificateResponse.decode(value),
+  },
   /** Starts setting up an authenticator app. To finish, send the `ticket` and a `code` from the app to `POST /v1/mfa`. */
   addTotp: {
     path: "/xylem.admin.v1.UserService/AddTotp" as const,
@@ -6701,6 +6933,8 @@ export interface UserServiceServer extends UntypedServiceImplementation {
   getRecordingTrust: handleUnaryCall<GetRecordingTrustRequest, GetRecordingTrustResponse>;
   /** Returns the caller's accounts on an SSH server, and the CA keys that the server must trust. */
   getSshAccess: handleUnaryCall<GetSshAccessRequest, GetSshAccessResponse>;
+  /** Issues an OpenSSH certificate for the key of the caller's login, valid on one node for at most five minutes. */
+  createSshCertificate: handleUnaryCall<CreateSshCertificateRequest, CreateSshCertificateResponse>;
   /** Starts setting up an authenticator app. To finish, send the `ticket` and a `code` from the app to `POST /v1/mfa`. */
   addTotp: handleUnaryCall<AddTotpRequest, AddTotpResponse>;
   /** Removes the caller's authenticator app. */
