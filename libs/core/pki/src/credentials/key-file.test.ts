@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { KeyFileError, assertPrivateDirectory, createKeyFile, makePrivateDirectory, writeKeyFile } from './key-file.ts';
+import { KeyFileError, createKeyFile, makePrivateDirectory, writeKeyFile } from './key-file.ts';
 import { withCrashingDisk } from '../testing/crashing-disk.ts';
 
 const STRANGER = 12_345;
@@ -64,12 +64,11 @@ describe('key files', () => {
     assert.deepEqual(readdirSync(directory), ['next.pem']);
   });
 
-  it('are not allowed in a directory that other users can access', () => {
+  it('get a directory that other users can no longer access', () => {
     const directory = nextDirectory();
     chmodSync(directory, 0o750);
-    assert.throws(() => assertPrivateDirectory(directory), /accessible to other users \(mode 0750\)\. Run: chmod 700/);
     makePrivateDirectory(directory);
-    assertPrivateDirectory(directory);
+    assert.equal(statSync(directory).mode & 0o777, 0o700);
   });
 
   const isRoot = process.getuid?.() === 0;
@@ -77,7 +76,6 @@ describe('key files', () => {
     const directory = nextDirectory();
     chownSync(directory, STRANGER, STRANGER);
     const expected = /belongs to another user \(uid 12345\)\. Run this as that user, or: chown 0 /;
-    assert.throws(() => assertPrivateDirectory(directory), expected);
     assert.throws(() => makePrivateDirectory(directory), expected);
   });
 });

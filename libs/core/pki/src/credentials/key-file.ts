@@ -73,7 +73,7 @@ function readSecretText(path: string, what: string, maxBytes?: number): string {
   // A pipe or terminal stores nothing that others could read later.
   if (!stats.isFile()) return text;
   if (USES_ACLS) {
-    assertPrivateAcl(expandHome(path), `${what} is`, stats);
+    assertPrivateAcl(expandHome(path), what, stats);
     return text;
   }
   if ((mode & GROUP_OR_WORLD_WRITE) === 0 && isMountedSecret(expandHome(path))) return text;
@@ -87,7 +87,7 @@ function readSecretText(path: string, what: string, maxBytes?: number): string {
 }
 
 /** Throws a KeyFileError if the access control list admits other users, or if it cannot be read. */
-function assertPrivateAcl(path: string, subject: string, { ino, ctimeMs }: Stats): void {
+function assertPrivateAcl(path: string, what: string, { ino, ctimeMs }: Stats): void {
   // The cache key includes ctime, which changes whenever the access control list does.
   const version = `${ino} ${ctimeMs} ${path}`;
   if (checkedFiles.has(version)) return;
@@ -101,20 +101,10 @@ function assertPrivateAcl(path: string, subject: string, { ino, ctimeMs }: Stats
   }
   if (others.length > 0) {
     const remedy = formatRestrictAclCommand(path);
-    throw new KeyFileError(path, `${subject} accessible to other users (${others.join(', ')}). Run: ${remedy}`);
+    throw new KeyFileError(path, `${what} is accessible to other users (${others.join(', ')}). Run: ${remedy}`);
   }
   if (checkedFiles.size >= MAX_CHECKED_FILES) checkedFiles.clear();
   checkedFiles.add(version);
-}
-
-/** Throws a KeyFileError if users other than the current user and root can access the directory. */
-export function assertPrivateDirectory(path: string): void {
-  if (USES_ACLS) return assertPrivateAcl(path, 'is', statSync(path));
-  const { mode, uid } = statSync(path);
-  assertOwner(path, uid);
-  if ((mode & GROUP_OR_WORLD) === 0) return;
-  const octal = (mode & 0o777).toString(8).padStart(4, '0');
-  throw new KeyFileError(path, `is accessible to other users (mode ${octal}). Run: chmod 700 ${path}`);
 }
 
 /** Creates a directory with mode 0700, or restricts an existing one. Throws a KeyFileError if another user owns it. */
