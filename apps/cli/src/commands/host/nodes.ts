@@ -3,9 +3,9 @@ import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import {
+  addAgentCommand,
   agentConfigFile,
   assertConfigEditable,
-  AGENT_DIR_OPTION,
   findAgentDirectory,
   readAgentConfig,
 } from '@xylem/client/host/installations';
@@ -22,7 +22,7 @@ import type { NodeListText } from '@xylem/client/host/node-list-file';
 import { readNodes } from '@xylem/client/host/nodes';
 import type { NodeEntry } from '@xylem/client/host/nodes';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup } from '@xylem/client/options/common';
@@ -108,12 +108,7 @@ Examples:
 export function addNodesCommand(program: Command, terminal: Terminal, hooks: readonly HostHooks[]): void {
   const group = addCommandGroup(program, 'nodes', "list and change the nodes of this machine's agent");
   group.addHelpText('after', NODES_EXAMPLES);
-  const command = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option(...AGENT_DIR_OPTION)
-      .option(...JSON_OPTION);
+  const command = (usage: string, description: string): Command => addAgentCommand(group, usage, description);
   command('ls', "list the agent's nodes with their ports and addresses").action(({ dir, json }: NodesFlags) =>
     printNodes(findAgentDirectory(dir), json, terminal),
   );

@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
-import { AGENT_DIR_OPTION } from '@xylem/client/host/installations';
+import { addAgentCommand } from '@xylem/client/host/installations';
 import { addCommandGroup } from '@xylem/client/options/common';
-import { JSON_OPTION } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { printLog, printSessions } from './activity.ts';
 import type { LogFlags } from './activity.ts';
@@ -24,12 +23,7 @@ Examples:
 export function addSiteCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'site', "close, open or lock this machine's agent, and see who connects");
   group.addHelpText('after', EXAMPLES);
-  const command = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option(...AGENT_DIR_OPTION)
-      .option(...JSON_OPTION);
+  const command = (usage: string, description: string): Command => addAgentCommand(group, usage, description);
   command('status', 'show what is closed or locked').action((flags: SiteFlags) =>
     printState(flags, terminal, { isChange: false }),
   );

@@ -2,16 +2,13 @@
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
+import type { Command } from 'commander';
 import { SYSTEM_STATE, stateDirectory } from '../profiles/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
+import { JSON_OPTION } from '../terminal/json.ts';
 import { findContainerService, findServiceInput } from './container.ts';
 
 const AGENT_CONFIG_FILE = 'leaf-agent.yaml';
-export const AGENT_DIR_OPTION = [
-  '--dir <directory>',
-  "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)",
-] as const;
-
 const CONFIG_FILES = [AGENT_CONFIG_FILE, 'root-proxy.yaml', 'registry.yaml'];
 
 /** Returns how a user of this system runs a command with the privileges to read a service's directory. */
@@ -90,4 +87,13 @@ export async function readAgentConfig(directory: string): Promise<AgentConfig> {
   const outcome = loadAgentConfig(findServiceInput('leaf-agent', agentConfigFile(directory)));
   if (outcome.kind === 'loaded') return outcome.config;
   throw new CommandError(STATUS.usage, outcome.text.trimEnd());
+}
+
+/** Adds a subcommand that acts on this machine's agent, with the options `--dir` and `--json`. */
+export function addAgentCommand(group: Command, usage: string, description: string): Command {
+  return group
+    .command(usage)
+    .description(description)
+    .option('--dir <directory>', "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)")
+    .option(...JSON_OPTION);
 }

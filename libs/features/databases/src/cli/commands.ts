@@ -2,10 +2,9 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { JSON_OPTION } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
-import { AGENT_DIR_OPTION } from '@xylem/client/host/installations';
+import { addAgentCommand } from '@xylem/client/host/installations';
 import { TLS_MODES } from './host/entry.ts';
 import { listDatabaseAccounts } from './accounts.ts';
 import type { AccountsFlags } from './accounts.ts';
@@ -49,12 +48,7 @@ export function addDatabaseCommands(program: Command, terminal: Terminal): void 
     .action(function (this: Command) {
       return connect(this, terminal);
     });
-  const command = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option(...AGENT_DIR_OPTION)
-      .option(...JSON_OPTION);
+  const command = (usage: string, description: string): Command => addAgentCommand(group, usage, description);
   command('ls', "list the databases of this machine's agent").action((flags: ManageFlags) =>
     listAgentDatabases(flags, terminal),
   );
