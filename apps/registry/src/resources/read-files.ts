@@ -1,5 +1,5 @@
 /** Parses resource files, and reports every problem with its file and line. */
-import { quote } from '@xylem/base';
+import { isRecord, quote } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
@@ -27,8 +27,6 @@ export interface ParsedFiles {
   readonly scope: (DeploymentDeclaration & { readonly source: Source }) | undefined;
   readonly problems: readonly Problem[];
 }
-
-type Mapping = Readonly<Record<string, YamlValue>>;
 
 /** Each document is parsed synchronously, so this limit bounds how long the event loop is blocked. */
 const MAX_DOCUMENT_CHARACTERS = 1_500_000;
@@ -146,7 +144,7 @@ class FileReader {
     const document = new PolicyDocument(text, POLICY_LIMITS.tokens);
     const value = document.plain();
     const earlier = this.#problems.length;
-    const isPolicy = isMapping(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value);
+    const isPolicy = isRecord(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value);
     if (isPolicy && document.problems.length === 0) return this.#addPolicy(text, start);
     await this.#readValue(value, document, start);
     if (this.#problems.length === earlier) return;
@@ -157,7 +155,7 @@ class FileReader {
   async #readValue(value: YamlValue, document: PolicyDocument, start: Source): Promise<void> {
     for (const { line, message } of document.problems) this.#report(shift(start, line), message);
     if (document.problems.length > 0 || value === '') return;
-    if (isMapping(value) && Object.keys(value).length === 0) return;
+    if (isRecord(value) && Object.keys(value).length === 0) return;
     const nulls = document.findNullLines();
     for (const line of nulls)
       this.#report(shift(start, line), 'null is not a value; remove it, or quote it if it is a name');
@@ -173,7 +171,7 @@ class FileReader {
   async #readResource(value: YamlValue, locator: Locator): Promise<void> {
     const source = locator.find([]);
     const expected = `use one of ${KINDS.join(', ')}`;
-    if (!isMapping(value)) return this.#report(source, 'expected a resource with the keys kind and name');
+    if (!isRecord(value)) return this.#report(source, 'expected a resource with the keys kind and name');
     const { kind: written, ...fields } = value;
     if (typeof written !== 'string') return this.#report(source, `the key "kind" is missing; ${expected}`);
     const kind = KINDS.find((each) => each.toLowerCase() === written.toLowerCase().replaceAll(/[-_ ]/g, ''));
@@ -268,8 +266,4 @@ function shift(start: Source, line: number): Source {
 
 function isList(value: YamlValue): value is readonly YamlValue[] {
   return Array.isArray(value);
-}
-
-function isMapping(value: YamlValue): value is Mapping {
-  return typeof value === 'object' && !isList(value);
 }

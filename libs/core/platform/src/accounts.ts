@@ -1,4 +1,5 @@
 /** The accounts of this machine, on systems without /proc. */
+import { errorMessage } from '@xylem/base';
 import { THIS_SYSTEM, requireProgramSuccess, windowsProgram } from './config.ts';
 import type { OperatingSystem } from './config.ts';
 
@@ -42,7 +43,7 @@ export function findOtherSignedInAccount(system = THIS_SYSTEM, ownUid = process.
     const other = system.platform === 'win32' ? findOtherProfile(system) : findOtherUid(system, ownUid);
     return other === undefined ? undefined : `another account (${other}) is in use on this machine`;
   } catch (error) {
-    return `the accounts in use cannot be listed (${error instanceof Error ? error.message : String(error)})`;
+    return `the accounts in use cannot be listed (${errorMessage(error)})`;
   }
 }
 

@@ -11,7 +11,7 @@ import { fstatSync, writeFileSync, writeSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
 import { makeDirectory, replaceFile, syncDirectory } from './files.ts';
 import { decodeLosslessly } from './lossless-text.ts';
 
@@ -46,9 +46,9 @@ export class ForeignFileError extends Error {
   readonly code: unknown;
 
   constructor(problem: string, cause: unknown) {
-    const remedy = REMEDIES.get(codeOf(cause));
+    const remedy = REMEDIES.get(errorCode(cause));
     super(`${problem}: ${errorMessage(cause)}${remedy === undefined ? '' : `; ${remedy}`}`, { cause });
-    this.code = codeOf(cause);
+    this.code = errorCode(cause);
   }
 }
 
@@ -97,7 +97,7 @@ function readBytes(path: string): Buffer | undefined {
     if (!statSync(path).isFile()) throw new Error('it is not a regular file');
     return readFileSync(path);
   } catch (error) {
-    if (codeOf(error) === 'ENOENT') return undefined;
+    if (errorCode(error) === 'ENOENT') return undefined;
     throw new ForeignFileError(`cannot read ${path}`, error);
   }
 }
@@ -109,7 +109,7 @@ function create(path: string, bytes: Buffer, { mode = 0o600 }: ForeignFileOption
   try {
     writeNewFile(target, bytes, mode);
   } catch (error) {
-    if (codeOf(error) === 'EEXIST') return undefined;
+    if (errorCode(error) === 'EEXIST') return undefined;
     throw error;
   }
   return { isChanged: true };
@@ -170,7 +170,7 @@ function saveCopy(backup: string, bytes: Buffer, owner: Stats): string {
     writeNewFile(copy, bytes, 0o600, owner);
     return copy;
   } catch (error) {
-    if (!NOT_WRITABLE.has(codeOf(error))) throw error;
+    if (!NOT_WRITABLE.has(errorCode(error))) throw error;
     const elsewhere = join(tmpdir(), basename(copy));
     writeNewFile(elsewhere, bytes, 0o600, owner);
     return elsewhere;
@@ -199,7 +199,7 @@ function openForWriting(path: string, { uid, mode }: Stats): number {
   try {
     return openSync(path, 'r+');
   } catch (error) {
-    if (codeOf(error) !== 'EACCES' || uid !== process.geteuid?.()) throw error;
+    if (errorCode(error) !== 'EACCES' || uid !== process.geteuid?.()) throw error;
   }
   chmodSync(path, mode | 0o200);
   try {
@@ -248,8 +248,4 @@ function succeeds(action: () => void): boolean {
   } catch {
     return false;
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error ? Reflect.get(error, 'code') : undefined;
 }

@@ -1,3 +1,4 @@
+import { isRecord, parseJson } from '@xylem/base';
 import type { KeyValue } from '@xylem/store/types';
 import {
   AUTHORITY_PREFIX,
@@ -62,10 +63,6 @@ function isRegistryToken(value: string): boolean {
 }
 
 function parseFields(value: string): object {
-  try {
-    const parsed: unknown = JSON.parse(value);
-    return typeof parsed === 'object' && parsed !== null ? parsed : {};
-  } catch {
-    return {};
-  }
+  const parsed = parseJson(value);
+  return isRecord(parsed) ? parsed : {};
 }

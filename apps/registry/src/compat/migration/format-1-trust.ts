@@ -6,6 +6,7 @@ import { OperatingError } from '@xylem/service';
 import { decodeTrust } from '@xylem/pki';
 import type { TrustRecord, TrustRoot } from '@xylem/pki';
 import * as z from 'zod';
+import { jsonDecoder } from '../../store/collection.ts';
 
 const format1Root = z.object({
   fingerprint: z.string().regex(/^[0-9a-f]{64}$/),
@@ -25,12 +26,7 @@ export type Format1Trust = z.output<typeof format1Trust>;
 
 /** Returns undefined for a record of another format. */
 export function decodeFormat1Trust(text: string): Format1Trust | undefined {
-  if (decodeTrust(text) !== undefined) return undefined;
-  try {
-    return format1Trust.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
+  return decodeTrust(text) === undefined ? jsonDecoder(format1Trust)(text) : undefined;
 }
 
 /**

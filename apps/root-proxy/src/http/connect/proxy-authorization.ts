@@ -1,3 +1,5 @@
+import { valuesOf } from './request.ts';
+
 /** The credentials of a CONNECT request, or of a script's request for a web app. */
 export type ProxyAuthorization =
   | { readonly kind: 'none' }
@@ -22,11 +24,7 @@ export function parseProxyAuthorization(
   rawHeaders: readonly string[],
   header = 'Proxy-Authorization',
 ): ProxyAuthorization {
-  const name = header.toLowerCase();
-  const values: string[] = [];
-  for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
-    if (rawHeaders[index]?.toLowerCase() === name) values.push(rawHeaders[index + 1] ?? '');
-  }
+  const values = valuesOf(rawHeaders, header.toLowerCase());
   const [value] = values;
   if (value === undefined) return { kind: 'none' };
   if (values.length > 1) return malformed(`the request has more than one ${header} header`);

@@ -75,7 +75,8 @@ function namesTarget(host: string, target: string): boolean {
   return [authority, authority.replace(/:\d+$/, '')].includes(fold(host));
 }
 
-function valuesOf(rawHeaders: readonly string[], name: string): string[] {
+/** Returns the values of all headers called `name`, which must be given in lower case. */
+export function valuesOf(rawHeaders: readonly string[], name: string): string[] {
   const values: string[] = [];
   for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
     if (rawHeaders[index]?.toLowerCase() === name) values.push(rawHeaders[index + 1] ?? '');

@@ -4,7 +4,7 @@ import { create, createFileRegistry, fromBinary, fromJson, toBinary, toJson } fr
 import type { DescField, DescMessage, DescMethod, JsonObject, JsonValue, Registry } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
-import { errorMessage, findJsonExcess, parseJson, toPrintableAscii } from '@xylem/base';
+import { errorMessage, findJsonExcess, isRecord, parseJson, toPrintableAscii } from '@xylem/base';
 import { descriptors } from '@xylem/wire/reflection';
 import { JsonApiError } from './errors.ts';
 import { getJsonType } from './field-types.ts';
@@ -78,7 +78,7 @@ export function encodeRequest(
 
 export function decodeResponse({ name: list, output: message }: DescMethod, bytes: Buffer): JsonValue {
   const json = toJson(message, fromBinary(message, bytes), { alwaysEmitImplicit: true });
-  if (!isObject(json) || typeof json['nextPageToken'] !== 'string') return json;
+  if (!isRecord(json) || typeof json['nextPageToken'] !== 'string') return json;
   return { ...json, nextPageToken: encodePageToken(list, json['nextPageToken']) };
 }
 
@@ -89,7 +89,7 @@ function parseBody(body: Buffer, maxValues: number | undefined): JsonObject {
   if (excess !== undefined) throw invalid(`the body ${excess}`);
   const parsed = parseJson(text) as JsonValue | undefined;
   if (parsed === undefined) throw invalid('the body is not valid JSON in UTF-8');
-  if (!isObject(parsed)) throw invalid('the body must be a JSON object');
+  if (!isRecord(parsed)) throw invalid('the body must be a JSON object');
   return parsed;
 }
 
@@ -102,7 +102,7 @@ function findField({ fields }: DescMessage, name: string): DescField | undefined
  * document describes, so that a mistake is reported instead of being read as a default.
  */
 function checkMessage(message: DescMessage, json: JsonValue, where: string): void {
-  if (!isObject(json)) throw invalid(`${where.slice(0, -1)} must be an object`);
+  if (!isRecord(json)) throw invalid(`${where.slice(0, -1)} must be an object`);
   for (const [name, value] of Object.entries(json)) {
     const field = requireField(message, name, where);
     if (field.fieldKind !== 'list') checkValue(field, value, where + name);
@@ -128,10 +128,6 @@ function requireField(message: DescMessage, name: string, where = ''): DescField
   if (field !== undefined) return field;
   const known = message.fields.map(({ jsonName }) => jsonName).join(', ') || 'none';
   throw invalid(`unknown field ${JSON.stringify(where + name)}; valid fields: ${known}`);
-}
-
-function isObject(value: JsonValue): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Converts the text of a path or query parameter to the type of its field. */

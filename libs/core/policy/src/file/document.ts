@@ -64,44 +64,32 @@ export class PolicyDocument {
 
   /** Whether the document has a value at this path. */
   has(path: YamlPath): boolean {
-    let node = this.#root;
-    for (const step of path) {
-      node = getChild(node, step);
-      if (node === undefined) return false;
-    }
-    return true;
+    return this.#find(path) !== undefined;
   }
 
   /** Returns the text and offsets of a mapping's key, and of its value if that is a scalar. */
   findEntry(path: YamlPath, key: string): Readonly<Record<'key' | 'value', ScalarSource | undefined>> {
-    let node = this.#root;
-    for (const step of path) node = getChild(node, step);
-    const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
+    const pair = findPair(this.#find(path), key);
     return { key: toScalarSource(pair?.key), value: toScalarSource(pair?.value) };
   }
 
   /** Returns the source range of a mapping's entry, from its key to the end of its value. */
   findEntryRange(path: YamlPath, key: string): readonly [start: number, end: number] | undefined {
-    let node = this.#root;
-    for (const step of path) node = getChild(node, step);
-    const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
+    const pair = findPair(this.#find(path), key);
     const [start, end] = [toScalarSource(pair?.key)?.start, isNode(pair?.value) ? pair.value.range?.[1] : undefined];
     return start === undefined || end === undefined ? undefined : [start, end];
   }
 
   /** Returns the source range of the value at `path`. */
   findRange(path: YamlPath): readonly [start: number, end: number] | undefined {
-    let node = this.#root;
-    for (const step of path) node = getChild(node, step);
+    const node = this.#find(path);
     return isNode(node) && node.range ? [node.range[0], node.range[1]] : undefined;
   }
 
   /** Returns the position of a mapping key. */
   locateKey(path: YamlPath, key: string): { readonly line: number; readonly column: number } {
-    let node = this.#root;
-    for (const step of path) node = getChild(node, step);
-    const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
-    return this.#place(pair?.key ?? node);
+    const node = this.#find(path);
+    return this.#place(findPair(node, key)?.key ?? node);
   }
 
   /** Returns the lines of unquoted `null` and `~`, which `plain` reads as strings like any other scalar. */
@@ -120,6 +108,10 @@ export class PolicyDocument {
   findStrayCharacters(): readonly PolicyProblem[] {
     const stray = findStrayCharacter(this.#text, this.#errorOffset);
     return stray === undefined ? [] : [stray];
+  }
+
+  #find(path: YamlPath): unknown {
+    return path.reduce(getChild, this.#root);
   }
 
   #parse(maxTokens: number): unknown {
@@ -208,6 +200,10 @@ function getChild(node: unknown, step: PropertyKey): unknown {
     return node.items.find((item) => keyText(item) === step)?.value ?? undefined;
   }
   return isPairLike(node) ? (step === 0 ? node.key : (node.value ?? undefined)) : undefined;
+}
+
+function findPair(node: unknown, key: string): Pair | undefined {
+  return isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
 }
 
 function toScalarSource(node: unknown): ScalarSource | undefined {

@@ -1,4 +1,4 @@
-import { parseDuration, quoteAscii } from '@xylem/base';
+import { isRecord, parseDuration, quoteAscii } from '@xylem/base';
 import { SSH_PORT } from '../rules/ports.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import * as z from 'zod';
@@ -73,7 +73,7 @@ const EVERY_NODE = [{ node: '*', ports: undefined }];
 
 /** Lets a check for a missing key run even if the rule has other problems, so that all are reported together. */
 function isMapping({ value }: { readonly value: unknown }): boolean {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+  return isRecord(value);
 }
 
 const flag = z
