@@ -9,8 +9,12 @@ import type { ProfileStatus } from '../../background/status.ts';
 /** Messages older than this are omitted from the text output. They remain in the log and in the JSON output. */
 const RECENT_MS = 3_600_000;
 
-/** Returns the background client's section of `xylem status`, which is empty if it was not started. */
-export function formatBackground(background: BackgroundState): string {
+/**
+ * Returns the background client's section of `xylem status`, which is empty if it was not started.
+ *
+ * @param refused The profile whose login a root proxy has just refused. The background client knows only the expiry.
+ */
+export function formatBackground(background: BackgroundState, refused?: string): string {
   if (background.state === 'stopped') return '';
   if (background.state !== 'running') {
     const problem = background.state === 'crashed' ? 'ended unexpectedly' : 'does not respond';
@@ -23,17 +27,17 @@ export function formatBackground(background: BackgroundState): string {
     `background client: running for ${age(startedAt)} (process ${pid})`,
     ...(version === VERSION ? [] : [`it is version ${version}; to use ${VERSION}, run xylem down and then xylem up`]),
     `names: ${names.detail}`,
-    ...profiles.flatMap((profile) => formatProfile(profile, names.state === 'active')),
+    ...profiles.flatMap((profile) => formatProfile(profile, names.state === 'active', profile.name === refused)),
     ...(messages.length === 0 ? [] : [`recent messages (log: ${log}):`]),
     ...messages.map(({ time, text }) => `  ${age(time)} ago, ${text}`),
   ];
   return lines.map((line) => `${escapeUnprintable(line)}\n`).join('');
 }
 
-function formatProfile(profile: ProfileStatus, hasNames: boolean): readonly string[] {
+function formatProfile(profile: ProfileStatus, hasNames: boolean, isRefused: boolean): readonly string[] {
   const { name, suffix, connections, due, listeners } = profile;
   return [
-    `profile ${name}: ${formatLogin(profile)}, ${connections} open connection${connections === 1 ? '' : 's'}`,
+    `profile ${name}: ${formatLogin(profile, isRefused)}, ${connections} open connection${connections === 1 ? '' : 's'}`,
     ...(profile.problem === undefined ? [] : [`  ${profile.problem}`]),
     ...due.map((each) => `  ${each.reason} (${each.waitingConnections} waiting); ${formatDueRemedy(each)}`),
     ...(hasNames ? [`  nodes are at NODE.SITE.${suffix}`] : []),
@@ -43,8 +47,9 @@ function formatProfile(profile: ProfileStatus, hasNames: boolean): readonly stri
   ];
 }
 
-function formatLogin({ user, loginExpiresAt }: ProfileStatus): string {
+function formatLogin({ user, loginExpiresAt }: ProfileStatus, isRefused: boolean): string {
   if (loginExpiresAt === undefined) return 'not logged in';
+  if (isRefused) return `the login of ${user} was refused`;
   const leftMs = Date.parse(loginExpiresAt) - Date.now();
   return leftMs > 0
     ? `logged in as ${user} for ${formatApproximateDuration(leftMs)}`

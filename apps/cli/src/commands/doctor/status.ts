@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { escapeUnprintable } from '@xylem/base';
 import { clientTransport } from '@xylem/net';
 import type { TransportChoice } from '@xylem/net';
@@ -5,10 +6,11 @@ import { buildMatrix, renderMatrix } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { Command } from 'commander';
-import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { isLoginRefusal, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
+import { profileAt } from '@xylem/client/profiles/profiles';
 import { readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
@@ -30,6 +32,8 @@ import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
 import { withFormat1Fields } from '../compat/status-json.ts';
 
 const MAX_NAMED_AGENTS = 3;
+/** How long the background client's section waits to learn whether the root proxy refuses the login. */
+const REFUSAL_WAIT_MS = 2_000;
 
 /** One section of the output of `xylem status`, as both text and JSON. */
 interface StatusReport {
@@ -115,6 +119,21 @@ function statusText(matrix: StatusMatrix, connection: TransportChoice | undefine
   return `${[heading, ...transport, ...formatVersions(matrix), '', ...renderMatrix(matrix, { color })].join('\n')}\n`;
 }
 
+async function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
+  const local = selectLocalServices(command);
+  return local === undefined
+    ? fetchClusterStatus(loadClientConfig(connectionFlags(command)), color)
+    : describeLocalServices(local, color);
+}
+
+/** Resolves with the name of the command's profile, if the request for `report` fails on a refused login in time. */
+async function findRefusedProfile(report: Promise<StatusReport>, command: Command): Promise<string | undefined> {
+  const isRefused = report.then(() => false, isLoginRefusal);
+  if (!(await Promise.race([isRefused, sleep(REFUSAL_WAIT_MS, false, { ref: false })]))) return undefined;
+  if (selectLocalServices(command) !== undefined) return undefined;
+  return profileAt(loadClientConfig(connectionFlags(command)).identityDir)?.name;
+}
+
 /** Registers `xylem status`. */
 export function addStatusCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
@@ -126,16 +145,13 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .addHelpText('after', '\nWithout a login, shows the server, root proxy or agent that runs on this machine.')
     .action(async ({ json }: JsonFlag, self: Command) => {
-      // Print the background client's status first. It explains an expired login, which would make the rest fail.
       const background = await queryBackground();
       const isShown = background.state !== 'stopped';
-      if (isShown && json !== true) terminal.out(`${formatBackground(background)}\n`);
-      const local = selectLocalServices(self);
-      const report = await (
-        local === undefined
-          ? fetchClusterStatus(loadClientConfig(connectionFlags(self)), terminal.color)
-          : describeLocalServices(local, terminal.color)
-      ).catch((error: unknown) => {
+      const pending = fetchReport(self, terminal.color);
+      // Print the background client's status first. It explains an expired login, which would make the rest fail.
+      if (isShown && json !== true)
+        terminal.out(`${formatBackground(background, await findRefusedProfile(pending, self))}\n`);
+      const report = await pending.catch((error: unknown) => {
         if (isShown && json === true) terminal.out(formatJsonOutput({ background }));
         throw error;
       });

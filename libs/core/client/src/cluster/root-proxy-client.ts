@@ -166,6 +166,13 @@ export function rootProxyRemedy({ code, reason, detail }: StatusError): string {
   return cause === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(cause);
 }
 
+/** Reports whether an error from `withRootProxy` means that the root proxy refused the login itself. */
+export function isLoginRefusal(error: unknown): boolean {
+  if (!(error instanceof CommandError && error.cause instanceof StatusError)) return false;
+  const { code, reason, detail } = error.cause;
+  return code === PERMISSION_DENIED && (reason ?? legacyRootProxyReason(detail)) !== 'role';
+}
+
 /** Returns the remedy for a login that was refused with this code. Older releases send no code. */
 export function refusedLoginRemedy(code: string | undefined): string {
   return code === 'deactivated'
