@@ -18,6 +18,8 @@ import { diagnoseAddresses } from './addresses.ts';
 const SEARCH_TIMEOUT_MS = 20_000;
 /** If an error prevents one of these checks from running, the command fails with that error's exit status. */
 const ESSENTIAL_CHECKS: ReadonlySet<string> = new Set(['health', 'authority', 'identities', 'approvals']);
+/** The problems whose remedies suit every user. A wrong clock may be that of the user's own machine. */
+const REMEDIES_FOR_USERS: ReadonlySet<string> = new Set(['clock-wrong', 'clock-drift', 'no-sites']);
 
 /** Reports whether the caller is an administrator or auditor. Only they receive the retention settings. */
 export function mayAudit({ proxies }: access.GetStatusResponse): boolean {
@@ -31,7 +33,7 @@ export async function diagnoseMesh(
 ): Promise<readonly Finding[]> {
   const clientAheadMs = Date.now() - Number(status.clockMs);
   const sources = { status, clientAheadMs, ...(mayAudit(status) && rootProxySources(channel, config)) };
-  return (await runChecks('doctor', sources)).map(toPrintable);
+  return presentToCaller(await runChecks('doctor', sources), status);
 }
 
 /** Runs the registry's checks and passes each finding to `found`. Rejects with a CommandError. */
@@ -62,8 +64,19 @@ export function diagnoseProduction(flags: AdminFlags): Promise<readonly Finding[
 }
 
 /** Returns the problems that the services report about themselves. */
-export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
-  return [...(control ? checkRegistryHealth(control) : []), ...checkRootProxyHealth(proxies)].map(toPrintable);
+export function findWriteFailures(status: access.GetStatusResponse): readonly Finding[] {
+  const { control, proxies } = status;
+  return presentToCaller([...(control ? checkRegistryHealth(control) : []), ...checkRootProxyHealth(proxies)], status);
+}
+
+/** If the caller of `status` is an ordinary user, replaces the remedies that only an administrator can apply. */
+function presentToCaller(results: readonly CheckResult[], status: access.GetStatusResponse): readonly Finding[] {
+  if (mayAudit(status)) return results.map(toPrintable);
+  return results.map((result) =>
+    result.problem === undefined || REMEDIES_FOR_USERS.has(result.problem)
+      ? toPrintable(result)
+      : toPrintable({ ...result, text: `${result.diagnosis}; ask an administrator` }),
+  );
 }
 
 function registrySources({ channel, deadlineMs }: Registry): Sources {

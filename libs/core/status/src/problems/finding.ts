@@ -7,6 +7,8 @@ export interface Finding {
   readonly what: string;
   /** For a problem, the cause and the remedy. */
   readonly text: string;
+  /** For a problem, `text` without the remedy, unless a service reported the cause and the remedy as one text. */
+  readonly diagnosis?: string;
   readonly problem?: ProblemId;
   /** The names of the affected machines, users or other resources. They stay the same while the problem lasts. */
   readonly subjects: readonly string[];
@@ -26,6 +28,8 @@ interface Observation {
   readonly cause: string;
   /** Overrides the remedy in PROBLEMS. Pass an empty string if `cause` already includes a remedy. */
   readonly remedy?: string | undefined;
+  /** What the problem means for users, if the cause does not say. */
+  readonly effect?: string;
   /** The names of the affected resources. Defaults to `[what]`. */
   readonly subjects?: readonly string[];
 }
@@ -35,9 +39,10 @@ export function passed(what: string, text: string): Finding {
 }
 
 export function found(problem: ProblemId, observation: Observation): Finding {
-  const { what, cause, remedy = PROBLEMS[problem].remedy, subjects = [what] } = observation;
+  const { what, cause, remedy = PROBLEMS[problem].remedy, effect = '', subjects = [what] } = observation;
   const state = PROBLEMS[problem].severity === 'fail' ? 'fail' : 'warn';
-  return { state, what, text: remedy === '' ? cause : `${cause}; ${remedy}`, problem, subjects };
+  const join = (...parts: string[]): string => parts.filter((part) => part !== '').join('; ');
+  return { state, what, text: join(cause, remedy, effect), diagnosis: join(cause, effect), problem, subjects };
 }
 
 export function listOccurrences(findings: readonly Finding[]): Occurrence[] {

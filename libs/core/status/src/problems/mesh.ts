@@ -108,12 +108,10 @@ function checkControl(
       ? []
       : [`open connections stay up for at least ${formatApproximateDuration(first.leftMs)}`]),
   ].join(', ');
-  const meanwhile = `during the outage, ${remainingService}; users cannot log in and machines cannot join`;
-  const outage = (
-    what: 'store' | 'registry',
-    cause: string,
-    remedy = PROBLEMS[`${what}-unreachable`].remedy,
-  ): Finding[] => [found(`${what}-unreachable`, { what, cause, remedy: `${remedy}; ${meanwhile}` })];
+  const effect = `during the outage, ${remainingService}; users cannot log in and machines cannot join`;
+  const outage = (what: 'store' | 'registry', cause: string, remedy?: string): Finding[] => [
+    found(`${what}-unreachable`, { what, cause, remedy, effect }),
+  ];
   if (registryConnected)
     return outage(
       'store',
