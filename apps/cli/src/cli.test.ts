@@ -427,6 +427,19 @@ describe('xylem', LIMIT, () => {
     );
   });
 
+  it('ls marks the listed ports that need an access request', async () => {
+    const nodes = ['db', 'nas', 'web'].map((name) => ({ name, ports: [22, 80] }));
+    const [db, nas, web] = nodes.map((each) => ({ ...each, leaf: 'berlin', maxDurationMs: 3_600_000n }));
+    proxy.nodes = access.ListNodesResponse.fromPartial({
+      leaves: [{ leaf: 'berlin', nodes }],
+      requestable: { nodes: [{ ...db }, { ...web, ports: [22] }], reachable: [{ ...nas }] },
+    });
+    assert.match(
+      (await runCommand([...settings(), 'ls'])).out,
+      /^NODE +PORTS\ndb\.berlin +22 80 +on request\nnas\.berlin +22 80\nweb\.berlin +22 80 +on request \(22\)\n\nON REQUEST/,
+    );
+  });
+
   it('ls shows one line per node', async () => {
     proxy.nodes = access.ListNodesResponse.fromPartial({
       leaves: [
@@ -466,5 +479,19 @@ describe('xylem', LIMIT, () => {
       (await runCommand([...settings(), 'doctor'])).out,
       /^warn {2}sites: no sites available: no agent has joined, or the policy does not grant you access to any node; /m,
     );
+  });
+
+  it('doctor suggests administrator commands only to administrators', async () => {
+    const diagnose = async (own: Partial<access.ProxyStatus>): Promise<string> => {
+      const absent = [{ leaf: 'oslo', agent: 'a1', lastProxy: 'p1', absentMs: 60_000n }];
+      proxy.status = access.GetStatusResponse.fromPartial({ answeredBy: 'p1', proxies: [own], absent });
+      return (await runCommand([...settings(), 'doctor'])).out;
+    };
+    const forUser = await diagnose({});
+    assert.match(forUser, /^warn {2}site oslo: OFFLINE for [^;]*; ask an administrator$/m);
+    assert.match(forUser, /^fail {2}registry: [^;]*; during the outage, .*; ask an administrator$/m);
+    const forAdministrator = await diagnose({ retention: access.Retention.fromPartial({}) });
+    assert.match(forAdministrator, /^warn {2}site oslo: .*xylem machines rm oslo$/m);
+    assert.match(forAdministrator, /^fail {2}registry: .*; start the registry.*; during the outage, /m);
   });
 });

@@ -15,6 +15,7 @@ import { escapeUnprintable, listFirst } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import type { CachedNames } from '@xylem/client/cluster/name-cache';
+import { createRequestablePortFinder } from '@xylem/client/cluster/requestable-nodes';
 import { proxyTo, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CODE_FILE_HELP, createMfaPrompt } from '@xylem/client/access/second-factor';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
@@ -114,18 +115,19 @@ async function loginUser(
 async function describeNodes(identityDir: string, root: readonly string[], domain: string): Promise<string> {
   const config = { root, isRootGiven: false, domain, identityDir, timeoutMs: LIST_TIMEOUT_MS };
   const response = await withRootProxy(config, (proxy) =>
-    proxy.unary(AccessService.listNodes, { leaf: '' }, LIST_TIMEOUT_MS),
+    proxy.unary(AccessService.listNodes, { leaf: '', includeRequestable: true }, LIST_TIMEOUT_MS),
   ).catch(() => undefined);
   if (response === undefined) return '';
   const names = cacheNames(config, response);
   if (names.nodes.length === 0) return `${describeWithoutNodes(names)}\n`;
   const headings = new Map<string, string>();
+  const findRequestablePorts = createRequestablePortFinder(response);
   for (const { leaf, nodes } of response.leaves)
-    for (const { name, restriction } of nodes)
-      headings.set(
-        `${name}.${leaf}`,
-        restriction ? `${escapeUnprintable(restriction)} by their owners` : 'available nodes',
-      );
+    for (const { name, ports, restriction } of nodes) {
+      const isOnRequest = ports.length > 0 && findRequestablePorts({ leaf, name, ports }).length === ports.length;
+      const heading = isOnRequest ? 'nodes on request' : 'available nodes';
+      headings.set(`${name}.${leaf}`, restriction ? `${escapeUnprintable(restriction)} by their owners` : heading);
+    }
   const groups = Map.groupBy(names.nodes, (name) => headings.get(name) ?? 'offline nodes');
   return [...groups]
     .map(([heading, nodes]) => `${heading}: ${nodesText(nodes)}\n`)

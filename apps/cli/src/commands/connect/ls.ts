@@ -6,7 +6,7 @@ import type { LabelSelector } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { fetchNodes, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
+import { createRequestablePortFinder, fetchNodes, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
 import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
@@ -163,6 +163,12 @@ function listJson(
 
 function listText(response: access.ListNodesResponse, nodes: readonly LabelledNode[]): string {
   const formatEnd = createAccessEndFormatter(response);
+  const findRequestablePorts = createRequestablePortFinder(response);
+  const formatOnRequest = (node: Pick<LabelledNode, 'leaf' | 'name' | 'ports'>): string => {
+    const ports = findRequestablePorts(node);
+    if (ports.length === 0) return '';
+    return ports.length === node.ports.length ? 'on request' : `on request (${ports.map(formatPort).join(' ')})`;
+  };
   const rows = nodes
     .map(({ leaf, name, ports, databaseProtocol, restriction, openUntilMs, labels, reportedLabels, offline }) => [
       escapeUnprintable(`${name}.${leaf}`),
@@ -171,11 +177,12 @@ function listText(response: access.ListNodesResponse, nodes: readonly LabelledNo
       formatLabels(labels).join(','),
       formatLabels(reportedLabels).join(','),
       formatEnd({ leaf, name, ports }, openUntilMs),
+      formatOnRequest({ leaf, name, ports }),
       restriction === undefined ? '' : `${escapeUnprintable(restriction)} by its owner`,
       offline === undefined ? '' : `OFFLINE for ${formatApproximateDuration(offline.absentMs)}`,
     ])
     .toSorted(([a = ''], [b = '']) => compareNames(a, b));
-  const headings = ['NODE', 'PORTS', 'DATABASE', 'LABELS', 'SELF-REPORTED', 'ACCESS ENDS', '', ''];
+  const headings = ['NODE', 'PORTS', 'DATABASE', 'LABELS', 'SELF-REPORTED', 'ACCESS ENDS', '', '', ''];
   const isUsed = headings.map((_, column) => column < 2 || rows.some((row) => row[column] !== ''));
   const table = [headings, ...rows].map((row) => row.filter((_, column) => isUsed[column]));
   return `${formatColumns(table).join('\n')}\n`;

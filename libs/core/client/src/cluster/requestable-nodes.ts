@@ -82,6 +82,18 @@ export function selectRequestable(
     .toSorted((a, b) => compareNames(formatNodeName(a), formatNodeName(b)));
 }
 
+/**
+ * Returns a function that selects the ports of a listed node that need an access request. Only administrators and
+ * auditors have such ports in their lists.
+ */
+export function createRequestablePortFinder(
+  response: access.ListNodesResponse,
+): (node: { readonly leaf: string; readonly name: string; readonly ports: readonly number[] }) => readonly number[] {
+  const byNode = Map.groupBy(response.requestable?.nodes ?? [], formatNodeName);
+  return (node) =>
+    node.ports.filter((port) => byNode.get(formatNodeName(node))?.some(({ ports }) => ports.includes(port)));
+}
+
 export function formatNodeName({ name, leaf }: Pick<access.RequestableNode, 'name' | 'leaf'>): string {
   return `${name}.${leaf}`;
 }
