@@ -5,6 +5,7 @@ import { findSharedAppHost } from '@xylem/policy';
 import { isDisabledByScim } from '../scim/records.ts';
 import { outlastsFiles } from '../users/disabling.ts';
 import { extractSshKey } from '../users/user-record.ts';
+import { trimKeySet } from '../workloads/workload-rules.ts';
 import type { RuleDefaults } from '../workloads/workload-rules.ts';
 import type { DeployedResource, Deployment } from './deployed.ts';
 import { normalizeText } from './read-files.ts';
@@ -286,12 +287,15 @@ function isSame(before: Resource, after: Resource): boolean {
   return isDeepStrictEqual(toComparable(before), toComparable(after));
 }
 
-/** Normalizes whitespace and the order of claims, because other commands may store these differently from the files. */
+/**
+ * Normalizes whitespace, key sets and the order of claims, because other commands and earlier releases may store these
+ * differently from the files.
+ */
 function toComparable(resource: Resource): Resource {
   if (resource.kind === 'Policy') return { ...resource, text: normalizeText(resource.text).trimEnd() };
   if (resource.kind !== 'WorkloadRule') return resource;
   const claims = resource.claims.toSorted((a, b) => (a.claim < b.claim ? -1 : 1));
-  return { ...resource, claims, ca: normalizeText(resource.ca).trim() };
+  return { ...resource, claims, jwks: trimKeySet(resource.jwks), ca: normalizeText(resource.ca).trim() };
 }
 
 /**

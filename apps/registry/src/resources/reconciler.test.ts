@@ -9,6 +9,7 @@ import { SCIM_BLOCK } from '../scim/records.ts';
 import { createSshKey, listChanges, listStoredValues, openResourceBench } from '../testing/resource-bench.ts';
 import { PASSWORD, changeRecords, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
+import { WORKLOAD_RULES_PREFIX } from '../workloads/workload-records.ts';
 import { OWNERS_PREFIX } from './resource-records.ts';
 
 const POLICY = `# Who may reach what.
@@ -316,6 +317,18 @@ test('a run is in effect when it returns', async (t) => {
   await bench.apply(EVERYTHING);
   const request = admin.CheckPolicyRequest.fromPartial({ user: 'bob', leaf: 'tokyo', node: 'db', port: 5432 });
   assert.equal((await bench.call(AdminService.checkPolicy, request)).allowed, true);
+});
+
+test('a key set that an earlier release stored with its certificates does not differ from its file', async (t) => {
+  const store = await embedded(t);
+  const bench = await openResourceBench(t, store);
+  const key = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' });
+  const jwks = JSON.stringify({ keys: [{ ...key, x5c: ['AAAA'] }] });
+  const files = `kind: ServiceAccount\nname: deploy\n---\n${RULE}jwks: '${jwks}'\n`;
+  await bench.apply(files);
+  const [stored = ''] = await listStoredValues(store, WORKLOAD_RULES_PREFIX);
+  await changeRecords(store, { [`${WORKLOAD_RULES_PREFIX}ci`]: { ...JSON.parse(stored), jwks } });
+  assert.deepEqual(listChanges(await bench.diff(files)), []);
 });
 
 test('applying a workload rule warns about pasted keys of a public issuer', async (t) => {

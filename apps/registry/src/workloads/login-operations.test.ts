@@ -153,6 +153,16 @@ it("follows the rotation of an issuer's keys, and limits how often it fetches th
   assert.equal(issuer.keyFetches, 2);
 });
 
+it('stores only the members of pasted keys that verification uses', async (t) => {
+  const { issuer, putRule, call, logIn } = await startRegistries(t);
+  const key = { ...JSON.parse(issuer.jwks).keys[0], use: 'sig', alg: 'ES256', key_ops: ['verify'] };
+  const jwks = JSON.stringify({ keys: [{ ...key, x5c: ['A'.repeat(20_000)], x5t: 'A', issuer: issuer.url }] });
+  await putRule({ account: 'ci', claims: [claim('sub', 'a')], jwks });
+  const { rules } = await call(WorkloadService.listWorkloadRules, workload.ListWorkloadRulesRequest.fromPartial({}));
+  assert.deepEqual(JSON.parse(rules.find(({ name }) => name === 'other')?.jwks ?? ''), { keys: [key] });
+  assert.equal((await logIn(issuer.sign({ aud: AUDIENCE, sub: 'a' }))).status, 200);
+});
+
 it('warns about pasted keys unless the issuer is private', async (t) => {
   const { issuer, putRule } = await startRegistries(t);
   const warn = async (host: string): Promise<string> =>

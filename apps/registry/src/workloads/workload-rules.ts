@@ -36,6 +36,8 @@ const MAX_RULE_BYTES = 16_000;
 const DEFAULT_LOGIN_TTL_S = 3_600;
 const MIN_LOGIN_TTL_S = 60;
 const NAME_RULE = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
+/** The members of a public key that verification uses. Others, such as the certificates in `x5c`, can be large. */
+const KEY_MEMBERS = new Set(['kty', 'kid', 'alg', 'use', 'key_ops', 'ext', 'n', 'e', 'crv', 'x', 'y', 'pub']);
 const keySet = z.object({ keys: z.array(z.looseObject({ kty: z.string() })).min(1) });
 
 /** The defaults for fields that a rule omits. `ttlSeconds` applies only to rules for a service account. */
@@ -164,7 +166,7 @@ function checkRule(rule: RuleInput): void {
     throw invalid(`the rule is larger than ${MAX_RULE_BYTES} bytes`, 'remove unused keys or certificates');
 }
 
-/** Validates a pasted JSON Web Key Set and returns it without whitespace. */
+/** Validates a pasted JSON Web Key Set and returns it as `trimKeySet` does. */
 export function readKeySet(text: string): string {
   if (text === '') return '';
   const remedy = 'use the public keys at the jwks_uri of the issuer, such as: kubectl get --raw /openid/v1/jwks';
@@ -176,7 +178,16 @@ export function readKeySet(text: string): string {
     throw invalid('the keys are not a valid JSON Web Key Set', remedy);
   }
   if (keys.some((key) => 'd' in key || 'priv' in key)) throw invalid('the key set contains a private key', remedy);
-  return JSON.stringify({ keys });
+  return trimKeySet(text);
+}
+
+/** Removes whitespace and unused members from a valid key set. */
+export function trimKeySet(text: string): string {
+  if (text === '') return '';
+  const { keys } = keySet.parse(JSON.parse(text));
+  const trim = (key: object): object =>
+    Object.fromEntries(Object.entries(key).filter(([name]) => KEY_MEMBERS.has(name)));
+  return JSON.stringify({ keys: keys.map(trim) });
 }
 
 function isCertificate(pem: string): boolean {
