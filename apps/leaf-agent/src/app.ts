@@ -30,7 +30,6 @@ import type { Outbound } from './outbound.ts';
 import { AgentShutdown } from './shutdown.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
-/** Dependencies and settings that tests can override. */
 export interface AgentOverrides extends ComponentOverrides {
   readonly logDestination?: NonNullable<TelemetryOptions['logDestination']>;
   /** Set if a supervisor runs this agent. The agent then accepts remote upgrades. */

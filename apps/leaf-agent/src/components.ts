@@ -100,7 +100,6 @@ function createSite(
   return { nodes, networks, owner, site };
 }
 
-/** Creates the discovery agent and the components that serve dials. */
 export function createAgent(
   config: AgentConfig,
   overrides: ComponentOverrides,

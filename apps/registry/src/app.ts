@@ -30,7 +30,6 @@ import { openServers } from './server/open-servers.ts';
 import type { RegistryServers } from './server/open-servers.ts';
 import { openStore } from './store/open-store.ts';
 
-/** Dependencies that tests can replace. */
 export interface RegistryOverrides extends ServiceOverrides {
   readonly telemetry?: Telemetry;
   /** The caller owns this store; the registry does not close it. */

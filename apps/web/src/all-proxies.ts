@@ -1,6 +1,5 @@
 import { apiRequest } from './session.ts';
 
-/** The response of one root proxy. */
 export interface ProxyResponse<Answer> {
   readonly proxy: string;
   /** Undefined if the request failed. */

@@ -5,7 +5,6 @@ import { gzip } from 'node:zlib';
 import { build, transform } from 'esbuild';
 import type { Plugin } from 'esbuild';
 
-/** One static file of the web UI. */
 export interface WebAsset {
   readonly type: string;
   readonly gzipped: Buffer;

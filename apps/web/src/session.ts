@@ -3,7 +3,6 @@ import { deviceName } from './device-name.ts';
 import type { FactorChallenge, FactorResult } from './mfa/api.ts';
 import { fetchWithBusyRetry } from './busy-retry.ts';
 
-/** The signed-in user. */
 export interface WebSession {
   readonly user: string;
   /** When the session expires, in milliseconds since 1970. */

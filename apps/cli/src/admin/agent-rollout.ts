@@ -45,7 +45,6 @@ export interface RolloutResult {
 
 type Outcome = Pick<RolloutResult, 'result' | 'detail'>;
 
-/** Time allowed for an agent to acknowledge an order. */
 const ACKNOWLEDGE_MS = 30_000;
 /** Slightly longer than the hour after which an agent abandons a download that reports no progress. */
 const DOWNLOAD_MS = 3_660_000;

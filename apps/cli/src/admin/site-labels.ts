@@ -3,7 +3,6 @@ import type { SiteLabelMap } from '@xylem/policy/labels';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 
-/** Fetches the trusted labels of all sites from a registry. */
 export async function fetchSiteLabels({ channel, deadlineMs }: Registry): Promise<SiteLabelMap> {
   const pages = await fetchAllPages((page) => channel.unary(AdminService.listLabels, page, deadlineMs));
   return new Map(pages.flatMap(({ sites }) => sites.map((site) => [site.leaf, decodeSiteLabels(site)] as const)));

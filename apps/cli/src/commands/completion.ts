@@ -200,7 +200,6 @@ ${entries.map(({ name, words }) => `    '${name}' = ${list(words)}`).join('\n')}
 `;
 }
 
-/** Registers `xylem completion`. */
 export function addCompletionCommand(program: Command, terminal: Terminal): void {
   program
     .command('completion')

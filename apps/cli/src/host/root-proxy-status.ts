@@ -5,7 +5,6 @@ import { readServiceFiles, readServiceProcess } from './service-status.ts';
 import type { LocalServiceStatus, ServiceProcessStatus } from './service-status.ts';
 
 export interface LocalRootProxyStatus extends LocalServiceStatus {
-  /** Path of the configuration file. */
   readonly file: string;
   readonly name: string;
   readonly registries: readonly string[];

@@ -6,9 +6,7 @@ export type RunMode = 'unit' | 'terminal' | 'none';
 
 export interface RunModeOptions {
   readonly directory: string;
-  /** Whether `--yes` was given. */
   readonly yes: boolean;
-  /** False if `--no-start` was given. */
   readonly start: boolean;
 }
 

@@ -5,10 +5,8 @@ import { HIDDEN_ORIGIN } from '@xylem/client/local/hidden-origin';
 import type { LocalUsers } from '@xylem/client/local/local-users';
 import type { SiteCache } from './site-cache.ts';
 
-/** Access control settings of the local proxy. */
 export interface ProxyAccess {
   readonly users: LocalUsers;
-  /** Required password, or undefined if none is required. */
   readonly password: Secret<string> | undefined;
   /** Web origins that may send requests to nodes, in addition to the nodes' own origins. */
   readonly origins: readonly string[];

@@ -14,7 +14,6 @@ export interface LocalProxyDeps {
   readonly dialler: Pick<Dialler, 'dial' | 'carry' | 'open' | 'refuse'>;
   readonly access: ProxyAccess;
   readonly leaves: SiteCache;
-  /** Called for each failed request. */
   readonly failed: (error: unknown) => void;
 }
 

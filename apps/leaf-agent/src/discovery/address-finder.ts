@@ -53,7 +53,6 @@ export class AddressFinder {
     if (this.#save()) this.onChanged();
   }
 
-  /** Records the outcome of a dial. */
   dialled(address: string, hasAnswered: boolean): void {
     if (address !== this.inUse) return;
     const wasFailing = this.#isFailing;

@@ -248,7 +248,6 @@ export class DiscoveryAgent implements AgentHost {
     return [...this.#tunnels.values()].map(({ attached }) => attached);
   }
 
-  /** Sends the upgrade status to every root proxy. */
   reportUpgrade(status: wire.UpgradeStatus): void {
     for (const tunnel of this.#tunnels.values()) tunnel.reportUpgrade(status);
   }

@@ -26,7 +26,6 @@ export interface ConnectionIdentity {
   readonly downBytes: number;
 }
 
-/** Records telemetry for one connection. */
 export interface ConnectionObserver {
   opened(carried: Connection): void;
   closed(carried: Connection, end: ConnectionResult): void;

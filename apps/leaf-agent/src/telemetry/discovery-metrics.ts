@@ -14,7 +14,6 @@ interface TunnelDetails {
   readonly standby: boolean;
 }
 
-/** Metrics for the agent's discovery and tunnels. */
 export class DiscoveryMetrics {
   readonly tunnelsClosed: CounterBy<'goodbye' | 'lost'>;
   readonly gossipRefused: CounterBy<'refused' | 'ignored'>;

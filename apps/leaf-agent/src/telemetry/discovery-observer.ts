@@ -38,7 +38,6 @@ import { DiscoveryMetrics } from './discovery-metrics.ts';
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
-/** Details of a completed discovery dial. */
 export interface DiscoveryDialDetails {
   readonly target: ProxyId | undefined;
   readonly tookMs: number;
@@ -76,7 +75,6 @@ export class DiscoveryObserver {
     );
   }
 
-  /** Records an effect that discovery emitted. */
   effect(effect: LeafEffect): void {
     if (effect.type === 'dial')
       this.#dial(EVENT.dialStarted, { dial: effect.dial, target: effect.target, replaces: effect.replaces });
@@ -145,7 +143,6 @@ export class DiscoveryObserver {
     else this.#telemetry.log.debug(EVENT.gossipReceived, fields);
   }
 
-  /** Records gossip that failed verification. */
   gossipRefused(tunnel: TunnelId, detail: string): void {
     const { proxy } = this.#named(tunnel);
     this.metrics.gossipRefused.add('refused');

@@ -32,7 +32,6 @@ export interface TunnelCloseInfo {
   readonly closeReason?: RootCloseReason | undefined;
 }
 
-/** Callbacks through which a tunnel reports to the agent that opened it. */
 export interface TunnelOwner {
   readonly runner: Pick<AgentRunner, 'whyStale'>;
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void>;

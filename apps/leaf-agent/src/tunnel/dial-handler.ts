@@ -109,7 +109,6 @@ export class TunnelDialHandler {
   readonly #deps: DialHandlerDeps;
   readonly #proxy: string;
   readonly #tunnel: ParentTunnel;
-  /** Dials in progress. */
   readonly #dialling = new Set<AbortController>();
   /** Lanes that are forwarding a connection. */
   readonly #open = new Set<Lane>();

@@ -18,7 +18,6 @@ import { parseIdentity, isLogin } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 
-/** Serves the dials of one tunnel. */
 interface Dials {
   /** Returns true if the lane now forwards a connection. */
   dial(lane: Lane, open: carry.Open): Promise<boolean>;

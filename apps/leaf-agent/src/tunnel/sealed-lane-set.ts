@@ -17,7 +17,6 @@ export class SealedLaneSet implements Iterable<SealedLaneHandle> {
     return this.#all.size;
   }
 
-  /** Whether another lane may be added. */
   get hasRoom(): boolean {
     return this.#all.size < this.#limit || this.#idle.size > 0;
   }

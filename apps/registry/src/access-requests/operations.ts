@@ -14,7 +14,6 @@ export const APPROVAL = {
   viaRootProxy: 'recent-login',
 } as const;
 
-/** Requests for temporary access, and the decisions on them. */
 export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   operation(UserService.listAccessRequests, {
     route: 'GET /v1/requests',

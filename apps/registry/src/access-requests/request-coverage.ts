@@ -15,7 +15,6 @@ import type { RequestContext } from '../policy/temporary-rules.ts';
 import { listRequestParts } from './access-request-record.ts';
 import type { AccessRequestRecord } from './access-request-record.ts';
 
-/** The nodes that one agent offers. */
 export interface OfferedNodes {
   readonly leaf: string;
   readonly nodes: readonly (OfferedPorts & { readonly name: string; readonly databaseProtocol?: string | undefined })[];

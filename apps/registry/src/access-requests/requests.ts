@@ -115,7 +115,6 @@ export class AccessRequestService {
     return listPermittedActions(request, user, activePolicy.requestContext).length > 0 || activePolicy.mayAudit(user);
   }
 
-  /** Returns the number of requests that the user can approve now. */
   countPending(user: string): number {
     const { requests, requestContext: context } = this.#deps.activePolicy;
     const pending = requests.filter((request) => getRequestStatus(request, context.nowMs) === 'pending');

@@ -29,7 +29,6 @@ import { UserDirectory } from '../users/user-directory.ts';
 import { UserStore } from '../users/users.ts';
 import { WorkloadRuleStore } from '../workloads/workload-rules.ts';
 
-/** The services that manage users, the policy and publications. */
 export interface AccessServices {
   readonly users: UserStore;
   readonly directory: UserDirectory;

@@ -98,7 +98,6 @@ export class Dispatcher implements Relay {
     return this.chooseQuota({ path, caller: this.#authorizer.hasRole(peer, 'auditor') ? 'auditor' : 'user' }, peer);
   }
 
-  /** The routes of the public JSON API. */
   get routes(): readonly JsonRoute[] {
     return this.#operations.flatMap((each) =>
       each.kind === 'unary' && each.route !== undefined ? { ...each, route: each.route } : [],

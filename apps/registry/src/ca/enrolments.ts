@@ -49,7 +49,6 @@ import { checkTokenSource } from './token-sources.ts';
 import { mergeTransactions, retryOnConflict } from '../store/transaction.ts';
 import { isSameHash } from '../store/secrets.ts';
 
-/** The result of a join, renewal or login. */
 export interface EnrolmentResult {
   /** The identity path in the certificate, such as `leaf/berlin/agent/a1`. */
   readonly identity: string;

@@ -197,7 +197,6 @@ function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn }
     );
 }
 
-/** Whether the token is unused and has not expired. */
 export function isTokenUsable(record: TokenRecord, nowMs: number): boolean {
   return record.used === undefined && record.expiresAtMs > nowMs;
 }

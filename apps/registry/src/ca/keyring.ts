@@ -37,7 +37,6 @@ export class Keyring {
     return [deriveRootSecret(first), ...others.map(deriveRootSecret)];
   }
 
-  /** Switches to an updated CA record. */
   follow(trust: TrustRecord): void {
     this.#trust = trust;
     this.#issuer = this.#createIssuer(trust);

@@ -19,7 +19,6 @@ import type { StoreMirror } from '../store/mirror.ts';
 export interface RegistryRevocationCheckerDeps {
   readonly mirror: StoreMirror;
   readonly domain: string;
-  /** The name of this registry. */
   readonly registry: string;
   readonly audit: Pick<AuditLog, 'record'>;
 }

@@ -34,7 +34,6 @@ export interface CaRotationDeps {
   readonly now: () => number;
 }
 
-/** The trusted and the retired roots. */
 interface Roots {
   readonly trust: TrustRecord;
   readonly retired: readonly RetiredRoot[];

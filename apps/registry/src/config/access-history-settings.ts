@@ -5,7 +5,6 @@ const DAY_MS = 24 * 60 * 60_000;
 const RETENTION_MS = 400 * DAY_MS;
 const MAX_HISTORY_BYTES = 4 * 1_024 * 1_024;
 
-/** The `accessHistory` section of a registry's configuration. */
 export const accessHistoryKeys = z
   .strictObject({
     retentionMs: durationMs({ min: DAY_MS, max: 3_660 * DAY_MS })

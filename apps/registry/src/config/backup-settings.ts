@@ -3,7 +3,6 @@ import * as z from 'zod';
 
 const DAY_MS = 24 * 60 * 60_000;
 
-/** The `backup` section of a registry's configuration. */
 export const backupConfigSchema = z
   .strictObject({
     dir: z.string().min(1).describe('directory for scheduled backups; created when missing'),

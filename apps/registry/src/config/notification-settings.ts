@@ -33,7 +33,6 @@ export const accessRequestKeys = z.strictObject({ webhook: webhook.optional() })
 
 export type AccessWebhookSettings = z.output<typeof webhook>;
 
-/** The `notifications` section of a registry's configuration. */
 export const notificationKeys = z.strictObject({
   intervalMs: durationMs({ min: 100, max: 3_600_000 })
     .optional()

@@ -123,7 +123,6 @@ const keys = z.strictObject({
     .describe('scopes to request from the provider'),
 });
 
-/** The `oidc` section of a registry's configuration. */
 export type OidcSettings = z.output<typeof keys>;
 
 /** Reports whether the registry authenticates to the provider, which makes it a confidential client. */

@@ -24,7 +24,6 @@ export const JOIN_FLEET: Operation = enrolmentOperation(
   { caller: 'anyone', viaRootProxy: 'never', handle: joinFleet },
 );
 
-/** Redeems a fleet token. */
 export async function joinFleet(
   body: z.output<typeof fleetJoinBody>,
   { fleet, domain, address, origin = { client: address, peer: address } }: EnrolmentContext,

@@ -64,7 +64,6 @@ export interface FleetJoinDeps {
 const ID_LENGTH = 12;
 const MAX_QUEUED_REGISTRATIONS = 256;
 
-/** Redeems fleet tokens. */
 export class FleetJoinService {
   readonly #deps: FleetJoinDeps;
   /** Registrations run one at a time, because concurrent updates of a token's use count would conflict. */

@@ -37,7 +37,6 @@ function truncateName(name: string, length: number): string {
   return name.slice(0, length).replace(/-+$/, '');
 }
 
-/** Checks whether names are available to devices. */
 export class FleetNameChecker {
   readonly #store: RegistryStore;
   readonly #policy: ActivePolicy;

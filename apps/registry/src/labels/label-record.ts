@@ -19,7 +19,6 @@ export function labelsKey(leaf: string): string {
   return `${LABELS_PREFIX}${leaf}`;
 }
 
-/** Returns undefined if the value is not a valid label record. */
 export const decodeLabelRecord = jsonDecoder<SiteLabels>(labelRecord.transform(decodeSiteLabels));
 
 /** Builds the transaction that replaces a record. A leaf cluster without labels has no record. */

@@ -10,7 +10,6 @@ import type { RegistryStore } from '../store/registry-store.ts';
 import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 
-/** The trusted labels of sites and nodes. */
 export const LABEL_OPERATIONS: readonly Operation[] = [
   operation(AdminService.listLabels, {
     route: 'GET /v1/labels',

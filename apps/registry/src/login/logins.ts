@@ -62,7 +62,6 @@ export interface LoginServiceDeps {
   readonly mfa: MfaService;
 }
 
-/** Where a login comes from. */
 export interface LoginOrigin {
   /** Client IP address. */
   readonly address: string;
@@ -78,7 +77,6 @@ interface IssuedToken {
   readonly notAfterMs: number;
 }
 
-/** The credentials issued by a successful login. */
 export interface UserLoginResult {
   readonly user: string;
   readonly enrolled: EnrolmentResult;
@@ -471,7 +469,6 @@ interface LoginOptions {
   readonly signer: StatementSigner;
 }
 
-/** Creates the login service from the registry's configuration. */
 export function openLogins({ settings, caService, access, audit, browserKeys, signer }: LoginOptions): LoginService {
   const { domain, root: page = '', authority, oidc } = settings;
   const { users, passwords } = access;

@@ -31,7 +31,6 @@ export interface WorkloadLoginDeps {
   readonly userTtlMs: number;
 }
 
-/** A workload's request for a certificate. */
 interface WorkloadRequest {
   readonly idToken: string;
   /** PKCS #10 in PEM format. */

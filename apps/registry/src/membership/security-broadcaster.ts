@@ -9,7 +9,6 @@ import { readDistrustedRoots } from '../ca/distrusted-roots.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { buildLabelUpdates } from './label-updates.ts';
 
-/** The access control fields of a `Security` message. */
 export type SecurityPolicyFields = Pick<
   wire.Security,
   | 'policyVersion'
@@ -36,7 +35,6 @@ type LabelForm = 'all' | 'basic';
 
 export interface SecurityBroadcasterOptions {
   readonly mirror: StoreMirror;
-  /** Returns the current access control fields. */
   readonly policy: () => SecurityPolicyFields;
   /**
    * Returns the trusted labels, or undefined if they are unreadable. The same map is returned until the labels change.

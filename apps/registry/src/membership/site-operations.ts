@@ -16,7 +16,6 @@ import { readPage } from '../api/paging.ts';
 const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
 const FINGERPRINT_LENGTH = 8;
 
-/** Operations that list joined agents and remove sites. */
 export const SITE_OPERATIONS: readonly Operation[] = [
   operation(AdminService.listAgents, {
     route: 'GET /v1/agents',

@@ -41,5 +41,4 @@ export function pendingPasskeyKey(user: string): string {
   return `${PENDING_PASSKEYS_PREFIX}${user}`;
 }
 
-/** Returns undefined if the value is not a valid factor record. */
 export const decodeFactors = jsonDecoder(factorRecord);

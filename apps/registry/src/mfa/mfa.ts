@@ -75,7 +75,6 @@ export class MfaService {
     this.#challenges = new MfaChallengeStore(deps.store);
   }
 
-  /** Whether the policy's `requireMfa` covers the user. */
   isRequired(record: UserRecord): boolean {
     return isMfaRequiredFor(this.#deps.access.activePolicy.rules.policy, record);
   }

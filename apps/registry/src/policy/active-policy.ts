@@ -184,7 +184,6 @@ export class ActivePolicy {
     return [...this.#users.values()];
   }
 
-  /** All stored access requests. */
   get requests(): readonly AccessRequestRecord[] {
     return this.#requests;
   }
@@ -335,7 +334,6 @@ export class ActivePolicy {
     return isAddressListedAsNode(this.#mirror, target);
   }
 
-  /** Returns the user's record, or undefined if the user does not exist. */
   user(name: string): UserRecord | undefined {
     const record = this.#usersByName.get(name);
     if (record === undefined || record.createdAtMs !== undefined) return record;

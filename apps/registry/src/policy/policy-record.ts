@@ -48,7 +48,6 @@ export type PolicyVersion = z.output<typeof entry>;
 /** The active policy, with references to earlier versions. */
 export type PolicyRecord = z.output<typeof policyRecord>;
 
-/** Number of earlier versions to retain. */
 export const MAX_HISTORY = 20;
 
 /** Policy texts total up to 20 MiB and are rarely read, so they are stored outside the mirrored prefix. */
@@ -75,5 +74,4 @@ export function encodePolicyRecord(record: PolicyRecord): string {
   });
 }
 
-/** Returns undefined if the value is not a valid policy record. */
 export const decodePolicyRecord = jsonDecoder<PolicyRecord>(storedRecord);

@@ -2,7 +2,6 @@ import type { registry as wire } from '@xylem/wire/registry';
 import type { UserPublication } from '../policy/active-policy.ts';
 import { splitByRestriction } from '../users/user-record.ts';
 
-/** Encodes the publications for root proxies. */
 export function encodePublications(
   all: readonly UserPublication[],
 ): Pick<wire.Security, 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts'> {

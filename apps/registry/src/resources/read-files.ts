@@ -36,7 +36,6 @@ const MAX_DOCUMENTS = 100_000;
 const LIST_PART_CHARACTERS = 16_384;
 /** How many more characters are parsed after the first problem, in order to report further problems. */
 const MAX_CHARACTERS_AFTER_PROBLEM = 65_536;
-/** Parsing stops after this many problems. */
 export const MAX_PROBLEMS = 50;
 /** In YAML, `---` at the start of a line can only be a document start marker. */
 const DOCUMENT_START = /(?<=[\r\n])\ufeff*---(?:\s|$)/g;

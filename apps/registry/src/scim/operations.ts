@@ -12,7 +12,6 @@ import type { ScimTokenRecord } from './records.ts';
  */
 const SCIM = { viaRootProxy: 'never', needsBuiltInCa: true } as const;
 
-/** The SCIM endpoint and its tokens. */
 export const SCIM_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.scim, {
     ...SCIM,

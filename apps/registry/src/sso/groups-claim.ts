@@ -5,7 +5,6 @@ import { GROUP_NAME_RULE, normalizeGroupName, toPrintableAscii } from '@xylem/ba
  */
 export type ClaimedGroups = { readonly groups: readonly string[] } | { readonly problem: string };
 
-/** The claims of an ID token or a userinfo response. */
 export type OidcClaims = Readonly<Record<string, unknown>>;
 
 const MAX_GROUPS = 256;

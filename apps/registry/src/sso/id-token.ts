@@ -6,7 +6,6 @@ import { loginRefused } from './oidc-error.ts';
 import { TENANT_PLACEHOLDER } from './oidc-provider.ts';
 import type { OidcProvider } from './oidc-provider.ts';
 
-/** The expected values against which an ID token is verified. */
 export interface IdTokenExpectations {
   readonly clientIds: readonly string[];
   readonly nonce: string;

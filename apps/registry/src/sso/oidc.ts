@@ -22,14 +22,12 @@ import { OidcProvider } from './oidc-provider.ts';
 import type { OidcProviderMetadata } from './oidc-provider.ts';
 import { buildMfaParameters } from './provider-mfa.ts';
 
-/** The OIDC client registration that a login uses. */
 interface Registration {
   readonly clientId: string;
   readonly isConfidential: boolean;
   readonly redirect: string;
 }
 
-/** The state of one code exchange. */
 interface Exchange extends Registration {
   readonly metadata: OidcProviderMetadata;
   readonly signal: AbortSignal;

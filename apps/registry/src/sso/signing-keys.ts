@@ -53,7 +53,6 @@ export class CachedFetch<Value> {
   }
 }
 
-/** Verifies JWTs with the keys of one issuer. */
 export class SigningKeys {
   readonly #keys: CachedFetch<JWTVerifyGetKey>;
   readonly #maxStaleMs: number;

@@ -16,7 +16,6 @@ export interface RecordChange<Record, Result> {
   readonly entry?: ChangeEntry | undefined;
 }
 
-/** Returns a decoder for records that are stored as JSON. */
 export function jsonDecoder<Record>(schema: z.ZodType<Record>): RecordDecoder<Record> {
   return (text) => {
     try {

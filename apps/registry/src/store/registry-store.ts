@@ -26,7 +26,6 @@ export class RecordError extends Error {
   }
 }
 
-/** Decodes a stored value, returning undefined if it is invalid. */
 export type RecordDecoder<Record> = (text: string) => Record | undefined;
 
 /**

@@ -50,7 +50,6 @@ export function planWrite(read: VersionedRecord<unknown>, record: unknown, ttlMs
   };
 }
 
-/** Plans to delete keys unconditionally. */
 export function planDeletion(...keys: readonly string[]): TransactionPlan {
   return { compares: [], steps: keys.map((key) => ({ type: 'delete', key })) };
 }

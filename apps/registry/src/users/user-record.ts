@@ -234,7 +234,6 @@ export function extractSshKey(line: string): string {
   return line.split(' ')[1] ?? '';
 }
 
-/** Whether the user can log in with a password. */
 export function hasUsablePassword({ password }: UserRecord): boolean {
   return password !== undefined && password.hash !== UNUSABLE_HASH;
 }

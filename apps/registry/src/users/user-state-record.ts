@@ -50,7 +50,6 @@ export function userStateKey(user: string): string {
   return `${USER_STATES_PREFIX}${escapeUserName(user)}`;
 }
 
-/** Returns undefined if the value is not a valid record. */
 export const decodeUserState = jsonDecoder(userState);
 
 /**

@@ -5,7 +5,6 @@ import { getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 
-/** The state needed to compute warnings about a user. */
 export interface UserWarningContext {
   readonly policy: Policy;
   readonly hasSingleSignOn: boolean;

@@ -42,7 +42,6 @@ export interface UserStoreDeps {
   readonly onExternalUser?: (name: string) => void;
 }
 
-/** An administrator's request to create or update a user. */
 export interface UserUpdate extends DisablingUpdate {
   readonly name: string;
   /** The new groups, or undefined to leave them unchanged. */

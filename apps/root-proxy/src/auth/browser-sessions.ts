@@ -13,7 +13,6 @@ export interface BrowserKeyProof {
   readonly signature: string;
 }
 
-/** How long a challenge is valid. */
 const ANSWER_MS = 30_000;
 
 /**

@@ -13,7 +13,6 @@ const MS_PER_SECOND = 1_000;
 
 type Headers = IncomingMessage['headers'];
 
-/** Returns the bearer token in the Authorization header, if any. */
 export function readBearerToken({ authorization = '' }: Headers): string | undefined {
   return BEARER.exec(authorization)?.[1];
 }

@@ -3,7 +3,6 @@ import { LabelError, decodeSiteLabels, hasNoLabels } from '@xylem/policy/labels'
 import type { SiteLabelMap, SiteLabels } from '@xylem/policy/labels';
 import type { registry as wire } from '@xylem/wire/registry';
 
-/** Assembles the trusted labels from the updates that registries send. */
 export class LabelUpdateAssembler {
   #session = -1;
   /** The labels received in the current registry session. They may be older than `#labels`. */

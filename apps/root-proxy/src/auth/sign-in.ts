@@ -29,7 +29,6 @@ export interface WebSignInDeps {
   readonly logIn: (request: wire.LogInRequest, deadlineMs?: number) => Promise<wire.LogInResponse>;
 }
 
-/** The browser that signs in. */
 export interface SignInClient {
   /** Client IP address. */
   readonly address: string;
@@ -39,7 +38,6 @@ export interface SignInClient {
   readonly request?: string;
 }
 
-/** A login issued by a registry. */
 export interface SignInSuccess {
   readonly kind: 'signed-in';
   readonly token: string;
@@ -99,7 +97,6 @@ export class WebSignIn {
     this.#deps = deps;
   }
 
-  /** Fetches the available sign-in methods from the registry. */
   async fetchLoginMethods(): Promise<LoginMethods> {
     const { body } = await this.#deps.logIn({ path: LOGIN_PATH, body: '', address: '' });
     return JSON.parse(body) as LoginMethods;

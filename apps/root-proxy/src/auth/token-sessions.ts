@@ -12,7 +12,6 @@ import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
 
 export interface TokenSessionsDeps extends VerifierOptions {
-  /** Name of this root proxy. */
   readonly proxy: string;
   /** Requests a session from the current registry. Rejects with a StatusError. */
   readonly fetchStatement: (request: wire.GetSessionRequest, deadlineMs: number) => Promise<wire.GetSessionResponse>;

@@ -22,7 +22,6 @@ import type { TcpListenerOptions } from '../net/tcp-listener.ts';
 export interface PublicPortDemuxDeps {
   /** The value of `limits.clientTimeoutMs`. */
   readonly clientTimeoutMs?: number | undefined;
-  /** Name of this root proxy. */
   readonly proxy: ProxyId;
   readonly domain: string;
   readonly limiter: PreAuthLimiter;

@@ -18,9 +18,7 @@ export interface PeerAddress {
   readonly address: string;
 }
 
-/** Dependencies shared by all peers. */
 export interface PeerDeps {
-  /** Name of this root proxy. */
   readonly self: string;
   readonly domain: string;
   readonly tls: TlsSource;

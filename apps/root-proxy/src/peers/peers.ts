@@ -56,7 +56,6 @@ export class PeerPool {
     return this.#peers.get(proxy)?.takeLane(withinMs) ?? Promise.resolve(undefined);
   }
 
-  /** Returns a lane to the pool for reuse. */
   releaseLane(proxy: string, lane: Lane): void {
     const peer = this.#peers.get(proxy);
     if (peer === undefined) lane.close();

@@ -128,7 +128,6 @@ export class NextHopDialler {
     });
   }
 
-  /** Returns a lane to its pool for reuse. */
   releaseLane(route: LaneRoute, lane: Lane): void {
     if (route.kind === 'tunnel') this.#deps.lanePool.giveBack(route.tunnel, lane);
     else this.#deps.peers.releaseLane(route.proxy, lane);

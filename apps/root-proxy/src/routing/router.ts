@@ -44,7 +44,6 @@ const MAX_TIMEOUT_MS = 60_000;
 /** Grace period in which the last bytes of a gracefully closed tunnel can still reach users. */
 const TUNNEL_FLUSH_MS = 1_000;
 
-/** A dial in progress. */
 export interface DialHandle {
   /** Never rejects, and never settles after `abandon`. */
   readonly answer: Promise<RoutedDialResult>;

@@ -19,7 +19,6 @@ export interface NoRoute {
   readonly detail: string;
 }
 
-/** The currently available routes to a leaf cluster. */
 export interface RouteCandidates {
   /** Tunnels on this root proxy. */
   readonly tunnels: readonly Tunnel[];

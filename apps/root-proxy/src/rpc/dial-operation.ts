@@ -10,7 +10,6 @@ import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { duplexOperation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
 
-/** Timeout for the client's first message. */
 const OPEN_TIMEOUT_MS = 10_000;
 
 export interface DialServices {

@@ -259,7 +259,6 @@ function identifyForwardedCaller(
   return { ...forwarded, path: 'peer', source: `proxy/${proxy}`, ...(login !== undefined && { login }) };
 }
 
-/** A validated open request. */
 export type ValidOpenRequest = carry.Open & { readonly target: carry.Target };
 
 /** Validates an open request. If it is invalid, sends the error to the requester and returns undefined. */

@@ -44,7 +44,6 @@ function withNotice(status: access.ProxyStatus, what: string): access.ProxyStatu
   return { ...status, detail: status.detail === '' ? detail : `${status.detail}; ${detail}` };
 }
 
-/** Reports whether a node list fits in one response. */
 export function fitsInResponse(leaves: access.LeafNodes[]): boolean {
   return access.ListNodesResponse.encode({ leaves, absent: [], rootProxies: [] }).finish().length <= BUDGET_BYTES;
 }

@@ -21,7 +21,6 @@ export type RouteSummary =
   | { readonly kind: 'tunnel'; readonly agent: string }
   | { readonly kind: 'peer'; readonly proxy: string };
 
-/** How a tunnel ended. */
 export interface TunnelEnd {
   /** Whether either side sent GOODBYE. */
   readonly graceful: boolean;
@@ -34,7 +33,6 @@ export interface TunnelEnd {
 /** Why an HTTP client was rejected before it requested a connection. Used as a metric label. */
 export type HttpRejectionCause = 'deadline' | 'plaintext' | 'malformed' | 'method' | 'handshake';
 
-/** How a relayed enrolment connection ended. */
 export type EnrolmentRelayResult = Pick<ConnectionResult, 'kind' | 'detail' | 'lostSide'>;
 
 /** Why an incoming connection was closed before it was served. Used as a metric label. */

@@ -77,7 +77,6 @@ export class AgentLanePool {
     });
   }
 
-  /** Returns a lane to the pool after its connection has closed. */
   giveBack(tunnel: Tunnel, lane: Lane): void {
     this.#put(agentOf(tunnel), lane);
   }

@@ -22,7 +22,6 @@ import type { TunnelSummary, TunnelEnd } from '../telemetry/events.ts';
 export type ControlStream = MessageStream<wire.AttachResponse, wire.AttachRequest>;
 export type AgentMessage = NonNullable<wire.AttachRequest['kind']>;
 
-/** The transport connection of a tunnel. */
 export interface TunnelConnection {
   readonly socket: Socket;
   /** The root proxy that relays the tunnel. Undefined for a direct tunnel. */
@@ -82,7 +81,6 @@ export class Tunnel implements PingHost {
   readonly #liveness: Liveness;
   readonly #pings: PingRunner;
   readonly #arrivals: ArrivalWatch;
-  /** The most recently sent PING. */
   #ping = { nonce: 0n, sentAt: 0 };
   /** Several PINGs can be outstanding, because every open web terminal sends its own. */
   #unansweredPings = 0;
@@ -332,7 +330,6 @@ export class Tunnel implements PingHost {
 
 const { ProxyState } = wire;
 
-/** Converts a membership snapshot to the gossip message that is sent to agents. */
 export function gossipToWire({ revision, proxies, statement = '' }: MembershipSnapshot): wire.DiscoveryRequest {
   return { revision, proxies: proxies.map(proxyToWire), ...splitStatement(statement) };
 }

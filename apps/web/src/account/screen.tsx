@@ -17,7 +17,6 @@ import { SshKeysCard } from './ssh-keys.tsx';
 
 const APPROVAL_REQUIRED = 428;
 
-/** The account settings of the signed-in user. */
 export function AccountScreen() {
   return (
     <Screen title="Your account" note={session.value?.user}>

@@ -19,7 +19,6 @@ const PHASES: Readonly<Record<string, readonly [meaning: string, next: string]>>
   signing: ['Both root CAs are trusted. The new CA issues certificates.', 'permanently removes the old root CA'],
 };
 
-/** Shows the CA and the progress of its rotation. */
 export function AuthorityTab() {
   return (
     <QueryResult query={authority} what="the CA status">

@@ -21,7 +21,6 @@ const PARTS = new Map<string, readonly [title: string, Part: ComponentType]>([
   ['authority', ['CA rotation', AuthorityTab]],
 ]);
 
-/** The screens under `/administration`. */
 export function AdministrationScreen() {
   const [, , shown = ''] = path.value.split('/');
   const [title, Part] = PARTS.get(shown) ?? ['Users', UsersTab];

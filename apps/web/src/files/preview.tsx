@@ -10,7 +10,6 @@ interface PreviewProps {
   readonly onClose: () => void;
 }
 
-/** Maximum size of a preview. */
 const MAX_PREVIEW_BYTES = 262_144;
 
 /** Previews the start of a text file, and offers other files for download. */

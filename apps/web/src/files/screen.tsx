@@ -139,7 +139,6 @@ function Folder({ at, listing }: { readonly at: RemoteDirectory; readonly listin
   );
 }
 
-/** Breadcrumb links to each parent directory. */
 function Breadcrumbs({ at }: { readonly at: RemoteDirectory }) {
   const names = at.folder.split('/').filter((name) => name !== '');
   const host = at.address.replace(/:22$/, '');

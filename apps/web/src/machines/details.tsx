@@ -19,7 +19,6 @@ interface DetailsProps {
   readonly response: access.GetMachineResponse;
 }
 
-/** Shows the machine's details as reported by the root proxies. */
 export function MachineFacts({ response: { machine, reports, clockMs } }: DetailsProps) {
   const seen = reports.filter(({ seenAtMs }) => seenAtMs > 0n).toSorted((a, b) => Number(b.seenAtMs - a.seenAtMs));
   const [latest] = seen;

@@ -41,7 +41,6 @@ export function MeshScreen() {
   );
 }
 
-/** Returns the sites that have no connected agent. */
 function offlineSites(): readonly Site[] {
   return sites.value?.filter(({ absence }) => absence !== undefined) ?? [];
 }

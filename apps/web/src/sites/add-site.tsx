@@ -10,7 +10,6 @@ import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
 
-/** Lifetime of the join token. */
 const TTL_SECONDS = 3_600;
 
 /** Shows the join command for a new site and waits for its agent to connect. */

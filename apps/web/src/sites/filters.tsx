@@ -25,7 +25,6 @@ const SORTS: Options = [
 const protocols = computed(() => listProtocols(sites.value ?? []));
 const labelChoices = computed(() => listLabelChoices(sites.value ?? []));
 
-/** The controls above the list of sites. */
 export function SiteFilters({ isAnyOpen, canFold }: { readonly isAnyOpen: boolean; readonly canFold: boolean }) {
   const { view, protocol, label: selectedLabel } = siteQuery.value;
   // The selected protocol stays in the menu even if no site offers it.

@@ -215,7 +215,6 @@ export function formatCount(count: number, noun: string): string {
   return `${count.toLocaleString('en')} ${noun.endsWith('y') ? `${noun.slice(0, -1)}ies` : `${noun}s`}`;
 }
 
-/** Returns the path of a machine's page. */
 export function linkToMachine({ leaf, agent }: Pick<access.Machine, 'leaf' | 'agent'>): string {
   return `/machines/${leaf}/${agent}`;
 }

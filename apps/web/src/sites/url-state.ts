@@ -6,7 +6,6 @@ import type { SiteQuery } from './query.ts';
 
 /** The state of the list of sites, which mirrors the URL's query string. */
 export const siteQuery = signal(parseSiteQuery(location.search));
-/** The text of the search box. */
 export const siteSearch = signal(siteQuery.peek().q);
 
 /**

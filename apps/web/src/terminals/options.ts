@@ -23,7 +23,6 @@ const THEME = {
   brightWhite: '#f5f7f1',
 };
 
-/** The xterm.js options shared by all terminals. */
 export const TERMINAL_OPTIONS = {
   theme: THEME,
   fontFamily: "ui-monospace, 'SF Mono', 'Cascadia Mono', 'DejaVu Sans Mono', monospace",

@@ -4,7 +4,6 @@ import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts
 import type { TerminalClientMessage, TerminalServerMessage, NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
 import type { TerminalView } from './terminal-view.ts';
 
-/** The credentials for logging in to a node. */
 export type NodeCredentials = Extract<TerminalClientMessage, { readonly kind: 'password' | 'key' }>;
 
 export type Phase =

@@ -5,7 +5,6 @@ import { useEffect } from 'preact/hooks';
 import { Copyable } from './copy.tsx';
 import { Dialog } from './dialog.tsx';
 
-/** The text of a confirmation dialog. */
 export interface Confirmation {
   /** A question that names the object, such as `Revoke root proxy p1?`. */
   readonly title: string;

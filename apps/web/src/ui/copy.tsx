@@ -10,7 +10,6 @@ interface CopyableProps {
   readonly autofocus?: boolean;
 }
 
-/** A line of text with a copy button. */
 export function Copyable({ text, label, autofocus = true }: CopyableProps) {
   const isCopied = useSignal(false);
   const copy = async (): Promise<void> => {

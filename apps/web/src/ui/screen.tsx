@@ -14,7 +14,6 @@ interface ScreenProps {
   readonly children: ComponentChildren;
 }
 
-/** The layout of a screen: a heading, a toolbar and the content. */
 export function Screen({ title, note, tools, children }: ScreenProps) {
   useEffect(() => {
     document.title = `${title} · Xylem`;
@@ -34,7 +33,6 @@ export function Screen({ title, note, tools, children }: ScreenProps) {
   );
 }
 
-/** An empty state with guidance. */
 export function Empty({ title, children }: { readonly title: string; readonly children: ComponentChildren }) {
   return (
     <section class="empty">
@@ -44,7 +42,6 @@ export function Empty({ title, children }: { readonly title: string; readonly ch
   );
 }
 
-/** A loading placeholder. */
 export function LoadingIndicator({ what }: { readonly what: string }) {
   return (
     <div class="waiting" role="status" aria-label={`Loading ${what}`}>

@@ -8,7 +8,6 @@ interface SectionProps {
   readonly children: ComponentChildren;
 }
 
-/** A titled part of a screen. */
 export function Section({ title, description, tools, children }: SectionProps) {
   return (
     <section class="part">

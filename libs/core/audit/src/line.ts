@@ -12,7 +12,6 @@ const MAX_CHANGE_CHARACTERS = 16_384;
 export const MAX_LABELS_CHARACTERS = 8_192;
 const LABELS = new RegExp(`^[\\w.:/@+=, -]{0,${MAX_LABELS_CHARACTERS}}$`);
 
-/** Identifies the process that writes the log. */
 export interface AuditWriter {
   readonly service: string;
   readonly instance: string;
@@ -59,7 +58,6 @@ export function truncateText(text: string): string {
   return truncate(text, MAX_TEXT_CHARACTERS);
 }
 
-/** Whether `truncateText` has shortened a value. */
 export function isTruncatedText(text: string): boolean {
   return text.length === MAX_TEXT_CHARACTERS + '...'.length && text.endsWith('...');
 }

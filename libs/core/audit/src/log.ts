@@ -81,7 +81,6 @@ class FileAuditLog implements AuditLog {
   readonly #now: () => number;
   readonly #queue: QueuedEntry[] = [];
   #writing: Promise<void> | undefined;
-  /** Timer for the current batching window. */
   #batchTimer: NodeJS.Timeout | undefined;
   #retry: NodeJS.Timeout | undefined;
   #problem: AuditError | undefined;

@@ -188,7 +188,6 @@ export interface AuditEntry {
   readonly change?: object | undefined;
 }
 
-/** A destination for audit events. */
 export interface AuditLog {
   /**
    * Queues an entry without blocking or throwing. If writing fails, the entry stays in a bounded buffer and an alarm is

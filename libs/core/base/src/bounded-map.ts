@@ -3,7 +3,6 @@ export class BoundedMap<Key, Value> {
   readonly #limit: number;
   readonly #entries = new Map<Key, Value>();
 
-  /** @param limit Maximum number of entries. */
   constructor(limit: number) {
     this.#limit = limit;
   }

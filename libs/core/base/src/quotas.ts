@@ -1,6 +1,5 @@
 import type { Instant } from './time.ts';
 
-/** The rate limit that applies to each key. */
 export interface RateLimits {
   /** Refill rate in permits per second. Must be positive. */
   readonly perSecond: number;
@@ -8,7 +7,6 @@ export interface RateLimits {
   readonly burst: number;
 }
 
-/** The result of requesting one permit. */
 export type QuotaResult =
   /** `waitMs` is the delay before the permit may be used. It is 0 unless the caller passed `maxWaitMs`. */
   | { readonly kind: 'granted'; readonly waitMs: number }
@@ -45,7 +43,6 @@ export class RateQuota {
     this.#shared = { permits: limits.burst, at: 0 };
   }
 
-  /** Number of tracked keys. */
   get size(): number {
     return this.#buckets.size;
   }

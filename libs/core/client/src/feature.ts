@@ -24,7 +24,6 @@ export interface ResidentServiceOptions {
   readonly pools: SharedLanePools;
   readonly hooks: readonly DialHooks[];
   readonly mode: BackgroundMode;
-  /** Reloads the profiles from disk. */
   readonly reload: () => Promise<void>;
   /** The service calls this when a new process should replace it. */
   readonly retire: (cause: string) => void;

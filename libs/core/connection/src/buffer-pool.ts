@@ -15,7 +15,6 @@ const SMALL_MACHINE = { memoryBytes: 512 * 1_048_576, maxSizeClass: 17 } as cons
 const MIN_MAPPED_BYTES = 65_536;
 /** Maximum total size of the free buffers. Further buffers are freed when they are released. */
 const MAX_FREE_BYTES = 16 * 1_048_576;
-/** Maximum number of free buffers of each size. */
 const MAX_FREE_PER_CLASS = 256;
 /** Buffers that stay unused for this long are freed. */
 const TRIM_INTERVAL_MS = 5_000;
@@ -84,7 +83,6 @@ export class PooledBuffer {
     if (1 << sizeClassOf(this.#length) < this.#open().length) this.#move(this.#length);
   }
 
-  /** Adds a reference. */
   retain(): this {
     this.#open();
     this.#references += 1;

@@ -19,7 +19,6 @@ const FLUSH_TIMEOUT_MS = 300_000;
 const LOW_MEMORY_BATCH_BYTES = 30_000;
 const QUIET_WRITE_BYTES = 4_096;
 
-/** How a connection ended. */
 export interface ConnectionResult {
   /** `clean` means that both directions ended normally and all data was forwarded. */
   readonly kind: 'clean' | 'reset';
@@ -162,7 +161,6 @@ class Direction {
   readonly opposite: Endpoint;
   readonly #connection: Connection;
   readonly #throttle: ReadThrottle | undefined;
-  /** Number of bytes forwarded. */
   bytes = 0;
   /** Whether the source endpoint has reached end of stream. */
   ended = false;

@@ -28,7 +28,6 @@ export interface Endpoint {
   confirm?(bytes: number, hasEnd: boolean): void;
 }
 
-/** Receives the events of an endpoint. */
 export interface EndpointListener {
   /** Called with received bytes. They are borrowed, so the listener must copy them before it does any I/O or returns. */
   read(piece: Buffer): void;

@@ -44,7 +44,6 @@ export class FairQueue {
     this.#left = limits.perTick;
   }
 
-  /** Number of waiting flows. */
   get waiting(): number {
     return this.#waiting;
   }

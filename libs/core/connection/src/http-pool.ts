@@ -16,7 +16,6 @@ const MAX_CONNECTIONS = 128;
 /** Idle timeout, set below the 5 s after which Node and other servers close idle connections. */
 const IDLE_MS = 4_000;
 
-/** An HTTP agent that pools keep-alive connections by route. */
 export class HttpConnectionPool extends Agent {
   readonly #idle = new WeakMap<Duplex, NodeJS.Timeout>();
 

@@ -1,6 +1,5 @@
 import type { Lane } from './lane.ts';
 
-/** A lane that has been idle for this long is closed. */
 const IDLE_TIMEOUT_MS = 60_000;
 /**
  * Number of idle lanes that are kept for the full timeout. The rest close sooner, because each lane holds over 100 KiB

@@ -66,7 +66,6 @@ export interface DialTransport extends Endpoint {
   close(): void;
 }
 
-/** Why a lane closed during a connection. */
 export interface LaneFailure {
   readonly reason: ResetReason;
   readonly detail: string;

@@ -10,7 +10,6 @@ const IDLE_PROCESS_BYTES = 80 * MIB;
 let limitBytes = detectMemoryLimit();
 let setAsideBytes = 0;
 
-/** Returns the memory available to this process. */
 export function availableMemoryBytes(): number {
   return limitBytes - setAsideBytes;
 }

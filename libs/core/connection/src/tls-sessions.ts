@@ -64,7 +64,6 @@ function readExpiry(der: Buffer): number[] {
   }
 }
 
-/** What a client needs to resume a session. */
 export interface TlsClientSession {
   readonly state: Buffer;
   /** The server's certificate in DER. Node does not return it for a resumed session. */

@@ -218,7 +218,6 @@ function open(
   return call;
 }
 
-/** Returns the client transport of a MessageStream. */
 function createClientTransport(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer): StreamTransport {
   return {
     duplex: call,

@@ -96,7 +96,6 @@ function writeMessage(call: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer, w
   process.nextTick(() => stream.uncork());
 }
 
-/** Returns the server transport of a MessageStream. */
 export function createServerTransport(call: ServerDuplexStream<Buffer, Buffer>): StreamTransport {
   return {
     duplex: call,

@@ -117,7 +117,6 @@ function bindServices(
   }
 }
 
-/** Extracts `package.Service` from `/package.Service/Method`. */
 function parseServiceName(path: string): string {
   return path.slice(1, path.lastIndexOf('/'));
 }

@@ -4,7 +4,6 @@ import type { SessionLifetimeOptions } from './types.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 
-/** The operations needed to shut down a session. */
 export interface ClosableSession {
   /** Stops accepting new streams. */
   retire(detail: string): void;

@@ -86,7 +86,6 @@ export interface MethodBinding {
   readonly call?: (request: Buffer, context: UnaryContext) => Promise<Buffer>;
 }
 
-/** The caller and metadata of a unary call. */
 export interface UnaryContext {
   readonly peer: StreamPeer;
   metadata(key: string): string | undefined;
@@ -98,7 +97,6 @@ export interface GrpcChannelOptions extends Omit<MutualTlsOptions, 'signal'> {
   readonly maxMessageBytes?: number;
 }
 
-/** Why a channel's connection ended. */
 export interface ConnectionLoss {
   /** `closed`: closed locally. `goaway`: the server accepts no new streams. `broken`: the connection was lost. */
   readonly kind: 'closed' | 'goaway' | 'broken';

@@ -41,7 +41,6 @@ const STATUS: Partial<Record<ForwardingFailure, number>> = {
 /** A request that could not be forwarded. The message is one line and is suitable for users. */
 export class ForwardingError extends Error {
   readonly failure: ForwardingFailure;
-  /** The HTTP status to respond with. */
   readonly status: number;
 
   constructor(failure: ForwardingFailure, message: string) {

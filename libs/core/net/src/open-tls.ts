@@ -57,7 +57,6 @@ export interface TlsDialOptions {
    * arrives later is used for the next failed dial. By default, the dial waits for the probes, which take about 2 s.
    */
   readonly probeWaitMs?: number;
-  /** Aborts the attempt. */
   readonly signal?: AbortSignal;
 }
 

@@ -1,6 +1,5 @@
 import type { Duplex } from 'node:stream';
 
-/** The result of inspecting the first bytes of a connection. */
 export type PeekResult<T> =
   | { readonly kind: 'seen'; readonly value: T }
   /** The bytes do not match the expected protocol. */

@@ -5,7 +5,6 @@ import { writeFileDurably } from '@xylem/platform';
 import { parseHostPort } from './host-port.ts';
 
 export const ROOT_ADDRESSES_FILE = 'addresses.json';
-/** Maximum number of addresses that a deployment announces. */
 export const MAX_ROOT_ADDRESSES = 8;
 const MAX_EARLIER = 2 * MAX_ROOT_ADDRESSES;
 

@@ -11,7 +11,6 @@ export const TRANSPORT_MODES = ['auto', 'direct', 'websocket'] as const;
 export type TransportMode = (typeof TRANSPORT_MODES)[number];
 export type Transport = Exclude<TransportMode, 'auto'>;
 
-/** The transport that is in use for an address. */
 export interface TransportChoice {
   readonly transport: Transport;
   readonly reason: string;

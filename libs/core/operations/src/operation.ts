@@ -77,7 +77,6 @@ export interface Relay {
 }
 
 export interface EnrolmentResponse {
-  /** HTTP status code. */
   readonly status: number;
   /** Value of the Retry-After header in seconds, if any. */
   readonly retryAfter: number | undefined;
@@ -165,7 +164,6 @@ export interface StreamOperation<Services> extends Permission<Role, never> {
   readonly bind: (serve: (call: StreamCall<Services>) => Promise<void>) => MethodBinding;
 }
 
-/** Declares a streaming gRPC method. */
 export function streamOperation<Request, Response, Services>(
   method: MethodDefinition<Request, Response>,
   { handle, refuse, ...declared }: NoInfer<StreamDeclaration<MessageStream<Response, Request>, Services>>,

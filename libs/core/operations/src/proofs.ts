@@ -13,7 +13,6 @@ import type { Delegation } from '@xylem/base';
 import { RegistryRequestError } from './errors.ts';
 import type { Call, EnrolmentCall } from './operation.ts';
 
-/** The registry services that authentication needs. */
 export interface ProofServices {
   readonly domain: string;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;

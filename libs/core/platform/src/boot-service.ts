@@ -36,7 +36,6 @@ export interface BootServiceManager {
   logFile(directory: string): string;
 }
 
-/** Escapes text for the content of an XML element. */
 export function escapeXmlText(text: string): string {
   return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 }

@@ -1,7 +1,6 @@
 import { homedir } from 'node:os';
 import { posix, win32 } from 'node:path';
 
-/** The outcome of a program that ran to completion. */
 export interface SystemProgramResult {
   /** Exit status, or null if the program could not be started, was killed or timed out. */
   readonly status: number | null;

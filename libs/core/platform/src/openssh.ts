@@ -32,7 +32,6 @@ export function sshFileName(target: string, system = THIS_SYSTEM): string {
   return system.platform === 'win32' ? target.replaceAll(':', '_') : target;
 }
 
-/** Returns the path of the SSH client's system-wide configuration. */
 export function systemSshConfig(system = THIS_SYSTEM): string {
   if (system.platform !== 'win32') return '/etc/ssh/ssh_config';
   return `${withSlashes(system.variable('ProgramData') ?? 'C:\\ProgramData')}/ssh/ssh_config`;

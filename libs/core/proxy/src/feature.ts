@@ -23,7 +23,6 @@ interface UnaryClient {
 }
 
 export interface FeatureHost {
-  /** The name of this root proxy. */
   readonly proxy: string;
   readonly domain: string;
   readonly tls: TlsSource;

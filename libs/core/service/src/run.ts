@@ -16,7 +16,6 @@ export class OperatingError extends Error {
   }
 }
 
-/** A service that has started successfully. */
 export interface RunningService {
   /** Shuts down gracefully: announces the drain, waits for open work and releases resources. Called once. */
   stop(): Promise<void>;

@@ -64,7 +64,6 @@ export interface KeyValue {
   readonly lease: LeaseId;
 }
 
-/** Store metadata included in every response. */
 export interface StoreHeader {
   readonly cluster: bigint;
   readonly revision: bigint;

@@ -6,11 +6,9 @@ export {
   UpgradeSigningServiceService as UpgradeSigningService,
 } from './gen/xylem/upgrade/v1/upgrade.ts';
 
-/** Maximum number of agents in one DescribeAgents call. */
 export const MAX_DESCRIBED_AGENTS = 100;
 
 /** The values of `UpgradeStatus.phase` while an upgrade is in progress. */
 export const ACTIVE_UPGRADE_PHASES: ReadonlySet<string> = new Set(['downloading', 'restarting', 'verifying']);
 
-/** Maximum length of `OpenSessions.examples`. */
 export const MAX_SESSION_EXAMPLES = 10;

@@ -10,7 +10,6 @@ export type DatabaseProtocol = 'postgres' | 'mysql';
 /** How long a server may take to accept a connection. A paused serverless database needs about 15 s to resume. */
 export const WAKE_TIMEOUT_MS = 45_000;
 
-/** One configured database server. */
 export interface DatabaseServer {
   /** The node's name, as `node.site`. It is stored with each account, to mark the account as belonging to this node. */
   readonly name: string;
@@ -110,7 +109,6 @@ export interface ServerSession {
 
 /** The agent's side of one client connection. The engine calls it to authorize the client. */
 export interface DatabaseSession {
-  /** The authenticated user. */
   readonly user: string;
   /** The database name patterns in the user's rules. `admit` also accepts such a pattern as the database. */
   readonly databases?: readonly string[];

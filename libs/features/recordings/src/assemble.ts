@@ -39,7 +39,6 @@ export interface AssembledRecording {
    * or dropped.
    */
   readonly isFinished: boolean;
-  /** The number of segments that none of the keys decrypts. */
   readonly encryptedSegments: number;
 }
 

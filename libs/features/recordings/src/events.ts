@@ -1,7 +1,6 @@
 /** The activities that a session records besides terminal output: commands, exits, file operations and forwards. */
 import { escapeUnprintable } from '@xylem/base';
 
-/** The banner of a recorded SSH login. */
 export const RECORDING_NOTICE = 'xylem: this session is recorded\n';
 
 export interface TerminalSize {

@@ -33,7 +33,6 @@ const lineSchema = z.tuple([z.string(), entrySchema]);
 
 export type JournalEntry = z.output<typeof entrySchema>;
 
-/** The journal's state for one recording. */
 export interface JournaledRecording {
   readonly header: RecordingHeader;
   position: ChainPosition;

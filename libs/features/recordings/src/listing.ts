@@ -1,7 +1,6 @@
 /** Lists each recording once, however many files and root proxies hold it. */
 import { timeOfId } from './id.ts';
 
-/** A line of session output that matches a search. */
 export interface MatchingLine {
   /** Offset from the start of the recording. */
   readonly seconds: number;

@@ -37,7 +37,6 @@ export interface OpenedRecording extends RecordingHeader {
   readonly rows: number;
   readonly signedBy: string | undefined;
   readonly verdict: RecordingVerdict;
-  /** The number of segments that none of the keys decrypts. */
   readonly encryptedSegments: number;
   readonly events: readonly RecordedEvent[];
 }

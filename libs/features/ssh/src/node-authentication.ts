@@ -44,7 +44,6 @@ export interface NodeAuthenticatorDeps {
 }
 
 const KEYBOARD = 'keyboard-interactive';
-/** Maximum rejected attempts. */
 const MAX_TRIES = 5;
 /** Maximum keyboard-interactive attempts before falling back to password authentication, as in OpenSSH. */
 const MAX_KEYBOARD_TRIES = 3;

@@ -21,7 +21,6 @@ import { expectGlobalReply } from './ssh2-internals/requests.ts';
 import { closeWhenStalled } from './stalled.ts';
 import type { SshTransport } from './transport.ts';
 
-/** A user's login on a node. */
 export interface RelayedLogin extends NodeConnection {
   readonly user: string;
   readonly forwards: Pick<

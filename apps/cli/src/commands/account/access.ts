@@ -51,7 +51,6 @@ Examples:
   xylem access approve 3f9c2a71d0
   xylem access extend 3f9c2a71d0 --for 30m`;
 
-/** Registers `xylem access`. */
 export function addAccessCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'access', 'request, approve and revoke temporary access');
   group.addHelpText('after', ACCESS_EXAMPLES);

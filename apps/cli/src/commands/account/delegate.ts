@@ -52,7 +52,6 @@ Examples:
   xylem delegate orders.berlin --role reader --for 1h --out ./login
   xylem delegate deploy@web.berlin --for 10m -- ./deploy.sh`;
 
-/** Registers `xylem delegate`. */
 export function addDelegateCommand(program: Command, terminal: Terminal): void {
   const command = addClientCommand(program, 'delegate', 'give a program a short-lived login for part of your access')
     .usage('[options] <[account@]node.site[:port]...> [-- command...]')

@@ -54,7 +54,6 @@ interface LoginCommandOptions extends TrustedDeployment {
   readonly directory: string;
 }
 
-/** The user interaction that a login needs. */
 interface LoginPrompts {
   readonly note: (text: string) => void;
   readonly password: () => Promise<Secret<string>>;
@@ -69,7 +68,6 @@ interface LoginPrompts {
   readonly prefersDevice: boolean;
 }
 
-/** Timeout for the optional node listing after a login. */
 const LIST_TIMEOUT_MS = 3_000;
 const MAX_LISTED = 5;
 /** The error codes of a registry that is too old for device login, or has it turned off. */

@@ -30,7 +30,6 @@ Examples:
   xylem --profile staging ssh web.berlin                       use it for one command
   xylem profiles use staging                                   make it the current one`;
 
-/** Registers `xylem profiles`. */
 export function addProfilesCommand(program: Command, terminal: Terminal): void {
   const profiles = addCommandGroup(program, 'profiles', 'list, select and remove your logins to several deployments');
   profiles.addHelpText('after', EXAMPLES);

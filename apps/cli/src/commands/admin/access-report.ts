@@ -44,7 +44,6 @@ Examples:
   xylem access report --label env=prod --at 2026-03-01 --csv > prod.csv
   xylem access report --user bob --since 90d`;
 
-/** Registers `xylem access report`. */
 export function addAccessReportCommand(group: Command, terminal: Terminal): void {
   withAdminOptions(group.command('report'))
     .description('list who can reach which nodes, now or in the past; for administrators and auditors')

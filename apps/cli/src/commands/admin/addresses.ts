@@ -21,7 +21,6 @@ import {
 } from '../../admin/address-usage.ts';
 import type { AddressUsage } from '../../admin/address-usage.ts';
 
-/** Registers `xylem addresses`. */
 export function addAddressesCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'addresses', 'manage the addresses that machines use to reach the server');
   withAdminOptions(group.command('ls'))

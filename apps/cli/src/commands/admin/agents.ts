@@ -225,7 +225,6 @@ async function upgradeAgents(names: readonly string[], command: Command, termina
   throw new CommandError(STATUS.failed, `the upgrade stopped at ${failed.agent}; ${remedy}`);
 }
 
-/** Registers `xylem agents`. */
 export function addAgentsCommand(program: Command, terminal: Terminal): void {
   const agents = addCommandGroup(program, 'agents', 'list the versions of agents, and upgrade them');
   withAdminOptions(agents.command('ls [site-or-agent...]'))
@@ -236,7 +235,6 @@ export function addAgentsCommand(program: Command, terminal: Terminal): void {
   addUpgradeCommand(agents, terminal);
 }
 
-/** Registers `upgrade` under `parent`. */
 export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
   withAdminOptions(parent.command('upgrade [site[/agent]...]'))
     .description('upgrade the agents that opted in, in waves, and stop if one fails')

@@ -19,7 +19,6 @@ interface KeyFlags extends JsonFlag {
 
 const TTL_OPTION = ['--ttl <lifetime>', 'lifetime of the new key, at most 366d', '90d'] as const;
 
-/** Registers `xylem api-keys`. */
 export function addApiKeysCommand(program: Command, terminal: Terminal): void {
   const keys = addCommandGroup(program, 'api-keys', 'manage the API keys of service accounts');
   withAdminOptions(keys.command('add <account>'))

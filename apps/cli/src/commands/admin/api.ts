@@ -32,7 +32,6 @@ Examples:
 
 The routes are described in docs/reference/api.md.`;
 
-/** Registers `xylem api`. */
 export function addApiCommand(program: Command, terminal: Terminal): void {
   withAdminOptions(program.command('api <method> [path]'))
     .description('call the JSON API; without a method, GET is used, or POST if there are fields')

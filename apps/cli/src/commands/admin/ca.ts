@@ -28,7 +28,6 @@ const OUTCOMES: Readonly<Record<string, string>> = {
   'no-handover': 'stranded: no hand-over leads from its root certificate to the current one',
 };
 
-/** Returns the output of `xylem ca status`. */
 async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
   const answer = await channel.unary(AdminService.getAuthority, {}, deadlineMs);
   return json ? authorityJson(answer) : authorityText(answer, now);
@@ -149,7 +148,6 @@ async function distrustAuthority(
   return `${lines.join('\n')}\n`;
 }
 
-/** Registers `xylem ca`. */
 export function addCaCommand(program: Command, terminal: Terminal): void {
   const ca = addCommandGroup(program, 'ca', 'inspect and rotate the certificate authority (CA)');
   withAdminOptions(ca.command('status'))

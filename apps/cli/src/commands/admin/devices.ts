@@ -137,7 +137,6 @@ async function decide(
   }
 }
 
-/** Registers `xylem devices`. */
 export function addDevicesCommand(program: Command, terminal: Terminal): void {
   const devices = addCommandGroup(
     program,

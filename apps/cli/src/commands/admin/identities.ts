@@ -21,7 +21,6 @@ interface RevokeFlags {
   readonly force?: boolean;
 }
 
-/** Returns the output of `xylem identities ls`. */
 async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
   const identities = await fetchIdentities(registry);
   if (json) {
@@ -103,7 +102,6 @@ export function parseIdentityArgument(identity: string): string {
   throw new CommandError(STATUS.usage, `invalid identity ${JSON.stringify(identity)}; ${remedy}`);
 }
 
-/** Registers `xylem identities`. */
 export function addIdentitiesCommand(program: Command, terminal: Terminal): void {
   const identities = addCommandGroup(
     program,

@@ -167,7 +167,6 @@ function openKubernetes(): Kubernetes {
   };
 }
 
-/** Registers `xylem tokens kubernetes`. */
 export function addKubernetesTokensCommand(tokens: Command, terminal: Terminal): void {
   withAdminOptions(tokens.command('kubernetes'))
     .description('maintain a Kubernetes Secret with join tokens for new root proxies (runs in a pod)')

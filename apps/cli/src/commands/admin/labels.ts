@@ -137,7 +137,6 @@ async function listLabels(wanted: string | undefined, command: Command, terminal
   terminal.out(formatJsonOutput({ sites: rows }));
 }
 
-/** Registers `xylem labels`. */
 export function addLabelsCommand(program: Command, terminal: Terminal): void {
   const labels = addCommandGroup(
     program,

@@ -17,7 +17,6 @@ interface AddFlags extends JsonFlag {
   readonly secretFile?: string;
 }
 
-/** Registers `xylem notifications`. */
 export function addNotificationsCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'notifications', 'send problems and access requests to a chat or a phone');
   // Redact URLs in usage errors. Those errors quote the offending argument, and a webhook URL is a secret.

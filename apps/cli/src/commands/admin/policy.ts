@@ -26,7 +26,6 @@ const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
  */
 const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
-/** Returns the output of `xylem policy get`. */
 async function getPolicy({ channel, deadlineMs }: Registry, version: number, json: boolean): Promise<string> {
   const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
   if (json) return formatJsonOutput({ version: Number(policy.version), yaml: policy.yaml });
@@ -90,7 +89,6 @@ async function fetchActiveVersion({ channel, deadlineMs }: Registry): Promise<bi
   return (await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs)).version;
 }
 
-/** Returns the output of `xylem policy history`. */
 async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
   const { versions } = await channel.unary(AdminService.listPolicies, {}, deadlineMs);
   const summaries = versions.map(({ version, setBy, setAtMs }) => ({
@@ -120,7 +118,6 @@ Examples:
   xylem policy diff policy.yaml
   xylem policy set policy.yaml`;
 
-/** Registers `xylem policy`. */
 export function addPolicyCommand(program: Command, terminal: Terminal): void {
   const policy = program
     .command('policy')

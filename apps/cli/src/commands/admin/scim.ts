@@ -11,7 +11,6 @@ import { addCommandGroup, printFromRegistry, withAdminOptions } from '@xylem/cli
 
 const MAX_LISTED_USERS = 20;
 
-/** Registers `xylem users scim`. */
 export function addScimCommand(users: Command, terminal: Terminal): void {
   const group = addCommandGroup(users, 'scim', 'let an identity provider deactivate users, with SCIM');
   withAdminOptions(group.command('add <name>'))

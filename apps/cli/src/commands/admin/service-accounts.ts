@@ -10,7 +10,6 @@ import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@x
 import { formatAccountLockNotice } from './unix-accounts.ts';
 import { warnIfManaged } from './preview.ts';
 
-/** Registers `xylem service-accounts`. */
 export function addServiceAccountsCommand(program: Command, terminal: Terminal): void {
   const warn = (warnings: readonly string[]): void =>
     terminal.note(warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join(''));

@@ -127,7 +127,6 @@ export async function removeSite(
     );
 }
 
-/** Registers `xylem sites`. */
 export function addSitesCommand(program: Command, terminal: Terminal): void {
   const sites = addCommandGroup(program, 'sites', 'list and remove sites and their agents');
   withAdminOptions(sites.command('ls'))

@@ -129,7 +129,6 @@ function formatAddedUser(
 
 const LISTED_WARNINGS = 20;
 
-/** Returns the output of `xylem users ls`. */
 async function listUsers(registry: Registry, json: boolean, terminal: Terminal): Promise<string> {
   const users = await fetchUsers(registry);
   if (json) return formatJsonOutput({ users: users.map(summarizeUser) });
@@ -234,7 +233,6 @@ interface AddUserFlags {
   readonly login?: readonly string[] | false;
 }
 
-/** Registers `xylem users`. */
 export function addUsersCommand(program: Command, terminal: Terminal): void {
   const users = addCommandGroup(program, 'users', 'manage users');
   addInvitationCommands(users, terminal);

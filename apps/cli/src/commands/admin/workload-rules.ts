@@ -25,7 +25,6 @@ interface RuleFlags extends JsonFlag {
   readonly replace?: boolean;
 }
 
-/** Registers `xylem workload-rules`. */
 export function addWorkloadRulesCommand(program: Command, terminal: Terminal): void {
   const rules = addCommandGroup(
     program,

@@ -13,7 +13,6 @@ import { defaultMemberName } from '@xylem/client/host/nodes';
 import { DEFAULT_DOMAIN } from '@xylem/client/options/common';
 import { readSecretInput } from '@xylem/client/terminal/prompt';
 
-/** Flags of `agent join`, `root-proxy join` and `registry join`. */
 export interface LegacyJoinFlags {
   readonly tokenFile: string;
   readonly root?: readonly string[];

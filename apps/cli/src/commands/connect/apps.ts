@@ -53,7 +53,6 @@ Examples:
   xylem apps share photos.example.com --for 7d                  print a link for a guest
   xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;
 
-/** Registers `xylem apps`. */
 export function addAppsCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'apps', 'give web apps a host name, with sign-in or a share link').addHelpText(
     'after',

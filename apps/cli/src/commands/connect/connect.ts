@@ -8,7 +8,6 @@ import type { CliFeature } from '@xylem/client/feature';
 import { connectTo } from '@xylem/client/dial/single-connection';
 import { applyFullNames } from './full-names.ts';
 
-/** Registers `xylem connect`. */
 export function addConnectCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   const command = addClientCommand(
     program,

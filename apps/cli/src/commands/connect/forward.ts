@@ -168,7 +168,6 @@ Examples:
 ${LOCAL_USERS_HELP}
 A Unix socket accepts only your account, in every mode. On Windows, use a named pipe such as \\\\.\\pipe\\docker instead.`;
 
-/** Registers `xylem forward`. */
 export function addForwardCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   addClientCommand(program, 'forward <[port|file:]node.site[:port]...>', 'forward local ports or Unix sockets to nodes')
     .option(...LOCAL_USERS)

@@ -195,7 +195,6 @@ function explainEmptyList(leaf: string, selector: LabelSelector): string {
   return `no nodes available${site}: ${agent} is connected, or the policy grants you no access\n`;
 }
 
-/** Registers `xylem ls`. */
 export function addListCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   const command = withSelectionOptions(
     addClientCommand(program, 'ls [site]', 'list your nodes and networks; administrators see all of them'),

@@ -80,7 +80,6 @@ async function saveProxy(self: Command, flags: ProxyFlags, terminal: Terminal): 
   await saveListeners(self, [{ local: readPort(flags.port), target: PROXY_TARGET, ...access }], terminal);
 }
 
-/** Registers `xylem proxy`. */
 export function addProxyCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   addClientCommand(
     program,

@@ -94,7 +94,6 @@ function readKey({ key: name, for: duration, path: pathPrefix }: PublishFlags): 
   return undefined;
 }
 
-/** Returns the output of `xylem publish ls`. */
 async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
   const { published, root } = await requestPublication(config, {});
   const all = published.map((each) => ({ ...each, at: addressAt(config, root, each.at) }));
@@ -164,7 +163,6 @@ Examples:
                                                    publish it only for clients with this key
   xylem publish rm 20053                           stop publishing port 20053`;
 
-/** Registers `xylem publish`. */
 export function addPublishCommand(program: Command, terminal: Terminal): void {
   const group = program
     .command('publish')

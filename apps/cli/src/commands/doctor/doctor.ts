@@ -343,7 +343,6 @@ Without a login, checks the server, root proxy or agent that runs on this machin
 With --admin-dir, checks only the registry: revocations, overdue renewals, pending approvals and CA rotation.
 --production is for administrators and auditors; see docs/operate/production.md.`;
 
-/** Registers `xylem doctor`. */
 export function addDoctorCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
     .option(...LOCAL_DIR_OPTION)

@@ -134,7 +134,6 @@ async function findRefusedProfile(report: Promise<StatusReport>, command: Comman
   return profileAt(loadClientConfig(connectionFlags(command)).identityDir)?.name;
 }
 
-/** Registers `xylem status`. */
 export function addStatusCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
     program,

@@ -189,7 +189,6 @@ async function applyPlan(plan: JoinPlan, flags: JoinFlags, hooks: readonly JoinH
 /** The service that the join has configured. */
 interface Member {
   readonly role: 'agent' | 'proxy';
-  /** Path of the configuration file. */
   readonly file: string;
   readonly ops: string;
   readonly isClosed: boolean;

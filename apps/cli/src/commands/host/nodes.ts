@@ -104,7 +104,6 @@ Examples:
   xylem nodes rm web:80                        remove one port
   xylem nodes rm db                            remove a node`;
 
-/** Registers `xylem nodes`. */
 export function addNodesCommand(program: Command, terminal: Terminal, hooks: readonly HostHooks[]): void {
   const group = addCommandGroup(program, 'nodes', "list and change the nodes of this machine's agent");
   group.addHelpText('after', NODES_EXAMPLES);

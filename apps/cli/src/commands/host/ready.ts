@@ -3,10 +3,8 @@ import { opsEnvironment } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { awaitReady } from '../../host/readiness.ts';
 
-/** How long `xylem ready` waits. */
 const READY_LIMIT_MS = 60_000;
 
-/** Registers `xylem ready`. */
 export function addReadyCommand(program: Command): void {
   program
     .command('ready')

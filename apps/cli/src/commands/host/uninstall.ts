@@ -74,7 +74,6 @@ async function uninstallAccount(
   terminal.out(JSON.stringify(steps.map(({ what }) => what)));
 }
 
-/** Registers `xylem uninstall`. */
 export function addUninstallCommand(program: Command, terminal: Terminal, features: readonly HostHooks[]): void {
   program
     .command('uninstall')

@@ -19,7 +19,6 @@ Examples:
   xylem site open web --for 2h                open one node of a closed site for two hours
   xylem site lock --signers allowed_signers   admit only logins that a listed SSH key has signed`;
 
-/** Registers `xylem site`. */
 export function addSiteCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'site', "close, open or lock this machine's agent, and see who connects");
   group.addHelpText('after', EXAMPLES);

@@ -37,7 +37,6 @@ export interface ServerFiles {
 export interface ServerAddresses {
   /** Public host name or IP address. */
   readonly address?: string;
-  /** The public port. */
   readonly port?: string;
   /** Additional ports to listen on (`keepPort`), and previous ports to close (`closePort`). */
   readonly keepPort?: readonly string[];

@@ -8,7 +8,6 @@ import type { ConfigResult } from '@xylem/service';
 import type { AdminFlags } from '@xylem/client/admin/admin-client';
 import type { ServerFiles } from './files.ts';
 
-/** The two configurations of `xylem server`. */
 export interface ServerSettings {
   readonly registry: RegistrySettings;
   readonly proxy: ProxyConfig;

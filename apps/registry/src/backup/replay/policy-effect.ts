@@ -49,7 +49,6 @@ export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): reado
   return listGroups([...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa]);
 }
 
-/** Returns every group that the policy refers to. */
 export function listNamedGroups({ rules, admins, auditors = [], requireMfa = [] }: Policy): readonly string[] {
   const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
   return listGroups([...inRules, ...admins, ...auditors, ...requireMfa]);

@@ -12,15 +12,12 @@ import { parseAcmeJson } from './records.ts';
 import { toIdentifier } from './identifiers.ts';
 
 export interface AcmeClientOptions {
-  /** ACME directory URL. */
   readonly directory: string;
-  /** Contact email address of the account. */
   readonly contact: string;
   /** The account's P-256 private key, in PEM format. */
   readonly accountKey: string;
   readonly profile?: string | undefined;
   readonly externalAccount?: ExternalAccount | undefined;
-  /** Aborts all requests. */
   readonly signal: AbortSignal;
 }
 
@@ -68,7 +65,6 @@ export const acmeProblemSchema = z.object({
 });
 export type AcmeProblem = z.output<typeof acmeProblemSchema>;
 
-/** An error that the CA reported. */
 export class AcmeError extends Error {
   readonly problem: AcmeProblem;
   /** The error type without its URN prefix, such as `rateLimited`. */

@@ -34,7 +34,6 @@ import { toChallengeServerName, toIdentifier } from './identifiers.ts';
 
 export interface AcmeRenewerOptions {
   readonly store: RegistryStore;
-  /** ACME directory URL. */
   readonly directory: string;
   readonly contact: string;
   /** Defaults to `tls-alpn-01`. */

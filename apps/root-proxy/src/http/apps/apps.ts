@@ -57,7 +57,6 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly onFault: (where: string, cause: unknown) => void;
 }
 
-/** An app that a user may open. */
 export interface AccessibleApp {
   /** Host name. */
   readonly host: string;

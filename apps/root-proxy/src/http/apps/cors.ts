@@ -7,7 +7,6 @@ import { isAllowedFormPost } from './form-posts.ts';
 /** How long a browser may cache a preflight response. */
 const PREFLIGHT_MAX_AGE_S = 600;
 
-/** Reports whether a request is a browser navigation. */
 export function isNavigation({ method, headers }: HttpExchange): boolean {
   const mode = headers['sec-fetch-mode'];
   return (

@@ -35,7 +35,6 @@ export function removeProxyFields(fields: HeaderList): HeaderList {
   });
 }
 
-/** Returns the request headers to send to the app. */
 export function buildAppRequestHeaders(
   fields: HeaderList,
   request: AppRequest,
@@ -68,7 +67,6 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
   });
 }
 
-/** Returns the headers of a final response to send to the client. */
 export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
   if (request.admission === 'public') return headers;

@@ -2,7 +2,6 @@ import type { HttpExchange } from '@xylem/http-proxy';
 import type { WebApp } from '@xylem/policy';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 
-/** One request for an app. */
 export interface AppRequest {
   readonly exchange: HttpExchange;
   /** The request target in origin form, such as `/path?query`, or `*`. */

@@ -1,7 +1,6 @@
 import { STATUS_CODES } from 'node:http';
 import type { DialOutcome } from '@xylem/connection';
 
-/** The error response to a CONNECT request. */
 export interface ConnectRejection {
   readonly status: number;
   /** Machine-readable cause, sent as `Xylem-Outcome`: a dial outcome, or why no dial was made. */
@@ -27,7 +26,6 @@ const STATUS: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
 /** The Proxy-Authenticate challenge (RFC 9110, 11.7.1). */
 const CHALLENGE = { 'Proxy-Authenticate': 'Bearer realm="xylem", Basic realm="xylem", charset="UTF-8"' };
 
-/** The response to a client that sent no credentials. */
 export const PROXY_AUTH_REQUIRED: ConnectRejection = {
   status: 407,
   outcome: 'login-wanted',

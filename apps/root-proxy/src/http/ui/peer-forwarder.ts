@@ -17,7 +17,6 @@ const PASSED_ON = /^(?:host|origin|cookie|authorization|accept-encoding|(?:if-)?
 const LANES = { perSecond: 50, burst: 100 } as const;
 const MAX_NETWORKS = 10_000;
 
-/** The destination of a forwarded request. */
 export interface ForwardingTarget {
   readonly proxy: string;
   readonly url: string;

@@ -6,7 +6,6 @@ import { State } from '../../ui/state.tsx';
 import type { CodeEditor, EditorDiagnostic } from './code-editor.ts';
 import { policyQuery, reviewDraft } from './state.ts';
 
-/** A policy review and the policy text that was reviewed. */
 export interface ReviewedText {
   readonly text: string;
   readonly review: PolicyReview;
@@ -20,7 +19,6 @@ interface PolicyEditorProps {
   readonly reviewed: Signal<ReviewedText | undefined>;
 }
 
-/** Debounce delay between the last keystroke and validation. */
 const VALIDATION_DELAY_MS = 500;
 
 /** The policy text with its errors and warnings, which are updated as the user types. */

@@ -49,7 +49,6 @@ const fields = z.strictObject({
   labels: reportedLabelsSchema.optional().describe('self-reported labels of this node, which override those in labels'),
 });
 
-/** One entry of `databases`. */
 export const databaseSchema = fields.transform((entry, context): DatabaseEntry => {
   const reject = (key: string, message: string): void => context.addIssue({ code: 'custom', path: [key], message });
   const { protocol, passwordFile, passwordCommand, secretFile, fixedAccount, caFile } = entry;

@@ -1,6 +1,5 @@
 import * as z from 'zod';
 
-/** The agent's `sshAccounts` section. */
 export const sshAccountsSchema = z
   .strictObject({
     onMissing: z

@@ -24,7 +24,6 @@ export interface OpenGrantsDeps {
   readonly owner: OwnerGate;
 }
 
-/** The connection that holds a grant. */
 export interface GrantHolder {
   /** Whether the node is an SSH server. If it is not, withdrawing an account does not affect the connection. */
   readonly isSsh: () => boolean;

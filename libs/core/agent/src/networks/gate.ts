@@ -47,7 +47,6 @@ export class NetworkGate {
     this.replace(networks);
   }
 
-  /** Replaces the offered networks. */
   replace(networks: readonly OfferedNetwork[]): void {
     this.#networks = networks;
     const entries = networks.flatMap(({ subnets, dnsSuffixes, ports }) =>

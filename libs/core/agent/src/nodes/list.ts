@@ -30,7 +30,6 @@ export interface DatabaseEntry {
   readonly labels?: Labels | undefined;
 }
 
-/** A node in the agent's configuration. */
 export interface ListedNode {
   readonly name: string;
   /** Self-reported labels, for display and search. */

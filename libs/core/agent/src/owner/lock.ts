@@ -4,7 +4,6 @@ import { isMissingFile, readTextFile } from '@xylem/pki';
 import { parseAllowedSigners, parseRevokedKeys } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 
-/** The `lock` section of the configuration. */
 export interface LockSettings {
   readonly signersFile: string;
   readonly revokedKeysFile?: string | undefined;

@@ -55,10 +55,8 @@ const refused = z.object({
 /** The registry's response to a successful join or renewal. */
 export type EnrolmentResponse = z.output<typeof granted>;
 
-/** The registry's response to a successful login. */
 export type LoginResponseBody = z.output<typeof loggedIn>;
 
-/** The login methods that a registry offers. */
 export type LoginMethods = z.output<typeof loginMethods>;
 
 /** Schemas of successful (HTTP 200) responses. */

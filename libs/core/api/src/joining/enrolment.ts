@@ -31,7 +31,6 @@ import { EnrolmentError } from './enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest, parseEnrolmentResponse } from './enrolment-exchange.ts';
 import type { EnrolmentResponse } from './enrolment-exchange.ts';
 
-/** HTTP path for certificate renewal. */
 export const RENEW_PATH = '/v1/renew';
 export const JOIN_PATH = '/v1/join';
 

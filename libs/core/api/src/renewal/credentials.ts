@@ -40,7 +40,6 @@ export interface CredentialDirectory {
   readonly joinCommand: string;
 }
 
-/** Options for `openCredentials`. */
 export interface CredentialOptions {
   readonly domain: string;
   /** The identity that the configuration expects. */

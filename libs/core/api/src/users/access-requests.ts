@@ -4,7 +4,6 @@ import { readIdentityDirectory } from '@xylem/pki';
 import { sendSignedRequest, tryEachAddress, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
-/** HTTP path for requesting temporary access and deciding on requests. */
 export const ACCESS_REQUESTS_PATH = '/v1/access-requests';
 
 /** Maximum number of nodes that one request names. */

@@ -37,7 +37,6 @@ import type { SignedLogout } from './saved-logouts.ts';
 /** Name of the access token file (mode 0600) in an identity directory. */
 export const ACCESS_TOKEN_FILE = 'access-token';
 
-/** The credentials that a user logs in with. */
 export type LoginProof =
   | { readonly kind: 'password'; readonly user: string; readonly password: Secret<string> }
   /** `run` takes the user through the provider's login. `request` is the PEM-encoded certificate request. */
@@ -85,7 +84,6 @@ export interface LoginOptions {
   readonly sign?: LoginSigner | undefined;
 }
 
-/** The result of a successful login. */
 export interface StoredLogin extends StoredIdentity {
   readonly user: string;
   /** Access token expiry in Unix milliseconds. */
@@ -113,7 +111,6 @@ export function formatCaPin(rootPem: string): string {
   return der === undefined ? '' : `sha256:${certificateFingerprint(der)}`;
 }
 
-/** Whether `text` is a well-formed CA pin. */
 export function isCaPin(text: string): boolean {
   return PIN.test(text);
 }
@@ -254,7 +251,6 @@ function signOnTransport<Answer>(options: LoginOptions, shape: z.ZodType<Answer>
   };
 }
 
-/** The result of logging out. */
 export type LogoutResult =
   | { readonly kind: 'nobody' }
   /** The login was revoked throughout the cluster. */

@@ -4,7 +4,6 @@ import { sendSignedRequest, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { readIdentityDirectory } from '@xylem/pki';
 
-/** HTTP path for listing and changing published services. */
 export const PUBLISH_PATH = '/v1/publish';
 
 /** Returns the login ID used for connections to the service published at `at`. */

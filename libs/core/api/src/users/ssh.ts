@@ -5,7 +5,6 @@ import type { EnrolmentAddress, TlsMaterial } from '@xylem/pki';
 import { sendSignedRequest, sendSignedRequestTo, tryEachAddress } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
-/** HTTP path for requesting SSH certificates. */
 export const SSH_PATH = '/v1/ssh';
 
 const LINE = /^[\x20-\x7e]{0,4000}$/;

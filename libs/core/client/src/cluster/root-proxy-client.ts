@@ -37,7 +37,6 @@ export class LoginRequiredError extends CommandError {
   }
 }
 
-/** Returns the paths of the TLS files in an identity directory. */
 export function identityFiles(directory: string): TlsFiles {
   return { ca: join(directory, 'ca.pem'), cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
 }

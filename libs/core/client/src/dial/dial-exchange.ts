@@ -10,7 +10,6 @@ import { withProgress } from '../terminal/progress.ts';
 
 /** Time allowed beyond the dial timeout for the round trip to the root proxy. */
 const OUTCOME_MARGIN_MS = 5_000;
-/** Timeout for one attempt to resume a connection. */
 export const RESUME_MS = 3_000;
 
 /** One attempt to open or resume a connection. */

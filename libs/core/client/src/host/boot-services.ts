@@ -53,7 +53,6 @@ export const SYSTEMD_SERVICES: BootServices = {
 
 const nativeManager = findBootServiceManager();
 
-/** The boot services of this machine. */
 export const BOOT_SERVICES = nativeManager === undefined ? SYSTEMD_SERVICES : adaptManager(nativeManager);
 
 function adaptManager(manager: BootServiceManager): BootServices {

@@ -28,7 +28,6 @@ export interface RemovedService {
 }
 
 export interface HostHooks {
-  /** Extends `xylem join`. */
   readonly join?: {
     readonly addOptions: (command: Command) => void;
     /** Throws a CommandError for invalid options, before the join token is spent. */
@@ -48,7 +47,6 @@ export interface HostHooks {
    * the hook's work.
    */
   readonly beforeNodeChange?: (change: NodeChange, note: Note) => Promise<(() => Promise<unknown>) | undefined>;
-  /** Extends `xylem uninstall`. */
   readonly uninstall?: {
     /**
      * Returns the directories of services for which the feature has setup to remove. The directories may no longer

@@ -82,7 +82,6 @@ function readTarget(text: string, dialled: string | undefined): { address: strin
   return dialled !== undefined && parseAddress(text, 1) !== undefined ? { address: text } : undefined;
 }
 
-/** The prompt that asks which local ports to expose. */
 export interface PortPrompt {
   readonly text: string;
   /** The ports to expose if the answer is empty. */

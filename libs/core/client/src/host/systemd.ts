@@ -14,7 +14,6 @@ import { selfCommand } from './self-command.ts';
 import { REGISTRY_SOCKET_FLAG, endIdMapping, renderServerProcesses } from './server-unit.ts';
 import { renderAllocatorSetting } from './allocator.ts';
 
-/** A systemd service that runs `xylem`. */
 export interface Unit {
   /** Arguments for `xylem`. */
   readonly args: readonly string[];
@@ -78,7 +77,6 @@ export function unitName(directory: string): string {
   return `xylem-${basename(directory)}.service`;
 }
 
-/** Reports whether a unit is installed for this state directory. */
 export function hasUnit(directory: string): boolean {
   return dirname(directory) === SYSTEM_STATE && existsSync(unitPath(directory));
 }
@@ -100,7 +98,6 @@ function handoverSocketPath(directory: string): string {
   return `${UNITS}/${handoverSocketName(directory)}`;
 }
 
-/** Returns the command that shows the unit's log. */
 export function logCommand(directory: string): string {
   return `journalctl -u ${unitName(directory)}`;
 }

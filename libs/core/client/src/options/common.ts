@@ -52,7 +52,6 @@ export function savedConnectionFlags(command: Command): ConnectionFlags {
   return connectionFlags(command);
 }
 
-/** Adds the options shared by all commands that administer a registry. */
 export function withAdminOptions(command: Command): Command {
   if (!command.options.some(({ long }) => long === '--root')) {
     command

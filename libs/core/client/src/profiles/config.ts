@@ -55,7 +55,6 @@ const schema = z.strictObject({
   pin: z.string().optional().describe('CA pin of the root cluster; written by xylem login'),
 });
 
-/** The keys of client.yaml. */
 export const CLIENT_CONFIG = { service: 'xylem', version: VERSION, summary: 'client', schema };
 
 /** Resolved client settings: the root cluster to connect to and the identity to use. */

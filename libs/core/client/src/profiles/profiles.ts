@@ -35,7 +35,6 @@ export interface Profile {
   readonly suffix: string;
 }
 
-/** The options that select a login. */
 export interface ProfileFlags {
   readonly profile?: string;
   readonly config?: string;
@@ -140,7 +139,6 @@ export function listProfiles(): readonly Profile[] {
   return listProfileDirectories().filter(profileExists);
 }
 
-/** Returns the profile that is stored in a directory. */
 export function profileAt(directory: string): Profile | undefined {
   return listProfileDirectories().find((profile) => isSamePath(profile.directory, directory));
 }

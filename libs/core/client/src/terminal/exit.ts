@@ -33,7 +33,6 @@ export class OverloadError extends CommandError {
   }
 }
 
-/** Returns the exit status for a dial outcome. */
 export function exitStatusForDial(outcome: DialOutcome): number {
   switch (outcome) {
     case 'connected':

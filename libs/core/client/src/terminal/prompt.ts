@@ -71,7 +71,6 @@ export async function promptSecret(
   }
 }
 
-/** Prompts for one line of text. */
 export async function promptLine(question: string, note: Note): Promise<string> {
   return (await promptTerminal(`${question}: `, note)).trim();
 }

@@ -5,7 +5,6 @@ import { variable } from './config.ts';
 
 let isUnderNohup = false;
 
-/** Returns the signals that terminate this command. */
 export function terminationSignals(): readonly NodeJS.Signals[] {
   return isUnderNohup ? ['SIGINT', 'SIGTERM'] : ['SIGHUP', 'SIGINT', 'SIGTERM'];
 }

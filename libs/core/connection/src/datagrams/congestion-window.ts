@@ -3,7 +3,6 @@ import { MAX_BUFFERED_BYTES } from '../endpoint.ts';
 /** Initial window, similar to TCP's (RFC 6928). */
 const INITIAL_WINDOW_BYTES = 16_384;
 const MIN_WINDOW_BYTES = 4_096;
-/** Target queueing delay. */
 const TARGET_DELAY_MS = 50;
 
 /**

@@ -15,7 +15,6 @@ const LENGTH_BYTES = 2;
 const MAX_DATAGRAM_BYTES = 65_507;
 const PROBE = 0xffff;
 const PROBE_REPLY = 0xfffe;
-/** Memory overhead of each queued datagram. */
 const QUEUE_OVERHEAD_BYTES = 100;
 /**
  * Size limit of the queue in which datagrams wait for the dial, the scheduler or the congestion window. The queue holds

@@ -15,7 +15,6 @@ interface Flow {
   leave: () => void;
 }
 
-/** Tracks the flows of one UDP socket by key. */
 export class UdpFlowTable {
   readonly #flows = new Map<string, Flow>();
   readonly #places = new PreAuthLimiter(MAX_FLOWS);

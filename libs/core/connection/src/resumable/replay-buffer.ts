@@ -2,7 +2,6 @@ import type { PooledBuffer } from '../buffer-pool.ts';
 import { availableMemoryBytes, MemoryCharge, isMemoryLow, memoryBudgetUsed } from '../memory-budget.ts';
 import { SendWindow } from './send-window.ts';
 
-/** Memory overhead of each buffered chunk. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /** Maximum unacknowledged bytes per direction, sized for the bandwidth-delay product of a fast, long link. */
 const MAX_UNACKED_BYTES = 8 * 1_048_576;
@@ -37,7 +36,6 @@ export interface ReplaySnapshot {
   readonly attempt: number;
 }
 
-/** Total bytes buffered by all connections in this process. */
 let totalBufferedBytes = 0;
 const memory = new MemoryCharge();
 
@@ -180,7 +178,6 @@ export class ReplayBuffer {
     return (this.#confirmedBytes = this.#receivedBytes);
   }
 
-  /** Returns the number of the client's next resume attempt. */
   nextAttempt(): number {
     return (this.#attempt += 1);
   }

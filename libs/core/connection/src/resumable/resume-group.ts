@@ -34,7 +34,6 @@ export type ResumeAttempt = () => Promise<ResumeFailure | undefined>;
 
 /** The detached connections of one login to one target, and their standby channel. */
 export class ResumeGroup {
-  /** When an attempt last succeeded. */
   succeededAt: Instant = -Infinity;
   readonly #clock: Clock;
   readonly #changed: () => void;

@@ -20,9 +20,7 @@ const MAX_BACKOFF_MS = 1_500;
  * exponential backoff. Once attempts succeed, it raises the limit until their latency starts to grow.
  */
 export class ResumePacer {
-  /** Number of attempts that are running. */
   running = 0;
-  /** When an attempt last succeeded. */
   succeededAt: Instant = -Infinity;
   /** No attempt may start before this instant. */
   notBefore: Instant = -Infinity;

@@ -5,7 +5,6 @@ import type { ResetReason } from '../outcome.ts';
 
 export type SealedControlMessage = NonNullable<carry.SealedControl['kind']>;
 
-/** Receives the events of a control lane. */
 export interface ControlLaneListener {
   received(message: SealedControlMessage): void;
   /** Called when the peer has finished. No messages follow. */

@@ -3,7 +3,6 @@ import type { MembershipView } from './membership-view.ts';
 import type { LeafDeadline, ProxyPool, PoolTunnel } from './pool.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect } from './types.ts';
 
-/** State shared by the components of GreedyDiscovery. */
 export interface DiscoveryContext {
   readonly config: LeafConfig;
   readonly random: Random;

@@ -76,13 +76,11 @@ export function assertPhaseTransition(proxy: ProxyId, from: PhaseKind, to: Phase
   );
 }
 
-/** Reports whether an entry in this phase needs a dial. */
 export function needsDial(phase: PoolPhase): boolean {
   if (phase.kind === 'backoff') return !phase.isRequested;
   return phase.kind === 'seeking' || phase.kind === 'dialling';
 }
 
-/** Returns the ID of the phase's tunnel, if it has one. */
 export function getPhaseTunnel(phase: PoolPhase): TunnelId | undefined {
   return 'tunnel' in phase ? phase.tunnel : undefined;
 }

@@ -118,7 +118,6 @@ export class ProxyPool {
     this.#deadlines.set(`entry:${entry.proxy}`, undefined);
   }
 
-  /** Returns the entry's current tunnel, if any. */
   currentTunnel(entry: ProxyPoolEntry): PoolTunnel | undefined {
     const id = getPhaseTunnel(entry.phase);
     if (id === undefined) return undefined;

@@ -3,7 +3,6 @@ import type { ProxyRecord, MembershipSnapshot, Statement } from '../shared/gossi
 import type { MemberPlacement } from '../shared/placement.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 
-/** A registered root proxy. */
 export interface Member extends MemberPlacement {
   readonly record: ProxyRecord;
   /** Address (host:port) of the root proxy's peer service. */

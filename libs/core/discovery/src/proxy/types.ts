@@ -3,7 +3,6 @@ import type { ClaimRecord } from '../registry/records.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
 
-/** Input to RootDiscovery. */
 export type RootEvent =
   /** An agent's hello passed the version and identity checks, and its tunnel is requesting the claim. */
   | {
@@ -61,7 +60,6 @@ export type ClaimResponse = Extract<
   { readonly type: 'claimRecorded' | 'claimRefused' | 'claimUnknown' | 'claimReleased' | 'releaseUnknown' }
 >;
 
-/** A stored claim and its fencing token. */
 export interface RecordedClaim extends ClaimRecord {
   readonly incarnation: Incarnation;
   readonly token: FencingToken;
@@ -129,7 +127,6 @@ export type RootCloseReason =
 
 export interface RootConfig {
   readonly proxy: ProxyId;
-  /** Maximum number of standby tunnels per leaf cluster. */
   readonly maxStandbysPerLeaf: number;
 }
 

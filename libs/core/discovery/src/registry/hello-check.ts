@@ -5,7 +5,6 @@ import { isInstanceNonce } from './records.ts';
 import { isAddress } from './types.ts';
 import type { RegistryHello, SessionIdentity } from './types.ts';
 
-/** Session protocol version that this registry supports. */
 const PROTOCOL_VERSION = 1;
 
 const SOFTWARE = /^[\x20-\x7e]{0,128}$/;

@@ -3,7 +3,6 @@ import type { Instant } from '@xylem/base';
 import type { KeyValue, StoreOperation, StoreOutcome, StoreResult, TxnOperation, TxnStep } from '@xylem/store/types';
 import type { RegistryConfig, RegistryEffect, RegistryReport } from './types.ts';
 
-/** Deadline of one store operation. */
 const OPERATION_TIMEOUT_MS = 2_000;
 /** Initial and maximum delays of the exponential backoff for failed store operations. */
 const RETRY = { minMs: 50, maxMs: 1_000 } as const;
@@ -194,7 +193,6 @@ export function getTxnResult(outcome: StoreOutcome, step: number): KeyValue | un
   return outcome.status === 'done' && outcome.result.type === 'txn' ? outcome.result.steps[step] : undefined;
 }
 
-/** Reports whether the operation failed because its lease has expired. */
 export function isLeaseExpired(outcome: StoreOutcome): boolean {
   return outcome.status === 'failed' && outcome.cause === 'lease-not-found';
 }

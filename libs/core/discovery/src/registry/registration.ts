@@ -11,7 +11,6 @@ import type { RegisteringState, MemberSession, MemberSessionTable } from './sess
 
 /** Number of immediate retries before backoff starts. Contention normally resolves in fewer. */
 const EAGER_ATTEMPTS = 4;
-/** Time allowed between the hello and the welcome. */
 const REGISTER_TIMEOUT_MS = 5_000;
 /**
  * How long to wait for another instance with the same ID to disappear before the new one is rejected. A restarted root

@@ -76,7 +76,6 @@ export class RegistryCore {
     return this.#reactor.pollEffect();
   }
 
-  /** Returns the time at which the next `timeout` event is due. */
   nextTimeout(): Instant | undefined {
     return this.#reactor.nextTimeout();
   }

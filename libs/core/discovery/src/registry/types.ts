@@ -164,7 +164,6 @@ export type RegistryReport =
 
 /** Settings of a registry replica. See DEFAULT_REGISTRY_CONFIG for the defaults. */
 export interface RegistryConfig {
-  /** Name of this replica. */
   readonly registry: string;
   /** Random ID generated at process start. */
   readonly boot: string;
@@ -176,7 +175,6 @@ export interface RegistryConfig {
   readonly heartbeatIntervalMs: number;
   /** Time without a message after which a session is closed. The default is three heartbeat intervals. */
   readonly sessionTimeoutMs: number;
-  /** Maximum number of sessions. */
   readonly maxSessions: number;
   /** Maximum number of claim and release requests per session that may be waiting for the store. */
   readonly maxPendingPerSession: number;
@@ -184,7 +182,6 @@ export interface RegistryConfig {
   readonly maxOperations: number;
   /** Maximum number of claim records per leaf cluster, across all root proxies. */
   readonly maxClaimsPerLeaf: number;
-  /** Number of keys per page when listing the store. */
   readonly listPageSize: number;
   /** Number of root proxies to which each agent connects. Undefined means all. */
   readonly tunnelsPerAgent?: number | undefined;

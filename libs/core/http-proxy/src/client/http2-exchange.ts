@@ -8,7 +8,6 @@ import { HTTP2_SESSION_OPTIONS, readHttp2Body, sendHttp2Trailers } from '../http
 import { discardChunks, ignoreError, writeChunk } from '../streams.ts';
 import type { ErrorReply, HttpBody, HttpExchange, ResponseHead } from '../types.ts';
 
-/** Options for an HTTP/2 server whose streams become exchanges. */
 export const HTTP2_SERVER_OPTIONS = {
   ...HTTP2_SESSION_OPTIONS,
   settings: { ...HTTP2_SESSION_OPTIONS.settings, maxConcurrentStreams: 128 },

@@ -20,7 +20,6 @@ const CHUNK_SIZE = /^0*([0-9a-f]{1,13})[ \t]*(?:;[^]*)?$/i;
 const CONTENT_LENGTH = /^\d{1,15}$/;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** Reads the responses to one request. */
 export class ResponseReader {
   readonly #stream: Duplex;
   #buffered = NO_BYTES;
@@ -35,7 +34,6 @@ export class ResponseReader {
     this.#stream = stream;
   }
 
-  /** Whether the server has sent any data. */
   get hasReceived(): boolean {
     return this.#hasReceived;
   }

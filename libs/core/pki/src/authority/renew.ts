@@ -8,7 +8,6 @@ import type { TransactionPlan, VersionedRecord } from './records.ts';
 import { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './retention.ts';
 import type { IdentityRecord, RevocationRecord } from './types.ts';
 
-/** A request to renew a certificate. */
 export interface CertificateRenewalRequest {
   readonly identity: string;
   /** Key fingerprint and validity of the presented certificate, which is authentic but may have expired. */

@@ -7,12 +7,10 @@ const USER_PREFIX = 'user/';
 
 export type NewRoot = Omit<TrustRoot, 'state'>;
 
-/** Returns the initial trust record of a new domain. */
 export function createInitialTrust(root: NewRoot): TrustRecord {
   return { phase: 'steady', generation: 1, roots: [{ ...root, state: 'active' }] };
 }
 
-/** Returns the root that currently signs certificates. */
 export function activeRoot(trust: TrustRecord): TrustRoot {
   const active = trust.roots.find(({ state }) => state === 'active');
   if (active === undefined) throw new Error('assertion failed: no root is active');
@@ -31,7 +29,6 @@ export function trustPem(trust: TrustRecord): string {
     .join('');
 }
 
-/** Whether advancing the rotation requires a new root. */
 export function needsNewRoot(trust: TrustRecord): boolean {
   return trust.phase === 'steady';
 }

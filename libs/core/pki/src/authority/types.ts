@@ -46,7 +46,6 @@ export interface TokenUse {
   readonly key: string;
 }
 
-/** The stored record of an identity that has joined or logged in. */
 export interface IdentityRecord {
   /** The identity's SPIFFE path, such as `leaf/berlin/agent/a1`, `proxy/p1` or `user/alice`. */
   readonly identity: string;

@@ -3,7 +3,6 @@ import type { KeyObject } from 'node:crypto';
 import { Secret } from '../credentials/secret.ts';
 import { pemBlock } from './pem.ts';
 
-/** A private key and its certificate signing request (CSR). */
 export interface KeyWithCsr {
   /** PKCS #8 PEM. */
   readonly key: Secret<string>;

@@ -20,7 +20,6 @@ export interface CertificatePurpose {
   readonly eku: 'client' | 'server';
 }
 
-/** The identity, validity and key of a verified certificate. */
 export interface VerifiedCertificate {
   readonly kind: 'verified';
   readonly identity: Identity;

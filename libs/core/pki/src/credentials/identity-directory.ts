@@ -84,13 +84,11 @@ export interface EnrolmentAddress extends Readonly<z.output<typeof address>> {
 /** Non-secret metadata about an identity, stored in identity.json. */
 export type IdentityMetadata = Readonly<z.output<typeof facts>>;
 
-/** One version of an identity, as stored in its directory. */
 export interface StoredIdentity {
   readonly facts: IdentityMetadata;
   readonly material: TlsMaterial;
 }
 
-/** Whether the directory contains an identity. */
 export function hasIdentity(directory: string): boolean {
   return isLink(join(directory, CURRENT)) || readVersionFile(directory) !== undefined;
 }

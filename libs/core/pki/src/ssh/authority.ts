@@ -3,7 +3,6 @@ import type { KeyObject } from 'node:crypto';
 import { sshKeyFields, sshKeyLine, sshPublicKey, sshString } from './wire.ts';
 import { deriveP256Key, deriveSecret } from '../certificates/derived-key.ts';
 
-/** The contents of an SSH user certificate. */
 export interface SshCertificateOptions {
   /** The user's public key, P-256 or Ed25519. */
   readonly key: KeyObject;

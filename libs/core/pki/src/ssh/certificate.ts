@@ -2,7 +2,6 @@ import { createPublicKey, verify } from 'node:crypto';
 import { RECORDING_TICKETS } from './authority.ts';
 import { SshFieldReader } from './wire.ts';
 
-/** What a verified SSH user certificate grants. */
 export interface VerifiedSshCertificate {
   readonly user: string;
   /** The user's ID, shortened by `abbreviateUserId`. Registries of 0.3 omit it. */

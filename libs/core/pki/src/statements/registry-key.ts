@@ -7,14 +7,12 @@ import type { TlsMaterial } from '../credentials/tls-material.ts';
 // With an external CA, registries do not have the root key. Each registry signs statements with the key of its own
 // certificate, and sends that certificate in the JWS header `x5c` (RFC 7515, 4.1.6).
 
-/** A key that signs statements. */
 export interface StatementKey {
   readonly signingKey: KeyObject;
   /** The registry certificate for `signingKey`, as base64 DER. Absent for a root key. */
   readonly x5c?: readonly [string];
 }
 
-/** Returns the statement signing key for a registry's own certificate. */
 export function loadRegistrySigningKey({ cert, key }: TlsMaterial): StatementKey {
   return { signingKey: createPrivateKey(key), x5c: [pemToDer(cert)[0]?.toString('base64') ?? ''] };
 }

@@ -20,7 +20,6 @@ export type StatementKind = keyof typeof STATEMENT_TYPE;
  * other tunnel.
  */
 export const MAX_POLICY_LIFETIME_MS = 15 * 60_000;
-/** Maximum lifetime of a session. */
 export const MAX_SESSION_LIFETIME_MS = 15 * 60_000;
 /** Maximum lifetime of access tokens and membership statements, equal to that of a certificate. */
 export const MAX_ACCESS_LIFETIME_MS = 30 * 24 * 3_600_000;
@@ -130,7 +129,6 @@ export interface MfaStatement {
   readonly verifiedAtMs: number;
 }
 
-/** A statement that was verified. */
 export interface VerifiedStatement<Content> {
   readonly kind: 'verified';
   readonly content: Content;
@@ -152,7 +150,6 @@ export interface RefusedStatement {
 
 /** Lifetime of an upgrade order, which bounds how long a root proxy can delay the order. */
 export const UPGRADE_ORDER_LIFETIME_MS = 5 * 60_000;
-/** Allowed range of `reconnectTimeoutMs`. */
 export const RECONNECT_TIMEOUT_LIMITS_MS = { min: 1_000, max: 3_600_000 } as const;
 
 /** Lets one agent install one release file. */

@@ -30,7 +30,6 @@ export const CONDITIONS = [
 export const CONNECTION_GRANT = '';
 /** Prefix of the grant key for a Kubernetes group. No SSH login can start with it. */
 export const KUBERNETES_GRANT_PREFIX = 'Kubernetes group ';
-/** Prefix of the grant key for a database role. */
 export const DATABASE_GRANT_PREFIX = 'database role "';
 export const DEFAULT_LOGINS: readonly string[] = ['{user}'];
 

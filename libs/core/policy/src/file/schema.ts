@@ -297,7 +297,6 @@ const RULE_KEYS = [
   'mfa',
 ];
 
-/** Formats a schema issue, without its position. */
 export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
   switch (issue.code) {
     case 'unrecognized_keys': {

@@ -29,7 +29,6 @@ export interface LabelChange {
   /** The node to change, or an empty string for the leaf cluster. */
   readonly node: string;
   readonly set: Labels;
-  /** The keys to remove. */
   readonly remove: readonly string[];
 }
 

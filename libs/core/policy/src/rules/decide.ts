@@ -120,7 +120,6 @@ export function listUserRules(policy: Policy, query: Omit<PolicyQuery, 'node' | 
   );
 }
 
-/** Returns the rules that match a dial. */
 export function listMatchingRules(policy: Policy, query: PolicyQuery): readonly Rule[] {
   const principals = resolvePrincipals(policy, query.user, query.groups);
   return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)

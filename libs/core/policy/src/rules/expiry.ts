@@ -31,7 +31,6 @@ export function formatAccessEnd(untilMs: number, nowMs: number): string {
     : `ended at ${formatExpiry(nowMs)}, when it was revoked or the policy changed`;
 }
 
-/** Whether the rule's `until` has passed. */
 export function hasRuleExpired({ untilMs }: Rule, nowMs: number): boolean {
   return untilMs !== undefined && untilMs <= nowMs;
 }

@@ -16,7 +16,6 @@ export function requiresMfaToLogIn(policy: Policy, user: string, groups: readonl
   return policy.requireMfa?.some((subject) => matchesSubject(subject, principals)) === true;
 }
 
-/** Whether the policy requires a second factor anywhere. */
 export function usesMfa({ requireMfa = [], rules }: Policy): boolean {
   return requireMfa.length > 0 || rules.some(({ mfaMs }) => mfaMs !== undefined);
 }

@@ -20,7 +20,6 @@ export function listSubjectKeys({ user, groups }: Principals): readonly string[]
   return [subjectKey({ kind: 'everyone' }), subjectKey({ kind: 'user', user }), ...named];
 }
 
-/** Whether a rule's subject matches the user. */
 export function matchesSubject(subject: Subject, principals: Principals): boolean {
   switch (subject.kind) {
     case 'everyone':

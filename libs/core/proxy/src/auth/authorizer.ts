@@ -442,7 +442,6 @@ export class DialAuthorizer {
     return user.startsWith(OWN_ADMIN) || mayAudit(this.#policy, user, this.#groups.get(user) ?? []);
   }
 
-  /** Web apps by host name. */
   get apps(): ReadonlyMap<string, WebApp> {
     return this.#apps;
   }

@@ -12,7 +12,6 @@ export interface IncomingConnection<Stream extends Duplex = Socket> {
   readonly leave: () => void;
 }
 
-/** Returns the host part of a `host:port` address. */
 export function extractHost(source: string): string {
   return source.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
 }

@@ -46,7 +46,6 @@ export function operation<Services, Of extends Role, Request, Response>(
   );
 }
 
-/** Declares a gRPC stream of messages. */
 export function streamOperation<Services, Of extends Role, In, Out>(
   method: MethodDefinition<In, Out>,
   declared: MethodDeclaration<Services, Of, MessageStream<Out, In>, void>,
@@ -148,7 +147,6 @@ export interface SocketOperation<Services> {
   ) => ((socket: WebSocket, authenticate: WebCall['authenticate']) => Promise<void>) | undefined;
 }
 
-/** Declares a WebSocket of the web UI. */
 export function socketOperation<Services>(
   declared: Omit<SocketOperation<Services>, 'kind'>,
 ): SocketOperation<Services> {

@@ -15,7 +15,6 @@ export interface GrantCheckRequest {
   readonly target: Target;
   readonly principal: Omit<UserPrincipal, 'token'>;
   readonly path: AccessPath;
-  /** Whether the session is recorded. */
   readonly isRecorded: boolean;
   /** Whether the target is an SSH server. A record rule for port 22 also covers SSH servers on other ports. */
   readonly isSsh?: boolean;
@@ -33,7 +32,6 @@ export interface HeldGrant {
   release(): void;
 }
 
-/** Time allowed for the agent to confirm a release. */
 const RELEASE_MS = 5_000;
 
 /**

@@ -14,7 +14,6 @@ import type { ConfigLayer } from './layer.ts';
 import type { ConfigSourceResult } from './source.ts';
 import { durationAliases } from './values.ts';
 
-/** Describes the configuration that a service accepts. */
 export interface ConfigSpec<Schema extends z.ZodType> {
   /** Command name used in messages, such as `xylem registry`. */
   readonly service: string;
@@ -25,7 +24,6 @@ export interface ConfigSpec<Schema extends z.ZodType> {
   readonly schema: Schema;
   /** Whether the schema covers only some keys. Only those are checked; another process validates the rest. */
   readonly isPartial?: boolean;
-  /** Keys of earlier releases. */
   readonly legacy?: LegacyKeys;
   /** Returns defaults for unset keys, given the legacy keys in use, so that old configurations keep their behaviour. */
   readonly legacyDefaults?: (used: ReadonlySet<string>) => Readonly<Record<string, unknown>>;

@@ -14,7 +14,6 @@ const BUILT_IN = [
   ['-h, --help', 'show this help'],
 ] as const;
 
-/** Generates the --help text of a service from its configuration keys. */
 export function helpText(subject: HelpSubject, keys: readonly ConfigKey[]): string {
   const rows = keys.map((key) => [`    --${key.flag} ${placeholder(key)}`.trimEnd(), describe(key)] as const);
   const width = Math.max(...[...BUILT_IN, ...rows].map(([left]) => left.length));

@@ -16,7 +16,6 @@ export interface Uploader {
   pendingBytes(): number;
 }
 
-/** The part of a service's configuration that bucket storage needs. */
 export interface StorageConfig {
   readonly id: string;
   readonly audit: { readonly file?: string | undefined };

@@ -11,7 +11,6 @@ export interface CredentialReport {
   readonly facts?: { readonly identity: string; readonly generation: number; readonly notAfterMs: number };
 }
 
-/** The credential state that is exported as metrics. */
 export interface ObservedCredentials {
   notAfterMs(): number;
   facts(): { readonly generation: number };

@@ -17,7 +17,6 @@ export interface TelemetryOptions {
   readonly service: string;
   /** Instance ID within the deployment, such as `p1` or `berlin/a1`. */
   readonly instance: string;
-  /** Version of the software. */
   readonly version: string;
   readonly logLevel: LogLevel;
   /** See LogOptions. */

@@ -12,7 +12,6 @@ export interface SpanOptions {
   readonly startedMsAgo?: number;
 }
 
-/** A span in progress. */
 export interface SpanHandle {
   /** W3C trace context to propagate, or an empty string if there is none. */
   readonly traceparent: string;

@@ -16,7 +16,6 @@ export interface EngineOptions {
   readonly clock: Pick<PauseAwareClock, 'now' | 'stop'>;
 }
 
-/** Delay before retrying a failed commit. */
 const RETRY_MS = 500;
 /** Maximum timer delay. It must not exceed the setTimeout limit of 2^31 - 1 ms. */
 const MAX_TIMER_MS = 60_000;

@@ -76,7 +76,6 @@ export function fileExists(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
-/** Returns the error for a file that is corrupt or does not contain a valid store. */
 export function corruptFileError(path: string, what: string): StoreFileError {
   const oneLine = what.replaceAll(/\s+/g, ' ').replace('*** in database main *** ', '');
   return new StoreFileError(

@@ -11,7 +11,6 @@ export interface EtcdTls {
   readonly key?: string;
 }
 
-/** One etcd member. */
 export interface EtcdEndpoint {
   /** The URL as configured, for messages. */
   readonly url: string;

@@ -29,7 +29,6 @@ Examples:
 
 The files are copied into the agent's directory, where only the agent can read them.`;
 
-/** Registers `xylem db`. */
 export function addDatabaseCommands(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(
     program,

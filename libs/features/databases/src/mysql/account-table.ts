@@ -29,7 +29,6 @@ export interface AccountRow extends Omit<ProvisionedAccount, 'hasSessions' | 'is
   readonly serial: number;
 }
 
-/** An entry of the server's own list of accounts. */
 export interface ServerAccount {
   readonly name: string;
   readonly host: string;

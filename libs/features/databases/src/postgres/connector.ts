@@ -35,7 +35,6 @@ export interface Login {
   readonly settings: Buffer;
 }
 
-/** A connection that is ready for its first statement. */
 export interface Backend {
   readonly socket: Socket;
   /** The server's messages during the login, except its authentication challenges. */

@@ -18,7 +18,6 @@ export function requestsImpersonation(fields: HeaderList): boolean {
   return fields.some(([name]) => IMPERSONATION_HEADER.test(name));
 }
 
-/** Returns the headers to send to the API server. */
 export function buildImpersonatedHeaders(
   fields: HeaderList,
   { user, groups }: KubernetesIdentity,

@@ -13,7 +13,6 @@ import { addListCommands } from './list.ts';
 import { assertWhole, describeSession, fetchRecording, formatVerdict, recordingToJson } from './fetch-recording.ts';
 import { addPlayCommand } from './play.ts';
 
-/** Registers `xylem recordings`. */
 export function addRecordingsCommand(program: Command, terminal: Terminal): void {
   const recordings = addCommandGroup(program, 'recordings', 'list, search, verify, play and export recorded sessions');
   addListCommands(recordings, terminal);

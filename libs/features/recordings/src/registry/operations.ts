@@ -9,7 +9,6 @@ import { RegistryService } from '@xylem/wire/registry';
 
 const PROXY_PREFIX = 'proxy/';
 
-/** The registry services on which the recording operations depend. */
 interface RecordingServices {
   readonly rotation: { listEveryRoot(): Promise<Record<'trusted' | 'compromised', readonly { pem: string }[]>> };
   readonly store: {

@@ -10,7 +10,6 @@ import { peek } from '@xylem/net';
 import { writeCertificateFile, sshKeyLine } from '@xylem/pki';
 import { probeHostKey, SSHD_REFUSAL, SshRefusedError } from './ssh-probe.ts';
 
-/** Result of looking up a node's SSH host key. */
 export type HostKeyResult = { readonly kind: 'known'; readonly key: Buffer } | NodeDialFailure;
 
 export interface HostKeyStoreOptions {

@@ -22,7 +22,6 @@ import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { describeSession } from '@xylem/proxy/routing/dial-details';
 import { explainUngrantedLogin } from './ungranted-login.ts';
 
-/** Time allowed for the agent to report the host key. */
 const HOST_KEY_MS = 30_000;
 /** An authenticated SSH connection to a node. */
 export interface NodeLogin extends RelayedLogin {

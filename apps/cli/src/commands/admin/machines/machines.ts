@@ -83,7 +83,6 @@ async function setMachine(text: string, command: Command, terminal: Terminal): P
   });
 }
 
-/** Registers `xylem machines`. */
 export function addMachinesCommand(program: Command, terminal: Terminal): void {
   const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
   machines.addHelpText('after', HELP_FOOTER);

@@ -3,7 +3,6 @@ import type { RecordingFile } from '../../view.ts';
 import { timeOfId } from '../../index.ts';
 import type { recording as wire } from '@xylem/wire/recording';
 
-/** The number of recordings in one response. */
 const PAGE_RECORDINGS = 1_000;
 
 export const NO_FILTER: wire.RecordingFilter = {

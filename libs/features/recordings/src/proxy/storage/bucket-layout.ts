@@ -19,7 +19,6 @@ export const manifestSchema = z.object({
   id: z.string().regex(RECORDING_ID),
   /** Set if the file holds segments: the ID of the recording of which it is a part. */
   partOf: z.string().optional(),
-  /** Whether the segments are encrypted. */
   isEncrypted: z.boolean().optional(),
   /** True if the file is a part that lacks the recording's final segment. */
   lacksEnd: z.boolean().optional(),

@@ -18,7 +18,6 @@ import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
 
-/** Metadata of a recorded shell session. */
 interface RecordedShell {
   readonly user: string;
   /** The user's name on the node. */
@@ -304,7 +303,6 @@ export class RecordingStore implements SearchableRecordings {
     return this.#inTurn(async () => this.#forgetMissing(await onDisk(this.#known())));
   }
 
-  /** Path of a recording's file. */
   pathOf(id: string): string {
     return join(this.#options.directory, id + EXTENSION);
   }

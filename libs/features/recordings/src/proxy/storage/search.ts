@@ -7,7 +7,6 @@ import { TextQuery } from '../../index.ts';
 
 /** A place that holds recordings: the local disk or the bucket. */
 export interface SearchableRecordings {
-  /** The number of recordings to read at the same time. */
   readonly searchConcurrency: number;
   /** Yields the blocks of visible text that may match, in order. Yields nothing for a deleted recording. */
   candidates(id: string, query: TextQuery, signal: AbortSignal): AsyncIterable<Buffer>;

@@ -13,7 +13,6 @@ const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
 # at the top of /etc/ssh/sshd_config, and reload the SSH server.
 `;
 
-/** Registers `xylem ssh-authority`. */
 export function addSshAuthorityCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
     program,

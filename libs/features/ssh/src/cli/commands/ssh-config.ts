@@ -35,7 +35,6 @@ interface SshConfigFlags {
   readonly resident?: boolean;
 }
 
-/** Registers `xylem ssh-config`. */
 export function addSshConfigCommand(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'ssh-config [site...]', 'let ssh, scp, rsync, git and Ansible reach nodes')
     .option('--install', 'instead of printing entries, add one Include for all profiles to ~/.ssh/config')

@@ -28,7 +28,6 @@ async function requireLogin(config: ClientConfig, note: Note): Promise<void> {
   }
 }
 
-/** Registers `xylem ssh-prepare`. */
 export function addSshPrepareCommand(program: Command, terminal: Terminal): void {
   const note = (text: string): void => terminal.note(text);
   withConnectionOptions(program.command('ssh-prepare <user@host:port>', { hidden: true }))

@@ -47,7 +47,6 @@ async function prepareCertificate(config: ClientConfig, text: string, note: (tex
   saveSshLoginName(config.identityDir, target, user);
 }
 
-/** Registers `xylem ssh-login`. */
 export function addSshLoginCommand(program: Command, terminal: Terminal): void {
   withConnectionOptions(program.command('ssh-login <user@node.site:port>', { hidden: true })).action(
     async (login: string, _: unknown, self: Command) => {

@@ -39,7 +39,6 @@ function escapeControl(text: string): string {
   return text.replaceAll(CONTROL, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
-/** The output and result of one node. */
 class NodeRun {
   /** With `--json`, the captured output. Otherwise, the incomplete last line. */
   readonly text = { stdout: '', stderr: '' };

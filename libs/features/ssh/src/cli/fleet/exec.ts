@@ -131,7 +131,6 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
   return signalStatus ?? (report.hasSucceeded ? STATUS.ok : STATUS.failed);
 }
 
-/** Registers `xylem exec`. */
 export function addExecCommand(program: Command, terminal: Terminal): void {
   withSelectionOptions(addClientCommand(program, 'exec <command...>', 'run a command on many nodes over SSH'))
     .usage('[options] -- <command...>')

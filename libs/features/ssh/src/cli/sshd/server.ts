@@ -31,7 +31,6 @@ export interface SshLoginSetupOptions {
   readonly kept?: readonly string[];
 }
 
-/** The agent's `sshAccounts` configuration. */
 export interface SshAccountSettings {
   readonly onMissing: 'report' | 'create';
   readonly authoritiesFile: string;

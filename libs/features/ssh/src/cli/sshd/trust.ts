@@ -18,7 +18,6 @@ export interface AgentAuthorities {
   readonly formerNodes?: readonly string[];
 }
 
-/** The Xylem CA keys that sshd trusts. */
 export interface TrustedAuthorities {
   readonly keysFile: string;
   /** The keys of each agent, by its identity directory. */

@@ -51,7 +51,6 @@ export interface FilesApiDeps {
   readonly audit: Pick<AuditLog, 'record' | 'commit'>;
 }
 
-/** The context of one file request. */
 interface FileRequest {
   readonly files: RemoteFiles;
   readonly request: IncomingMessage;

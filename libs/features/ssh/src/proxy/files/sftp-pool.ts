@@ -34,14 +34,12 @@ export interface FilesLoginRequest {
   readonly answers?: readonly string[] | undefined;
 }
 
-/** A login in progress. */
 interface PendingLogin {
   readonly login: InteractiveLogin<NodeLogin>;
   /** `form` is set once the node has asked for a password or key. */
   readonly state: { banner: string; form?: FilesLogin };
 }
 
-/** Idle timeout of a connection. */
 const IDLE_MS = 10 * 60_000;
 /** Maximum number of SFTP sessions. Each holds an SSH connection, and several megabytes during a transfer. */
 const MAX_LOGINS = 500;

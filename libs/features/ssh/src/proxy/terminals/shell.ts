@@ -19,7 +19,6 @@ export interface ShellDeps {
   readonly channel: ClientChannel;
   readonly proxy: string;
   readonly user: string;
-  /** Initial terminal size. */
   readonly size: TerminalSize;
   /** Undefined if the policy does not require recording. */
   readonly recording: SessionRecording | undefined;

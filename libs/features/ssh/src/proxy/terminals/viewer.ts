@@ -39,14 +39,12 @@ const PING_TIMEOUT_MS = 10_000;
  */
 const MAX_UNREAD_BYTES = 4_194_304;
 
-/** The events that a browser sends to its shell. */
 export interface ViewerListener {
   typed(bytes: Buffer): void;
   resized(columns: number, rows: number): void;
   /** The browser has rendered most of the backlog after `print` returned false. */
   caughtUp(): void;
   gone(): void;
-  /** The user turned sharing on or off. */
   shared(isShared: boolean): void;
   /** The user closed the terminal. */
   closed(): void;
