@@ -68,3 +68,21 @@ test('divides the report of agents with long node lists, so that a registry acce
   assert.deepEqual(reported, [2, 2, 1]);
   inventory.close();
 });
+
+test('remembers a reported disconnect while the registry is unreachable', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const hello = { leaf: 'berlin', agent: 'a1', nodes: [] };
+  const known = { ...hello, absentMs: 3_600_000n, lastProxy: '', detail: '' };
+  let isUp = true;
+  const link = { unary: async () => (isUp ? { agents: [known] } : Promise.reject(new Error('away'))) };
+  const inventory = new AgentInventory({ link, isAttached: () => false });
+  await inventory.describe(1_000);
+  inventory.agentDisconnected(hello, { cause: 'lost', detail: '' });
+  t.mock.timers.tick(5_000);
+  await new Promise(setImmediate);
+  isUp = false;
+  const [{ absentMs, detail }] = (await inventory.describe(1_000)).agents;
+  assert.equal(detail, 'the connection was lost');
+  assert.ok(absentMs > 0n && absentMs < 3_600_000n);
+  inventory.close();
+});

@@ -40,6 +40,10 @@ const DEPARTURES: ReadonlyMap<string, string> = new Map([
   ['silent', 'the agent stopped responding'],
 ]);
 
+function keyOf({ leaf, agent }: { readonly leaf: string; readonly agent: string }): string {
+  return `${leaf}/${agent}`;
+}
+
 /** Tells the registry when agents connect and disconnect, and fetches the list of known agents. */
 export class AgentInventory {
   readonly #deps: AgentInventoryDeps;
@@ -94,7 +98,7 @@ export class AgentInventory {
       .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && (port === 0 || ports.includes(port))))
       .map(({ agent, detail }) => ({
         agent,
-        hasLeft: detail !== '' || this.#pending.get(`${leaf}/${agent}`)?.left !== undefined,
+        hasLeft: detail !== '' || this.#pending.get(keyOf({ leaf, agent }))?.left !== undefined,
       }));
     return absent?.find(({ hasLeft }) => hasLeft) ?? absent?.[0];
   }
@@ -108,7 +112,7 @@ export class AgentInventory {
     // Do not report an agent before its node list arrives. The empty list would overwrite the stored nodes, on which
     // registries base decisions about certificates and accounts.
     if (due.hello.isOfferDeferred === true) return;
-    const key = `${due.hello.leaf}/${due.hello.agent}`;
+    const key = keyOf(due.hello);
     if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
     this.#pending.set(key, due);
     this.#timer ??= setTimeout(() => void this.#report(), REPORT_MS).unref();
@@ -129,6 +133,7 @@ export class AgentInventory {
     let delayMs = REPORT_MS;
     try {
       if (agents.length > 0) await this.#deps.link.unary(RegistryService.reportAgents, { agents });
+      this.#rememberDisconnects(agents);
       for (const [key, due] of batch) if (this.#pending.get(key) === due) this.#pending.delete(key);
       // If the size limit cut the batch short, send the next batch sooner, to maintain a rate of MAX_REPORTED agents
       // per interval.
@@ -139,13 +144,26 @@ export class AgentInventory {
     this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), delayMs).unref();
   }
 
+  /** Adds reported disconnects to the last response, which `describe` uses while no registry is reachable. */
+  #rememberDisconnects(reported: readonly access.KnownAgent[]): void {
+    if (this.#lastResponse === undefined) return;
+    const { at, answer } = this.#lastResponse;
+    const left = new Map(reported.filter(({ detail }) => detail !== '').map((each) => [keyOf(each), each]));
+    const sinceMs = BigInt(Math.round(now() - at));
+    const agents = answer.agents.map((known) => {
+      const seen = left.get(keyOf(known));
+      return seen === undefined ? known : { ...known, absentMs: seen.absentMs - sinceMs, detail: seen.detail };
+    });
+    this.#lastResponse = { at, answer: { ...answer, agents } };
+  }
+
   /**
    * Updates a registry entry with a disconnect that has not been reported yet. If no root proxy observed the
    * disconnect, the registry knows only the connect time, so the offline duration is capped at this root proxy's
    * uptime.
    */
   #newest(known: access.KnownAgent): access.KnownAgent {
-    const due = this.#pending.get(`${known.leaf}/${known.agent}`);
+    const due = this.#pending.get(keyOf(known));
     const seen = due?.left && this.#message(due);
     if (seen) return { ...known, absentMs: seen.absentMs, detail: seen.detail };
     if (known.lastProxy === '' || known.detail !== '') return known;
