@@ -39,7 +39,7 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
     .action((flags: LogFlags) => printLog(flags, terminal));
   command(
     'lock [node...]',
-    'admit only logins that a listed SSH key has signed; with nodes, lock only the hosts of those nodes',
+    'admit only logins that a listed SSH key has signed; if nodes are given, lock only their hosts',
   )
     .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: the keys of the current lock)")
     .option(
