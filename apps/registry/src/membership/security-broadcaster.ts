@@ -118,8 +118,8 @@ export class SecurityBroadcaster {
     this.#updateLabels(last === undefined);
     // Most store changes are joins and renewals, which do not affect this message.
     if (last !== undefined && sameContent(last, next)) return;
-    // Rebuild the message if the policy was stale. Stale content under a current revision could override a newer
-    // message from another registry.
+    // If the cached policy lagged behind the store, rebuild the message. Otherwise it would carry an old policy with
+    // the latest revision, and could override a newer message from another registry.
     if (this.#options.flushPolicy()) return this.#changed();
     this.#markChange();
     const value = { ...next, checkpoint: this.#checkpoint };

@@ -38,8 +38,8 @@ export class ProxyReadiness {
     if (peers.names().length > 0 && Date.parse(new X509Certificate(tls.current().cert).validFrom) > Date.now())
       return ['its certificate is not valid yet; check its clock'];
     if (config.audit.required && !audit.healthy) return ['it cannot write its audit file, and audit.required is set'];
-    // Become unready only if an unresponsive peer might be healthy. If all root proxies have lost the registries, they
-    // stay ready so that users get an error that explains the outage.
+    // A peer that did not answer may still reach a registry, and serve users better. If all root proxies are known to
+    // have lost the registries, they stay ready so that users get an error that explains the outage.
     if (silentMs > MAX_POLICY_LIFETIME_MS && this.#hasSilentPeer)
       return ['it has been disconnected from the registries for so long that agents refuse its dials'];
     const isIsolated = silentMs > 0 && this.#isolatedChecks >= ISOLATION.checks;

@@ -43,7 +43,7 @@ export interface FleetJoinOptions {
   readonly name: string;
   /** The shared leaf cluster that the token must be for, if the configuration names one. */
   readonly leaf?: string | undefined;
-  /** The primary hashes of `readHardwareHashes`. */
+  /** Hashes of the machine's most reliable hardware IDs (`primary` of `readHardwareHashes`). */
   readonly hardware: readonly string[];
   /** The secondary hardware hashes. They are stored in the device file but not sent to the registry. */
   readonly secondaryHardware?: readonly string[];

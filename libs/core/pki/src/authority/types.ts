@@ -93,8 +93,8 @@ export interface Lineage {
    */
   readonly key: string;
   /**
-   * Cutoff of the revocation that disconnected the identity's other keys when the machine was readmitted. That
-   * revocation does not prevent another readmission.
+   * The `beforeMs` of the revocation written at the last readmission. That revocation only closes the connections that
+   * use the identity's other keys, and does not prevent another readmission.
    */
   readonly cutAtMs: number;
   /**

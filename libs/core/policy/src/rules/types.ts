@@ -66,8 +66,8 @@ export interface Rule {
   /** When the rule expires, in Unix milliseconds. */
   readonly untilMs?: number;
   /**
-   * Set by a registry on an expired rule with `mfaMs`. Components that cannot enforce second factors then no longer
-   * need to deny the rule's targets.
+   * Set by a registry on an expired rule with `mfaMs`. Release 0.2 receives MFA rules as deny rules that never expire,
+   * so `encodeMfaRules` omits the rules with this flag.
    */
   readonly isLapsed?: true;
   /** If set, the rule allows nothing by itself. Its subjects may request access, which an approver must grant. */
