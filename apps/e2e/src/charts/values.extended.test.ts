@@ -23,11 +23,14 @@ function render(chart: string, values: object, repository = REPOSITORY) {
   return Object.fromEntries(objects.map((object) => [`${object.kind}/${object.metadata.name}`, object]));
 }
 
-function renderWarnings(chart: string, values: object) {
+function renderNotes(chart: string, values: object) {
   const args = ['install', 'x', join(REPOSITORY, 'deploy', 'charts', chart), '--dry-run=client', '--values=-'];
   const input = JSON.stringify({ ...REQUIRED, ...values });
-  const output = execFileSync(HELM, args, { input, env: { ...process.env, KUBECONFIG: '/dev/null' }, stdio: 'pipe' });
-  return String(output).match(/(?<=^WARNING: This chart ignores the top-level value ).*/gm) ?? [];
+  return String(execFileSync(HELM, args, { input, env: { ...process.env, KUBECONFIG: '/dev/null' }, stdio: 'pipe' }));
+}
+
+function renderWarnings(chart: string, values: object) {
+  return renderNotes(chart, values).match(/(?<=^WARNING: This chart ignores the top-level value ).*/gm) ?? [];
 }
 
 function renderExample(name: string) {
@@ -105,6 +108,19 @@ for (const chart of ['xylem', 'xylem-agent']) {
     assert.doesNotMatch(Object.keys(render(chart, { rbac: { create: false } })).join(), /Role/);
   });
 }
+
+test('the notes warn if a node may pull the default image from Docker Hub', () => {
+  const warning = /^WARNING: The default image/m;
+  const safe = [
+    { pullPolicy: 'Never' },
+    { repository: 'registry.example/xylem' },
+    { digest: `sha256:${'0'.repeat(64)}` },
+  ];
+  for (const chart of ['xylem', 'xylem-agent']) {
+    assert.match(renderNotes(chart, {}), warning);
+    for (const image of safe) assert.doesNotMatch(renderNotes(chart, { image }), warning);
+  }
+});
 
 test('the notes name the equivalent of a value that the chart ignores', () => {
   const values = {

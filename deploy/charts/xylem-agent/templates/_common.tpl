@@ -50,6 +50,15 @@ Defaults are here and not in values.yaml, because `helm upgrade --reuse-values` 
 {{- end }}
 {{- end }}
 
+{{- define "xylem.common.imageNote" -}}
+{{- $image := .Values.image }}
+{{- if and (eq $image.repository "xylem/xylem") (ne (toString $image.pullPolicy) "Never") (not $image.digest) }}
+
+WARNING: The default image, xylem/xylem, names a local build. A node that lacks it pulls that name from Docker Hub, where
+it may belong to anyone. Upgrade with --set image.repository=<your image>, or with --set image.pullPolicy=Never.
+{{- end }}
+{{- end }}
+
 {{- define "xylem.common.openshiftNote" -}}
 {{- if and (.Capabilities.APIVersions.Has "security.openshift.io/v1") (not .Values.openshift) (not .Values.podSecurityContext) }}
 
