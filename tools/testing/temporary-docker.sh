@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs a Docker engine with its files in the directory $1, on the socket in DOCKER_HOST, until stdin closes. Stdin also
-# closes when the caller is killed. The script then undoes the engine's changes to the host's network, which dockerd
-# itself leaves behind: bridges, IP forwarding, and a FORWARD policy that drops other programs' traffic.
+# closes when the caller is killed. The script then undoes what dockerd leaves behind that affects other programs:
+# its bridges, IP forwarding, and a FORWARD policy of DROP. The rules that match only those bridges remain.
 forwarding=$(cat /proc/sys/net/ipv4/ip_forward)
 policy=$(iptables -S FORWARD | sed -n 's/^-P FORWARD //p')
 [ -e /sys/class/net/docker0 ] && had_bridge=yes
