@@ -199,9 +199,12 @@ test('the dial rate delays connections on a reused lane, and refuses a flood', a
   // Each of the two lanes may already hold a permit.
   const minimumMs = ((dials - RATE.dialBurst - 2) / RATE.dialsPerSecond) * 1_000;
   assert.ok(performance.now() - startedAt >= minimumMs);
-  const results = await Promise.allSettled(Array.from({ length: 60 }, () => forward.open()));
+  // On a busy machine, one client opens so few lanes at a time that the root proxy only has to delay them.
+  const clients = [forward, ...(await Promise.all([1, 2, 3].map(() => Forward.start(t))))];
+  const results = await Promise.allSettled(clients.flatMap((each) => Array.from({ length: 15 }, () => each.open())));
   assert.ok(results.some(({ status }) => status === 'rejected'));
-  await eventually('the message', () => forward.stderr.includes('exceeded the rate limit of 4 dials per second'));
+  const message = 'exceeded the rate limit of 4 dials per second';
+  await eventually('the message', () => clients.some(({ stderr }) => stderr.includes(message)));
   await echo(socket);
   // Let the limiter recover for the next test.
   await delay(3_000);
