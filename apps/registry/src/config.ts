@@ -147,7 +147,8 @@ const keys = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      'maximum number of unexpired delegated logins per user, including revoked ones; if unset, only the fixed limit on valid delegated logins applies',
+      'maximum number of unexpired delegated logins per user, including revoked ones; ' +
+        'if unset, the only limit is that each user can have at most 40 valid delegated logins',
     ),
   stopAfterRollback: z
     .boolean()

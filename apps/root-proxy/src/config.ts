@@ -189,7 +189,10 @@ const schema = z.strictObject({
         .min(MIN_RECORDINGS_BYTES)
         .max(Number.MAX_SAFE_INTEGER)
         .default(RECORDINGS_BYTES)
-        .describe('maximum total size of the recordings on this root proxy; the oldest are deleted first'),
+        .describe(
+          'maximum total size of the recordings on this root proxy; recordings older than three days are deleted ' +
+            'first, starting with the oldest recording of the user who uses the most storage',
+        ),
     })
     .prefault({})
     .describe('storage for the session recordings that the policy requires'),

@@ -144,7 +144,8 @@ export class Uploads {
 
 function unlessStalled(start: (done: () => void) => unknown): Promise<void> {
   return new Promise((resolve, reject) => {
-    const stalled = (): void => reject(new StatusError(Status.DEADLINE_EXCEEDED, `no progress for ${STALL_MS} ms`));
+    const stalled = (): void =>
+      reject(new StatusError(Status.DEADLINE_EXCEEDED, `the upload made no progress for ${STALL_MS} ms`));
     const timer = setTimeout(stalled, STALL_MS).unref();
     start(() => resolve(clearTimeout(timer)));
   });

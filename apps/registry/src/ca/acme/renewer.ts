@@ -79,7 +79,7 @@ const PROXY_POLL_INTERVAL_MS = 1_000;
 const DISCOVERY_DELAY_MS = 5_000;
 const WEEKLY_LIMIT = `${MAX_ORDERS_PER_WEEK} certificates were ordered in the last week; new host names are deferred to stay within the ACME rate limit`;
 
-/** Returns the advice for a failure of a host name or of the whole order. */
+/** Returns the remedy for an ACME failure, which concerns either one host name or the whole certificate order. */
 export function acmeRemedy(
   { name, detail, isRateLimited }: AcmeFailure,
   challenge?: AcmeSettings['challenge'],

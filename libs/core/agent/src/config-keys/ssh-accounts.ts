@@ -15,7 +15,8 @@ export const sshAccountsSchema = z
       .min(1)
       .default('/etc/ssh/xylem_authority')
       .describe(
-        "TrustedUserCAKeys file of this machine's SSH server; the agent checks that a login's Unix account exists only if this file has the node's SSH CA key",
+        "TrustedUserCAKeys file of this machine's SSH server; if this file lacks the node's SSH CA key, " +
+          'the agent does not check for missing Unix accounts',
       ),
     helperSocket: z
       .string()

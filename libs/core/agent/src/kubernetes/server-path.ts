@@ -1,6 +1,6 @@
 /** A gateway such as Rancher serves each cluster under a path, like `/k8s/clusters/c-abcde`. */
 
-/** Returns the path that precedes every request to the API server, without a final slash. It is usually empty. */
+/** Returns the path prefix for requests to the API server, without a trailing slash. The prefix is usually empty. */
 export function getServerPath(server: URL): string {
   return server.pathname.replace(/\/+$/, '');
 }

@@ -162,7 +162,8 @@ export function assertSameIdentity(
   if (found.identity === expected.identity && found.domain === expected.domain) return;
   throw new KeyFileError(
     directory,
-    `now holds ${found.identity}, but this process runs as ${expected.identity}; restart it, or restore the previous identity`,
+    `now holds ${found.identity}, but this process runs as ${expected.identity}; ` +
+      'restart this process, or restore the previous identity',
   );
 }
 

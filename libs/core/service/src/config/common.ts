@@ -23,7 +23,8 @@ export function identityKeys() {
       .max(ENROL_LIMIT)
       .optional()
       .describe(
-        'enrolment addresses for joining and renewal, tried in order (default: derived from the other addresses)',
+        'enrolment addresses for joining and renewal, tried in order ' +
+          '(default: for an agent, the address in root; for a root proxy, the enrolment port of each registry)',
       ),
   });
 }

@@ -70,7 +70,7 @@ export async function findRolesThatCan(
   return found;
 }
 
-/** Returns a script that creates the object again, because no statement changes only the definer. */
+/** Returns a script that recreates the object, because MySQL has no statement that changes only the definer. */
 export async function redefine(
   admin: ServerConnection,
   object: DefinedObject,

@@ -30,7 +30,10 @@ export async function installNameHelper(): Promise<string> {
     throw new CommandError(STATUS.failed, `the name helper did not start; see: ${log}`);
   const { resolver, failure } = await readHelperState();
   if (failure === undefined) return resolver;
-  throw new CommandError(STATUS.failed, `names do not work: ${failure}; to remove the helper: xylem names uninstall`);
+  throw new CommandError(
+    STATUS.failed,
+    `the name helper started, but reported an error: ${failure}; to remove the helper: xylem names uninstall`,
+  );
 }
 
 async function waitForHelper(isRunning: boolean, timeoutMs: number): Promise<boolean> {

@@ -4,7 +4,10 @@
  */
 
 const ESC = '\u001b';
-/** A sequence that is not complete after this many characters is treated as text, so that it cannot hide the rest. */
+/**
+ * An escape sequence that is not complete after this many characters is treated as text, so that it cannot hide the
+ * rest of the output.
+ */
 const MAX_SEQUENCE = 4_096;
 
 /** Control strings (OSC, DCS, SOS, PM, APC), control sequences, and other escape sequences, also in their 8-bit forms. */

@@ -15,7 +15,10 @@ export const HELPER_TIMEOUT_MS = 8_000;
 const UPDATE_TIMEOUT_MS = 30_000;
 const responseSchema = z.object({
   error: z.string().optional(),
-  /** Why an update failed. The helper of release 0.3 answers every update with `error`. */
+  /**
+   * Why an update failed. This is separate from `error`, which means that the helper refused the request, as the helper
+   * of release 0.3 does for every update.
+   */
   failure: z.string().optional(),
   change: accountChangeSchema.optional(),
 });
