@@ -17,6 +17,7 @@ import {
 import type { JoinToken, TlsMaterial } from '@xylem/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
+import { StoreDownError } from './store/registry-store.ts';
 import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { readErrorCode, post, sendRaw } from './testing/raw-enrolment.ts';
 import type { RawResponse } from './testing/raw-enrolment.ts';
@@ -63,7 +64,13 @@ for (const kind of STORES) {
             name: `a${index}`,
             request: await newRequest(),
           } as const;
-          return authority.enrolments.join(asked, '127.0.0.1').then(
+          // Signing 100 certificates can delay a store request beyond its deadline. A real client then tries again.
+          const attempt = () =>
+            authority.enrolments.join(asked, '127.0.0.1').catch((error) => {
+              if (error instanceof StoreDownError && !t.signal.aborted) return attempt();
+              throw error;
+            });
+          return attempt().then(
             ({ identity }) => identity,
             (error: unknown) => (error instanceof Error && 'code' in error ? String(error.code) : String(error)),
           );

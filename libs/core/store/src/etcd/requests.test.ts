@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { createServer } from 'node:net';
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
+import { pipeline } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -66,6 +68,32 @@ test(
     assert.equal(outcome.status, 'failed', JSON.stringify(outcome));
   },
 );
+
+test('requests that time out together cause one reconnection, and do not fail the requests on it', async (t) => {
+  const etcd = await startEtcd();
+  t.after(() => etcd.dispose());
+  const sockets: Socket[] = [];
+  const relay = createServer((socket) => {
+    sockets.push(socket);
+    pipeline(socket, connect(etcd.port, '127.0.0.1'), socket, () => undefined);
+  });
+  await once(relay.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => {
+    relay.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  const { store } = recorder(t, [`http://127.0.0.1:${(relay.address() as AddressInfo).port}`]);
+  const read = { type: 'txn', compares: [], success: [{ type: 'get', key: A }], failure: [] } as const;
+  expectDone(await store.run(read, 20_000));
+
+  etcd.stop();
+  const firstAttempts = Array.from({ length: 20 }, (_, index) => store.run(read, 500 + 10 * index));
+  const retries = firstAttempts.map((attempt) => attempt.then(() => store.run(read, 20_000)));
+  await Promise.all(firstAttempts);
+  etcd.resume();
+  for (const outcome of await Promise.all(retries)) expectDone(outcome);
+  assert.equal(sockets.length, 2);
+});
 
 test('fails over to the next member when one is killed or frozen', { timeout: 60_000 }, async (t) => {
   const cluster = await startEtcdCluster(3);

@@ -1,10 +1,12 @@
 import { errorMessage } from '@xylem/base';
 import { MemberMonitor, raceConnections, withDeadline } from '@xylem/net';
-import type { Etcd3, IOptions } from 'etcd3';
+import type { Etcd3 } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
-import { clientOptions, EndpointRing, isSecure } from './endpoints.ts';
+import { EndpointRing } from './endpoints.ts';
 import type { EtcdEndpoint, EtcdTls } from './endpoints.ts';
 import { classifyEtcdError } from './classify-error.ts';
+import { openMemberClient } from './member-client.ts';
+import type { MemberClient } from './member-client.ts';
 import { toStoreHeader, toKeyValue, toTxnRequest, toTxnResult } from './translate.ts';
 
 const FIRST_PAGE_KEYS = 100;
@@ -18,14 +20,12 @@ const PROBE_TIMEOUT_MS = 2_000;
 const PROBE = { key: Buffer.from('/xylem/'), serializable: true, count_only: true } as const;
 
 /**
- * Makes unary calls through the etcd3 package, each with a deadline. etcd3's fault handling is disabled, because it
- * retries transactions whose outcome is unknown and blocks calls for 5 s after three failures. There is one client per
- * endpoint, because etcd3 picks hosts at random, including dead ones. The package is imported lazily, because it uses
- * 19 MB that a registry with an embedded store does not need.
+ * Makes unary calls through the etcd3 package, each with a deadline. There is one client per endpoint, because etcd3
+ * picks hosts at random, including dead ones.
  */
 export class StoreRequests {
   readonly endpointCount: number;
-  readonly #clients: Promise<readonly Etcd3[]>;
+  readonly #clients: Promise<readonly MemberClient[]>;
   readonly #targets: readonly string[];
   readonly #ring: EndpointRing;
   /**
@@ -41,7 +41,7 @@ export class StoreRequests {
     this.endpointCount = endpoints.length;
     this.#targets = endpoints.map(({ target }) => target);
     this.#ring = new EndpointRing(endpoints);
-    this.#clients = connect(endpoints, tls);
+    this.#clients = Promise.all(endpoints.map((endpoint) => openMemberClient(endpoint, tls)));
   }
 
   /** Runs an operation on one endpoint. Never rejects. */
@@ -56,7 +56,7 @@ export class StoreRequests {
         operation.type === 'range' && operation.limit > this.#pageKeys
           ? { ...operation, limit: this.#pageKeys }
           : operation;
-      const done = await execute(client, request, { deadline: Date.now() + leftMs });
+      const done = await client.send((etcd) => execute(etcd, request, { deadline: Date.now() + leftMs }));
       this.#heardAt = performance.now();
       if (done.result.type === 'range') this.#pageKeys = nextPageKeys(done.result);
       return { status: 'done', ...done };
@@ -84,7 +84,7 @@ export class StoreRequests {
       const client = (await this.#clients)[index];
       if (client === undefined || this.#closed) throw new Error('the store client is closed');
       try {
-        return await send(client, { deadline: Date.now() + timeoutMs });
+        return await client.send((etcd) => send(etcd, { deadline: Date.now() + timeoutMs }));
       } catch (error) {
         const failure = classifyEtcdError(error, current.url);
         const wasNotSent = failure.status === 'failed' && failure.cause === 'unavailable';
@@ -108,9 +108,10 @@ export class StoreRequests {
     return Math.max(timeoutMs / 2, timeoutMs - (performance.now() - startedAt));
   }
 
-  async #probe(clients: readonly Etcd3[]): Promise<void> {
+  async #probe(clients: readonly MemberClient[]): Promise<void> {
     const ask = async (index: number): Promise<{ index: number; destroy: () => void }> => {
-      if (!this.#closed) await clients[index]?.kv.range(PROBE, { deadline: Date.now() + PROBE_TIMEOUT_MS });
+      if (!this.#closed)
+        await clients[index]?.send(({ kv }) => kv.range(PROBE, { deadline: Date.now() + PROBE_TIMEOUT_MS }));
       return { index, destroy: () => undefined };
     };
     // If no member responds, the operation itself reports why.
@@ -121,9 +122,8 @@ export class StoreRequests {
   /** Monitors each member with a linearizable read, which also fails if the member is partitioned from the leader. */
   monitorMembers(): MemberMonitor {
     return new MemberMonitor(this.#targets, async (_, index) =>
-      (await this.#clients)[index]?.kv.range(
-        { ...PROBE, serializable: false },
-        { deadline: Date.now() + PROBE_TIMEOUT_MS },
+      (await this.#clients)[index]?.send(({ kv }) =>
+        kv.range({ ...PROBE, serializable: false }, { deadline: Date.now() + PROBE_TIMEOUT_MS }),
       ),
     );
   }
@@ -142,13 +142,6 @@ function nextPageKeys({ kvs, more }: Extract<StoreResult, { readonly type: 'rang
   if (!more) return FIRST_PAGE_KEYS;
   const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
   return Math.max(1, Math.floor((PAGE_BYTES * kvs.length) / bytes));
-}
-
-async function connect(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined): Promise<readonly Etcd3[]> {
-  // In the bundled build, CommonJS packages have only a default export.
-  const [{ default: etcd3 }, { default: cockatiel }] = await Promise.all([import('etcd3'), import('cockatiel')]);
-  const faultHandling = { global: cockatiel.noop, host: () => cockatiel.noop };
-  return endpoints.map((endpoint) => new etcd3.Etcd3({ ...options(endpoint, tls), faultHandling }));
 }
 
 interface Done {
@@ -185,19 +178,4 @@ async function execute(client: Etcd3, operation: StoreOperation, call: { readonl
       return { header: toStoreHeader(response.header), result: { type: 'leaseRevoke' } };
     }
   }
-}
-
-function options(endpoint: EtcdEndpoint, tls: EtcdTls | undefined): IOptions {
-  const common: IOptions = {
-    hosts: endpoint.url.replace(/\/$/, ''),
-    grpcOptions: clientOptions(endpoint, tls),
-  };
-  if (tls === undefined || !isSecure([endpoint])) return common;
-  const { ca, cert, key } = tls;
-  const credentials = {
-    rootCertificate: Buffer.from(ca),
-    ...(key === undefined ? {} : { privateKey: Buffer.from(key) }),
-    ...(cert === undefined ? {} : { certChain: Buffer.from(cert) }),
-  };
-  return { ...common, credentials };
 }
