@@ -45,7 +45,7 @@ test('a login whose password check gets no CPU does not blame the store, and suc
   const proof = { kind: 'password', user: 'alice', password: new Secret(PASSWORD) } as const;
   const retrying = logIn({ directory: join(await createTempDir(t), 'me'), addresses, domain, trust, proof });
   await eventually(() => started.length === 1);
-  const error = 'the registry is busy, and has not finished hashing the password';
+  const error = 'the registry is busy, and could not hash the password in time';
   assert.partialDeepStrictEqual(await bench.logIn('bob'), { status: 503, ...BUSY, error });
 
   release();
@@ -82,6 +82,28 @@ test('a hash that outlasted its request serves only the same user, password and 
   assert.notEqual((await hasher.hash('bob', 'new')).salt, created.salt);
   assert.deepEqual(started, ['wrong', 'right', 'guess', 'new']);
   assert.equal(await hasher.matches('alice', 'new', created), true);
+});
+
+test('a slow hash that leaves too little time for the rest of its request serves the next attempt', async (t) => {
+  const hasher = new PasswordHasher(CHEAP);
+  const stored = await hasher.hash('alice', 'right');
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const { started, release } = stallHashing(t);
+  const inRequest = (work) => withExplainedDeadline(work, 5_000, (problem) => assert.fail(problem));
+  const [check, change] = [() => hasher.matches('alice', 'right', stored), () => hasher.hash('alice', 'new')];
+  const refused = [check, change].map((work) => assert.rejects(inRequest(work), BUSY));
+  await nextTurn();
+  now += 4_000;
+  release();
+  await Promise.all(refused);
+  assert.equal(await inRequest(check), true);
+  await inRequest(change);
+  assert.deepEqual(started, ['right', 'new']);
+
+  // A fast hash shows that the registry has CPU time, so a request that only waited can still finish.
+  const waitThenCheck = () => ((now += 4_000), hasher.matches('alice', 'wrong', stored));
+  assert.equal(await inRequest(waitThenCheck), false);
 });
 
 test('both queues are bounded, and known callers are served before a flood of logins', async (t) => {

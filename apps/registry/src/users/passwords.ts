@@ -17,8 +17,11 @@ const HASH_BYTES = 32;
 const MAX_CONCURRENT = 2;
 /** Each kind of caller has its own queue, so that a flood of logins cannot block administrators or known devices. */
 const MAX_WAITING = { anonymous: 32, known: 256 } as const;
-/** The part of a request's deadline that is left for the work after hashing. */
-const RESERVE_MS = 500;
+/**
+ * The part of a request's deadline that is left for the work after hashing. Within these bounds, it is the time that the
+ * last hash took, because a shortage of CPU time slows that work down as much as it slows hashing.
+ */
+const RESERVE_MS = { min: 500, max: 2_000 } as const;
 /** Limit on scrypt's memory (128 * N * r bytes plus overhead). A record that needs more is rejected. */
 const MAX_MEMORY_BYTES = 192 * 1024 * 1024;
 
@@ -41,6 +44,7 @@ export class PasswordHasher {
   readonly #unclaimed = new Map<string, Promise<PasswordHash>>();
   readonly #digestKey = randomBytes(HASH_BYTES);
   #running = 0;
+  #lastHashMs = 0;
 
   constructor(cost: PasswordCost = PASSWORD_COST) {
     this.#cost = cost;
@@ -95,18 +99,19 @@ export class PasswordHasher {
   async #startOrResume(input: readonly string[], start: () => Promise<PasswordHash>): Promise<PasswordHash> {
     const key = createHmac('sha256', this.#digestKey).update(JSON.stringify(input)).digest('base64');
     const hashing = this.#unclaimed.get(key) ?? start();
-    const waitMs = (remainingRequestMs() ?? BUSY_RETRY_MS) - RESERVE_MS;
+    const waitMs = (remainingRequestMs() ?? BUSY_RETRY_MS) - RESERVE_MS.min;
     // Give up before the request's deadline, so that a timed-out request makes no change. Only the enrolment API has a
     // deadline.
     const result = waitMs > 0 ? await waitFor('password hashing', withDeadline(hashing, waitMs)) : undefined;
-    if (result !== undefined) return result;
+    const reserveMs = Math.min(this.#lastHashMs, RESERVE_MS.max);
+    if (result !== undefined && (remainingRequestMs() ?? Infinity) >= reserveMs) return result;
     if (!this.#unclaimed.has(key)) {
       this.#unclaimed.set(key, hashing);
       const forget = (): boolean => this.#unclaimed.delete(key);
       // Keep the result for all retries, not just the first, because a password change needs two hashes in one request.
       void hashing.then(() => setTimeout(forget, BUSY_RETRY_MS).unref(), forget);
     }
-    throw busyError('the registry is busy, and has not finished hashing the password');
+    throw busyError('the registry is busy, and could not hash the password in time');
   }
 
   async #derive(
@@ -115,6 +120,7 @@ export class PasswordHasher {
     caller: Caller,
   ): Promise<PasswordHash> {
     await this.#acquireSlot(caller);
+    const startedAt = performance.now();
     try {
       const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
       // Normalize so that the same password matches regardless of the input method.
@@ -125,6 +131,7 @@ export class PasswordHasher {
       });
       return { N, r, p, salt, hash: (await promise).toString('base64') };
     } finally {
+      this.#lastHashMs = performance.now() - startedAt;
       // Pass the slot directly to the next waiting request, so that a newly arrived request cannot take it first.
       const next = this.#waiting.known.shift() ?? this.#waiting.anonymous.shift();
       if (next === undefined) this.#running -= 1;
