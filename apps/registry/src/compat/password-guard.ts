@@ -1,7 +1,6 @@
 import { USERS_PREFIX } from '@xylem/pki';
 import type { StoreMirror } from '../store/mirror.ts';
 import { decodeUser, hasUsablePassword } from '../users/user-record.ts';
-import type { UserRecord } from '../users/user-record.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { FactorStore } from '../mfa/factors.ts';
 import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
@@ -24,10 +23,8 @@ const SWEEP_DELAY_MS = 500;
  */
 export function guardPasswords({ mirror, users, factors, activePolicy }: PasswordGuardDeps): () => void {
   let timer: NodeJS.Timeout | undefined;
-  let decoded: ReadonlyMap<string, UserRecord | undefined> = new Map();
   const sweep = async (): Promise<void> => {
-    decoded = new Map(mirror.under(USERS_PREFIX).map((text) => [text, decoded.get(text) ?? decodeUser(text)]));
-    for (const user of decoded.values()) {
+    for (const user of mirror.decodeUnder(USERS_PREFIX, decodeUser)) {
       if (user === undefined || user.disabled || !hasUsablePassword(user)) continue;
       const { name } = user;
       const isRequired = isMfaRequiredFor(activePolicy.rules.policy, user);

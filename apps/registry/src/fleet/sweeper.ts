@@ -51,8 +51,6 @@ export class FleetSweeper {
    * not removed because of a server outage.
    */
   #reachableSince = performance.now();
-  /** Decoded device records, keyed by their stored text, so that a sweep parses only the changed records. */
-  #devices: ReadonlyMap<string, FleetDeviceRecord | undefined> = new Map();
   /** When each ephemeral device was last known to be online, by its ID. */
   readonly #onlineAt = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;
@@ -90,10 +88,8 @@ export class FleetSweeper {
       if (token === undefined || token.expiresAtMs > Date.now()) continue;
       await store.commit(planDeletion(fleetTokenKey(token.hash)));
     }
-    const texts = mirror.under(FLEET_DEVICES_PREFIX);
-    this.#devices = new Map(texts.map((text) => [text, this.#devices.get(text) ?? decodeFleetDevice(text)]));
     for (const id of this.#onlineAt.keys()) if (mirror.get(fleetDeviceKey(id)) === undefined) this.#onlineAt.delete(id);
-    for (const device of this.#devices.values()) {
+    for (const device of mirror.decodeUnder(FLEET_DEVICES_PREFIX, decodeFleetDevice)) {
       if (device !== undefined && this.#isObsolete(device)) await this.#remove(device.id);
     }
   }

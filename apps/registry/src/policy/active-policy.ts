@@ -145,8 +145,8 @@ export class ActivePolicy {
   #expiry: NodeJS.Timeout | undefined;
   #policyText: string | undefined;
   #unconfirmed = new UnconfirmedGroups(DENY_ALL_POLICY);
-  /** Decoded user records by their stored text, so that only changed records are decoded again. */
-  #users: ReadonlyMap<string, UserRecord> = new Map();
+  #userTexts: readonly string[] = [];
+  #users: readonly UserRecord[] = [];
   #usersByName: ReadonlyMap<string, UserRecord> = new Map();
   /** User names by SSH public key. */
   #sshKeys: ReadonlyMap<string, string> = new Map();
@@ -181,7 +181,7 @@ export class ActivePolicy {
   }
 
   get users(): readonly UserRecord[] {
-    return [...this.#users.values()];
+    return this.#users;
   }
 
   get requests(): readonly AccessRequestRecord[] {
@@ -457,14 +457,15 @@ export class ActivePolicy {
     const isHeld = this.#hasLoaded && this.#mirror.get(APPLY_PROGRESS_KEY) !== undefined;
     this.#hasLoaded = this.known;
     if (!isHeld) this.#stored = this.#loadPolicy() ?? this.#stored;
-    const groups = this.#loadGroups(isHeld ? this.#users.keys() : this.#mirror.under(USERS_PREFIX));
-    const published = indexPublications(this.#users.values());
+    if (!isHeld) this.#loadUsers();
+    const groups = this.#listGroups();
+    const published = indexPublications(this.#users);
     const siteLabels = isHeld ? this.#siteLabels : this.#labelReader.read();
     this.#siteLabels = siteLabels;
     const combined = this.#combinePolicy(groups);
     const before = this.#rules;
     const hasSameGroups = sameGroups(groups, before.groups);
-    const logins = indexUserLogins(this.#users.values());
+    const logins = indexUserLogins(this.#users);
     const userLogins = sameGroups(logins, before.userLogins) ? before.userLogins : logins;
     const isSame =
       hasSameGroups &&
@@ -539,20 +540,21 @@ export class ActivePolicy {
     return { ...UNSET_POLICY, version: record?.version ?? 0 };
   }
 
-  #loadGroups(texts: Iterable<string>): ReadonlyMap<string, readonly string[]> {
-    const users = new Map<string, UserRecord>();
-    for (const text of texts) {
-      const record = this.#users.get(text) ?? decodeUser(text);
-      if (record !== undefined) users.set(text, record);
-    }
-    this.#users = users;
-    this.#usersByName = new Map([...users.values()].map((record) => [record.name, record]));
+  #loadUsers(): void {
+    const texts = this.#mirror.under(USERS_PREFIX);
+    if (texts === this.#userTexts) return;
+    this.#userTexts = texts;
+    this.#users = this.#mirror.decodeUnder(USERS_PREFIX, decodeUser).filter((record) => record !== undefined);
+    this.#usersByName = new Map(this.#users.map((record) => [record.name, record]));
     this.#sshKeys = new Map(
-      [...users.values()].flatMap(({ name, sshKeys }) => sshKeys.map((line) => [extractSshKey(line), name])),
+      this.#users.flatMap(({ name, sshKeys }) => sshKeys.map((line) => [extractSshKey(line), name])),
     );
+  }
+
+  #listGroups(): ReadonlyMap<string, readonly string[]> {
     const nowMs = this.#hooks.now();
     const groups = new Map<string, readonly string[]>();
-    for (const record of users.values()) {
+    for (const record of this.#users) {
       const own = [...getUserGroups(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
       if (own.length > 0) groups.set(record.name, own);
     }

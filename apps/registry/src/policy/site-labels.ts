@@ -1,4 +1,4 @@
-import type { SiteLabelMap, SiteLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord } from '../labels/label-record.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 
@@ -7,13 +7,12 @@ import type { StoreMirror } from '../store/mirror.ts';
  * identity.
  */
 export class SiteLabelReader {
-  readonly #mirror: Pick<StoreMirror, 'under'>;
+  readonly #mirror: StoreMirror;
   readonly #onUnreadable: (detail: string) => void;
   #texts: readonly string[] = [];
-  #byText: ReadonlyMap<string, SiteLabels | undefined> = new Map();
   #labels: SiteLabelMap | undefined = new Map();
 
-  constructor(mirror: Pick<StoreMirror, 'under'>, onUnreadable: (detail: string) => void) {
+  constructor(mirror: StoreMirror, onUnreadable: (detail: string) => void) {
     this.#mirror = mirror;
     this.#onUnreadable = onUnreadable;
   }
@@ -23,8 +22,7 @@ export class SiteLabelReader {
     const texts = this.#mirror.under(LABELS_PREFIX);
     if (texts === this.#texts) return this.#labels;
     this.#texts = texts;
-    this.#byText = new Map(texts.map((text) => [text, this.#byText.get(text) ?? decodeLabelRecord(text)]));
-    const sites = [...this.#byText.values()];
+    const sites = this.#mirror.decodeUnder(LABELS_PREFIX, decodeLabelRecord);
     const wasReadable = this.#labels !== undefined;
     this.#labels = sites.every((site) => site !== undefined)
       ? new Map(sites.map((site) => [site.leaf, site]))

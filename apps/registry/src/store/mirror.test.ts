@@ -48,3 +48,32 @@ test('during a bulk change, values are current and listeners are called twice a 
   deliver({ type: 'delete', key: 'bulk', modRevision: 2n });
   assert.equal(calls, 2);
 });
+
+test('decodes a record again only when its value or the decoder changes, also after a reload', async (t) => {
+  let stored = { 'u/b': '[2]', 'u/a': '[1]', 'u/c': '[3]', 'v/a': '[4]' };
+  const list = async () => ({ kvs: Object.entries(stored).map(([key, value]) => ({ key, value })), revision: 7n });
+  const mirror = new StoreMirror({ list, openWatch: () => undefined, onLost: () => undefined });
+  t.after(() => mirror.close());
+  const changed = () => new Promise<void>((resolve) => mirror.onChange(resolve));
+  const parse = t.mock.fn((text) => JSON.parse(text));
+  mirror.start();
+  await changed();
+  const [first] = mirror.decodeUnder('u/', parse);
+
+  const events = [
+    { type: 'put', kv: { key: 'u/a', value: '[1]' } },
+    { type: 'put', kv: { key: 'u/b', value: '[5]' } },
+    { type: 'delete', key: 'u/c' },
+  ];
+  mirror.handleWatchEvent({ type: 'watchAdvanced', watch: 1, events, revision: 8n });
+  assert.deepEqual(mirror.decodeUnder('u/', parse), [[1], [5]]);
+  assert.equal(mirror.decode('u/c', parse), undefined);
+
+  stored = { 'u/a': '[1]', 'u/b': '[6]' };
+  mirror.handleWatchEvent({ type: 'watchLost', watch: 1, detail: 'cut' });
+  await changed();
+  assert.deepEqual(mirror.decodeUnder('u/', parse), [[1], [6]]);
+  assert.equal(mirror.decode('u/a', parse), first);
+  assert.equal(parse.mock.callCount(), 5);
+  assert.equal(mirror.decode('u/a', String), '[1]');
+});

@@ -12,6 +12,17 @@ export interface StoreMirrorDeps {
 /** Receives the changed keys, or undefined if all records were reloaded. */
 type KeyListener = (keys: readonly string[] | undefined) => void;
 
+interface Listing {
+  readonly keys: readonly string[];
+  readonly values: readonly string[];
+}
+
+interface DecodedRecord {
+  readonly text: string;
+  readonly decoder: unknown;
+  readonly record: unknown;
+}
+
 const THROTTLE_MS = 500;
 const RETRY = { minMs: 100, maxMs: 2_000 } as const;
 
@@ -29,7 +40,12 @@ export class StoreMirror {
    * Cached results of `under`, by prefix. Most changes are renewals, which do not invalidate the results for other
    * prefixes.
    */
-  readonly #sorted = new Map<string, readonly string[]>();
+  readonly #sorted = new Map<string, Listing>();
+  /**
+   * Cached results of `decode`, by key. A map by text would be slow, because V8 hashes a string of 16 KiB or more by its
+   * length alone.
+   */
+  readonly #decoded = new Map<string, DecodedRecord>();
   #revision = 0n;
   /** The revision of this process's last write to the mirrored records. */
   #written = 0n;
@@ -82,12 +98,31 @@ export class StoreMirror {
 
   /** Returns the values under `prefix` in key order. The same array is returned until one of them changes. */
   under(prefix: string): readonly string[] {
+    return this.#list(prefix).values;
+  }
+
+  /** Decodes a record. Until its value changes, all callers with this decoder get the same object, so none may modify it. */
+  decode<Record>(key: string, decoder: (text: string) => Record): Record | undefined {
+    const text = this.get(key);
+    if (text === undefined) return undefined;
+    const known = this.#decoded.get(key);
+    const record = known?.text === text && known.decoder === decoder ? (known.record as Record) : decoder(text);
+    this.#decoded.set(key, { text, decoder, record });
+    return record;
+  }
+
+  /** Applies `decode` to the records under `prefix`, in key order. */
+  decodeUnder<Record>(prefix: string, decoder: (text: string) => Record): readonly (Record | undefined)[] {
+    return this.#list(prefix).keys.map((key) => this.decode(key, decoder));
+  }
+
+  #list(prefix: string): Listing {
     const known = this.#sorted.get(prefix);
     if (known !== undefined) return known;
-    const sorted = [...this.#values.entries()]
-      .filter(([key]) => key.startsWith(prefix))
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([, { value }]) => value);
+    const entries = [...this.#values.values()]
+      .filter(({ key }) => key.startsWith(prefix))
+      .sort((a, b) => (a.key < b.key ? -1 : 1));
+    const sorted = { keys: entries.map(({ key }) => key), values: entries.map(({ value }) => value) };
     this.#sorted.set(prefix, sorted);
     return sorted;
   }
@@ -158,6 +193,7 @@ export class StoreMirror {
       if (this.#closed) return;
       this.#values = new Map(kvs.map((kv) => [kv.key, kv]));
       this.#sorted.clear();
+      for (const key of this.#decoded.keys()) if (!this.#values.has(key)) this.#decoded.delete(key);
       this.#revision = revision;
       this.#lostAt = undefined;
       this.#watch += 1;
@@ -198,6 +234,7 @@ export class StoreMirror {
   }
 
   #change(key: string, value: KeyValue | undefined): void {
+    if (value?.value !== this.get(key)) this.#decoded.delete(key);
     if (value === undefined) this.#values.delete(key);
     else this.#values.set(key, value);
     for (const prefix of this.#sorted.keys()) if (key.startsWith(prefix)) this.#sorted.delete(prefix);

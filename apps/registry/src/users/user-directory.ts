@@ -33,7 +33,6 @@ export class UserDirectory {
   readonly #unsubscribe: () => void;
   /** The mirrored records that the last complete sweep examined. */
   #swept: readonly (readonly string[])[] = [];
-  #users = new Map<string, UserRecords['user']>();
   #timer: NodeJS.Timeout | undefined;
   #isFailing = false;
   #isClosed = false;
@@ -71,14 +70,10 @@ export class UserDirectory {
 
   #read(name: string): UserRecords {
     const { mirror } = this.#store;
-    const decode = <Value>(key: string, decoder: (text: string) => Value): Value | undefined => {
-      const text = mirror.get(key);
-      return text === undefined ? undefined : decoder(text);
-    };
     return {
-      user: decode(userKey(name), (text) => this.#users.get(text) ?? decodeUser(text)),
-      state: decode(userStateKey(name), decodeUserState),
-      revocation: decode(revocationKey(`user/${name}`), decodeRevocation),
+      user: mirror.decode(userKey(name), decodeUser),
+      state: mirror.decode(userStateKey(name), decodeUserState),
+      revocation: mirror.decode(revocationKey(`user/${name}`), decodeRevocation),
     };
   }
 
@@ -103,8 +98,10 @@ export class UserDirectory {
 
   #listOutdated(): string[] {
     const { mirror } = this.#store;
-    this.#users = new Map(mirror.under(USERS_PREFIX).map((text) => [text, this.#users.get(text) ?? decodeUser(text)]));
-    const all = [...this.#users.values(), ...mirror.under(USER_STATES_PREFIX).map(decodeUserState)];
+    const all = [
+      ...mirror.decodeUnder(USERS_PREFIX, decodeUser),
+      ...mirror.decodeUnder(USER_STATES_PREFIX, decodeUserState),
+    ];
     return [...new Set(all.flatMap((record) => record?.name ?? []))].filter((name) => {
       const stored = this.#read(name);
       // Skip an unreadable user record, so that the user is not marked as removed.
