@@ -145,6 +145,7 @@ describe('administration with a login', { timeout: 170_000 }, () => {
     const listUsers = () => runAs('copy', 'users', 'ls');
     const revoked = await eventually(listUsers, ({ status }) => status === 77);
     assert.match(revoked.err, /its certificate was revoked; log in again: xylem login/);
+    assert.match((await runAs('copy', 'api', '/v1/users')).err, /was revoked; log in again: xylem login \(HTTP 401\)/);
   });
 
   it('tells only a user who can log in again to do so', async () => {
@@ -159,6 +160,7 @@ describe('administration with a login', { timeout: 170_000 }, () => {
     await logIn('erin');
     await succeed(runAs('alice', 'users', 'disable', 'erin'));
     await expectRemedy(askAdministrator);
+    assert.match((await runAs('erin', 'api', '/v1/me')).err, /so ask an administrator \(HTTP 401\)/);
     await succeed(runAs('alice', 'users', 'enable', 'erin'));
     await expectRemedy(/was revoked: [\w ]+; log in again: xylem login\n$/);
     await succeed(runAs('alice', 'users', 'rm', 'erin'));

@@ -36,6 +36,7 @@ async function openBench(t) {
   const bench = await openUserBench(t, await embedded(t));
   await bench.setPolicy(`rules:
   - { name: web, allow: [everyone], sites: [berlin], nodes: [web], logins: [deploy, root] }
+  - { name: ops, allow: [alice], sites: [berlin], nodes: [web], logins: [ops], requestable: { approvers: [bob], maxDuration: 1h } }
   - { name: git, allow: [everyone], sites: [berlin], nodes: ['web:2222'], logins: [git] }
   - { name: vault, allow: [everyone], sites: [berlin], nodes: [vault], mfa: 5m }`);
   for (const user of ['alice', 'bob']) await bench.putUser(user);
@@ -72,6 +73,10 @@ test('the SSH methods and their adapters grant the same accounts, and deny the s
   const denial = 'the policy does not allow the login name dba';
   assert.partialDeepStrictEqual(await post('/v1/ssh', `dba@${target}`), { status: 200, certificate: '', denial });
   await assert.rejects(callAs(alice, UserService.createSshCertificate, { target, login: 'dba' }), new RegExp(denial));
+  await assert.rejects(
+    callAs(alice, UserService.createSshCertificate, { target, login: 'ops' }),
+    /request access under the rule ops/,
+  );
   await assert.rejects(callAs(alice, UserService.createSshCertificate, { target: 'web.berlin' }), /port/);
   const login = 'x'.repeat(257);
   await assert.rejects(callAs(alice, UserService.createSshCertificate, { target, login }), /check login/);
@@ -116,7 +121,7 @@ test('only the login that presented a second factor can delegate it, or change f
   const { certificate, signature } = sign(MFA_PATH, ticket);
   const { mfaProof } = await send(MFA_PATH, { ticket, code, device: { certificate, signature } });
 
-  await assert.rejects(delegate(alice, 'vault.berlin'), /second factor/);
+  await assert.rejects(delegate(alice, 'vault.berlin'), /second factor.*mfa verify; then send .* as mfaProof$/);
   await assert.rejects(delegate(other, 'vault.berlin', { mfaProof }), /second factor/);
   const { mfaUntilMs, delegation } = await delegate(alice, 'vault.berlin', { mfaProof });
   assert.ok(mfaUntilMs < delegation.expiresAtMs);

@@ -73,7 +73,8 @@ export const DELEGATION_OPERATIONS: readonly Operation[] = [
       const fields = { name, durationMs: Number(durationMs), scope, request, mfaProof: mfaProof.trim() };
       const parent = authenticateConnection(context);
       const wanted = parseBody(delegationRequestSchema.shape.create.unwrap(), fields);
-      const { delegation, mfaUntilMs, ...issued } = await issueDelegation(wanted, parent, context);
+      const mfaRemedy = "then send the contents of your login's mfa-proof file as mfaProof";
+      const { delegation, mfaUntilMs, ...issued } = await issueDelegation(wanted, parent, context, mfaRemedy);
       return {
         ...issued,
         delegation: toWire(context.callerName, delegation),
@@ -220,7 +221,13 @@ function openRecords({ store }: RegistryServices): Collection<DelegationRecord> 
   return new Collection<DelegationRecord>(store, PREFIX, jsonDecoder(recordSchema));
 }
 
-export async function issueDelegation(wanted: DelegationCreation, parent: SignedLogin, context: RequestContext) {
+/** @param mfaRemedy The step that follows `xylem mfa verify`, if the request lacks a recent second factor. */
+export async function issueDelegation(
+  wanted: DelegationCreation,
+  parent: SignedLogin,
+  context: RequestContext,
+  mfaRemedy: string = '',
+) {
   const { caService, domain, logins } = context;
   const { user, issuedAtMs } = parent;
   if (user.startsWith(ADMIN_PREFIX))
@@ -246,7 +253,7 @@ export async function issueDelegation(wanted: DelegationCreation, parent: Signed
   await assertRoomFor(user, delegation.id, context);
   const mfaAtMs = await readMfaTime(wanted.mfaProof, parent, context);
   const mfaUntilMs = Math.min(
-    ...delegation.scope.map((target) => checkTarget({ ...target, user }, delegation, mfaAtMs, context)),
+    ...delegation.scope.map((target) => checkTarget({ ...target, user }, delegation, mfaAtMs, mfaRemedy, context)),
   );
   const identity = { kind: 'delegate', user, delegation } as const;
   const { issuer, trust } = caService.keyring;
@@ -375,12 +382,13 @@ function checkTarget(
   question: DelegatedTarget & { readonly user: string },
   delegation: Delegation,
   mfaAtMs: number,
+  mfaRemedy: string,
   { access }: RequestContext,
 ): number {
   const grant = access.activePolicy.decideDelegation(question, delegation);
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, '');
   const stale = findMfaDenial(grant.mfa, question, mfaAtMs, Date.now());
-  if (stale !== undefined) throw new RegistryRequestError('denied', stale, '');
+  if (stale !== undefined) throw new RegistryRequestError('denied', stale, mfaRemedy);
   return mfaAtMs + (grant.mfa?.maxAgeMs ?? Infinity);
 }
 

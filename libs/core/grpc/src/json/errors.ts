@@ -58,11 +58,17 @@ const CODE_OF_REASON: ReadonlyMap<string | undefined, JsonErrorCode> = new Map([
   ['revoked', 'unauthenticated'],
   ['deactivated', 'unauthenticated'],
 ]);
+/** A gRPC client chooses these remedies by the reason code, which a JSON response does not have. */
+const REMEDY_OF_REASON: ReadonlyMap<string | undefined, string> = new Map([
+  ['revoked', 'log in again: xylem login'],
+  ['deactivated', 'your account is disabled or was removed, so ask an administrator'],
+]);
 
 /** Returns undefined for an unexpected error, whose details must not reach the caller. */
 export function toJsonApiError(error: unknown): JsonApiError | undefined {
   if (error instanceof JsonApiError) return error;
   if (!(error instanceof StatusError)) return undefined;
   const code = CODE_OF_REASON.get(error.reason) ?? CODE_OF_STATUS.get(error.code) ?? 'internal';
-  return new JsonApiError(code, error.detail);
+  const remedy = REMEDY_OF_REASON.get(error.reason);
+  return new JsonApiError(code, remedy === undefined ? error.detail : `${error.detail}; ${remedy}`);
 }

@@ -76,12 +76,16 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
     creates: true,
     handle: (request, context) => {
       const { target, login } = parseBody(certificateRequest, request);
-      const { certificate, logins, notAfterMs, portBound, denial } = issueForUser(
+      const { certificate, logins, notAfterMs, portBound, denial, requestable } = issueForUser(
         { target, login: login === '' ? undefined : login },
         authenticateConnection(context),
         context,
       );
-      if (certificate === '') throw new RegistryRequestError('denied', denial);
+      if (certificate === '') {
+        const remedy =
+          requestable && `request access under the rule ${requestable.rule}; see xylem access request --help`;
+        throw new RegistryRequestError('denied', denial, remedy);
+      }
       return {
         certificate,
         logins: [...logins],
