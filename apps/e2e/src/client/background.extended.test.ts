@@ -149,6 +149,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     assert.match(await laptop.ok('status'), new RegExp(`logged in as ann.*echo.berlin:7 is at 127.0.0.1:${port}`, 's'));
     assert.match((await laptop.run(`forward --save ${port}:vault.berlin:7`)).err, /already saved for echo/);
     assert.match((await laptop.run('up --profile nope')).err, /there is no profile "nope"/);
+    assert.partialDeepStrictEqual(await laptop.run('status --json --profile nope'), { status: 2, out: '' });
     assert.match((await laptop.run('up --wait 1s')).err, /already running with other options/);
 
     process.kill(pid, 'SIGKILL');

@@ -119,7 +119,8 @@ function statusText(matrix: StatusMatrix, connection: TransportChoice | undefine
   return `${[heading, ...transport, ...formatVersions(matrix), '', ...renderMatrix(matrix, { color })].join('\n')}\n`;
 }
 
-async function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
+/** Throws if the configuration is invalid, and rejects if the request fails. */
+function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
   const local = selectLocalServices(command);
   return local === undefined
     ? fetchClusterStatus(loadClientConfig(connectionFlags(command)), color)
@@ -146,7 +147,9 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
     .action(async ({ json }: JsonFlag, self: Command) => {
       const background = await queryBackground();
       const isShown = background.state !== 'stopped';
-      const pending = fetchReport(self, terminal.color);
+      // With --json, an invalid configuration must fail before anything is printed.
+      const start = (): Promise<StatusReport> => fetchReport(self, terminal.color);
+      const pending = json === true ? start() : Promise.resolve().then(start);
       // Print the background client's status first. It explains an expired login, which would make the rest fail.
       if (isShown && json !== true)
         terminal.out(`${formatBackground(background, await findRefusedProfile(pending, self))}\n`);
