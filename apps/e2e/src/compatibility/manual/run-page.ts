@@ -8,17 +8,19 @@ import { installCondaPackage, installDebianPackages } from '@xylem/testkit';
 import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 import { adapt, findMissingCounterpart, type Example } from './adaptations.ts';
 import { setUpScript } from './machine.ts';
-import type { ManualPage } from './pages.ts';
+import { readManualPages, type ManualPage } from './pages.ts';
 
 const PAGE_DEADLINE_S = 240;
+/** The number of `part-*.extended.test.ts` files. All pages together take longer than one test file may. */
+const PARTS = 5;
 
-/** Whether the page describes the daily use of the client. These pages are tested in a separate file. */
-export function isAboutDailyUse({ path }: ManualPage): boolean {
-  return /^docs\/use\/(?:ssh|proxy|port-forwarding)/.test(path);
+/** Declares the tests of one part of the manual. `part` starts at 1. */
+export function testManualPart(part: number): void {
+  for (const [index, page] of readManualPages().entries()) if (index % PARTS === part - 1) testPage(page);
 }
 
 /** Declares the test of one page, unless none of its examples can run here. */
-export function testPage(page: ManualPage): void {
+function testPage(page: ManualPage): void {
   const commands = page.blocks.flat();
   const examples = commands
     .filter((command) => findMissingCounterpart(page, command) === undefined)

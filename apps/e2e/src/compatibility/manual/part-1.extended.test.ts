@@ -1,0 +1,3 @@
+import { testManualPart } from './run-page.ts';
+
+testManualPart(1);
