@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { isBusyResponse } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import { readHostPort } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
@@ -64,7 +65,11 @@ test('A104: a published port and its connections outlast a password change and a
     const { client, head } = await connectThrough(proxy, 'web.berlin:80', accessToken);
     assert.match(head, /^HTTP\/1\.1 200 /);
     const request = { path, body: JSON.stringify({ accessToken, ...fields }), address: '127.0.0.1' };
-    assert.equal((await relay.unary(RegistryService.logIn, request, DEADLINE_MS)).status, 200);
+    const send = () => relay.unary(RegistryService.logIn, request, DEADLINE_MS);
+    let response = await send();
+    // Like a real client, repeat a request that the registry was too busy to carry out.
+    while (isBusyResponse(JSON.parse(response.body)) && !t.signal.aborted) response = await send();
+    assert.equal(response.status, 200, response.body);
     await client.closes().catch(() => undefined);
   };
   const visit = (): Socket => {
@@ -94,5 +99,5 @@ test('A104: a published port and its connections outlast a password change and a
   const closed = new Promise((resolve) => visitor.once('close', resolve));
   await administrator.unary(AdminService.revoke, { identity: 'user/alice', reason: '' }, DEADLINE_MS);
   await closed;
-  assert.equal(await echoes(visit()), false);
+  assert.equal(await echoes(visit()), false, 'the port still works after the revocation');
 });
