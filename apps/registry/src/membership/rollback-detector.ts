@@ -168,7 +168,7 @@ export class RollbackDetector {
     const rollback = { sinceMs, lost, isFromRootProxy, repeatsRevisions, detectedAtMs: Date.now() };
     this.#isUnsaved = true;
     this.#adopt(rollback);
-    // After a failure, the next start detects the rollback again.
+    // If saving fails, the registry detects the rollback again the next time it starts.
     void this.#save(rollback).catch(() => undefined);
   }
 

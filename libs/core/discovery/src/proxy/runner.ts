@@ -159,7 +159,10 @@ export class ProxyRunner {
     }
   }
 
-  /** Clears the tokens of active claims. Former holders keep their old tokens, so that agents can reject them as stale. */
+  /**
+   * Clears the fencing tokens of active claims. A tunnel that has lost its claim keeps its old token, so that the agent
+   * can reject dials on that tunnel as stale.
+   */
   #voidTokens(): void {
     for (const { tunnel, state } of this.claims.status().tunnels)
       if (state === 'claimed' || state === 'provisional') this.#tokens.delete(tunnel);

@@ -13,7 +13,7 @@ export interface ReportedPorts {
 }
 
 /**
- * Returns the accounts that the user has on the queried port, and lacks on another SSH server of the node.
+ * Returns the accounts that the policy grants the user on the queried port, but not on all of the node's SSH ports.
  *
  * @param reported Undefined if no agent has reported the node, as for a host in a network.
  * @param userLogins As in `allowedSshLogins`.

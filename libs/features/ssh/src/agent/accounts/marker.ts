@@ -1,8 +1,8 @@
 /**
- * The marks that Xylem stores about an account that it created. They are kept in the account's comment in /etc/passwd:
- * `Xylem user carol,,,,id=0123456789abcdef site=berlin`. useradd and usermod write the comment together with the change
- * that it describes, and userdel removes it. Only root can change the first and the last field. Release 0.3 wrote only
- * the first field.
+ * Xylem keeps metadata ("marks") about each account that it created in the account's comment (GECOS) in /etc/passwd:
+ * `Xylem user carol,,,,id=0123456789abcdef site=berlin`. One useradd or usermod call updates both the account and its
+ * comment, and userdel removes both. Only root can change the first and last of the comment's comma-separated fields.
+ * Release 0.3 wrote only the first field.
  */
 import { readFile } from 'node:fs/promises';
 import { isUserName } from '@xylem/base';
