@@ -73,7 +73,7 @@ export async function checkTokenLabels(store: RegistryStore, leaf: string, label
     if (current === value) continue;
     throw new RegistryRequestError(
       'invalid',
-      `site ${leaf} already has the label ${key}=${current}, which a token does not change`,
+      `site ${leaf} already has the label ${key}=${current}, and joining cannot overwrite an existing label`,
       `all machines of a site share its labels, so use another site, or see what a change would do: xylem machines label ${leaf} ${quoteShellWord(`${key}=${value}`)} --dry-run`,
     );
   }

@@ -69,6 +69,6 @@ function checkStillAdmin({ actor, callerName, issuedAtMs, callers, access }: Cal
   if (isAdmin && callers.refusal(actor, issuedAtMs) === undefined) return;
   throw new RegistryRequestError(
     'denied',
-    `${actor} lost administrator rights while the call waited, so nothing was applied`,
+    `${actor} lost administrator rights while the request was queued, so nothing was applied`,
   );
 }

@@ -161,7 +161,7 @@ test('A141: a run that waits behind the one that removes its administrator chang
   await channel.connect();
   const refused = assert.rejects(
     channel.unary(ResourceService.applyResources, request, 60_000),
-    /while the call waited/,
+    /while the request was queued/,
   );
   // The calls of one channel arrive in order.
   await channel.unary(AdminService.getPolicy, { version: 0n }, 60_000);

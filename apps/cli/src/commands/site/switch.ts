@@ -99,7 +99,7 @@ async function restrict(
   const effect = `the whole site is closed${outcome === 'unsaved' ? ' until the agent restarts' : ''}`;
   throw new CommandError(
     STATUS.failed,
-    `cannot store openings in ${findSwitchFile(config)}, so ${effect}; check that the disk is writable and has free space`,
+    `cannot write ${findSwitchFile(config)}, which records the open parts of the site, so ${effect}; check that the disk is writable and has free space`,
   );
 }
 
