@@ -147,8 +147,8 @@ const keys = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      'maximum number of unexpired delegated logins per user, including revoked ones; ' +
-        'if unset, the only limit is that each user can have at most 40 valid delegated logins',
+      'maximum number of delegated logins per user, counting revoked ones until they expire (default: unlimited); ' +
+        'a separate limit of 40 valid delegated logins per user always applies',
     ),
   stopAfterRollback: z
     .boolean()

@@ -38,3 +38,17 @@ test('rejects root proxy names that are reserved as TLS server names', () => {
     assert.match(outcome.text, new RegExp(`id +"${id}" is reserved for the registries; choose another`));
   }
 });
+
+test('warns about audit.required without an audit file', () => {
+  const argv = ['--id', 'p1', '--registries', '127.0.0.1:7100', '--identity-dir', 'p1', '--peer-advertise', 'p1:7201'];
+  const warningsOf = (env: Record<string, string>) => {
+    const outcome = readConfig({ argv, env });
+    assert.ok(outcome.kind === 'loaded');
+    return outcome.warnings;
+  };
+  assert.equal(warningsOf({}), undefined);
+  assert.equal(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true', XYLEM_AUDIT_FILE: 'audit.log' }), undefined);
+  assert.deepEqual(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true' }), [
+    'audit.required has no effect without an audit file; set audit.file',
+  ]);
+});

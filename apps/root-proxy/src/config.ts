@@ -190,8 +190,8 @@ const schema = z.strictObject({
         .max(Number.MAX_SAFE_INTEGER)
         .default(RECORDINGS_BYTES)
         .describe(
-          'maximum total size of the recordings on this root proxy; recordings older than three days are deleted ' +
-            'first, starting with the oldest recording of the user who uses the most storage',
+          'maximum total size of the recordings on this root proxy; when space is needed, recordings older than ' +
+            'three days are deleted first, starting with the oldest recording of the user who uses the most storage',
         ),
     })
     .prefault({})
@@ -238,6 +238,10 @@ export const PROXY_CONFIG = {
   schema,
   legacy: LEGACY_KEYS,
   legacyDefaults,
+  warnings: ({ audit }: ProxyConfig): readonly string[] =>
+    audit.required && audit.file === undefined
+      ? ['audit.required has no effect without an audit file; set audit.file']
+      : [],
 };
 
 export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { loadAgentConfig } from './config.ts';
 import { configProblems } from './testing/config.ts';
 
 const GOOD = `
@@ -61,4 +62,16 @@ test('reports duplicate nodes and ports', () => {
       ['nodes[1].name', 'node web is listed twice; merge its ports into one entry'],
     ],
   );
+});
+
+test('warns that an agent ignores audit.required', () => {
+  const warningsOf = (text: string) => {
+    const outcome = loadAgentConfig({ argv: ['--config', 'agent.yaml'], env: {}, readFile: () => text });
+    assert.ok(outcome.kind === 'loaded');
+    return outcome.warnings;
+  };
+  assert.equal(warningsOf(`${GOOD}audit: { file: audit.log }`), undefined);
+  assert.deepEqual(warningsOf(`${GOOD}audit: { file: audit.log, required: true }`), [
+    'audit.required has no effect on an agent; set it on the root proxies instead',
+  ]);
 });

@@ -245,6 +245,8 @@ export const AGENT_CONFIG = {
   schema: checked.overwrite(addImpliedNodes),
   legacy: AGENT_LEGACY_KEYS,
   legacyDefaults: tlsFileDefaults,
+  warnings: ({ audit }: Pick<AgentConfig, 'audit'>): readonly string[] =>
+    audit.required ? ['audit.required has no effect on an agent; set it on the root proxies instead'] : [],
 };
 
 /** Returns the source of the agent's ID tokens, or undefined if the agent joins with a join token. */

@@ -58,7 +58,9 @@ export function commonKeys(options: { readonly opsListen: string }) {
         required: z
           .boolean()
           .default(false)
-          .describe('reject dials while the audit log cannot be written, instead of buffering audit events in memory'),
+          .describe(
+            'root proxies only: reject dials while audit.file cannot be written, instead of buffering audit events in memory',
+          ),
       })
       .prefault({}),
     telemetry: z

@@ -27,6 +27,8 @@ export interface ConfigSpec<Schema extends z.ZodType> {
   readonly legacy?: LegacyKeys;
   /** Returns defaults for unset keys, given the legacy keys in use, so that old configurations keep their behaviour. */
   readonly legacyDefaults?: (used: ReadonlySet<string>) => Readonly<Record<string, unknown>>;
+  /** Returns a warning for each setting that is valid but has no effect. */
+  warnings?(config: z.output<Schema>): readonly string[];
 }
 
 export interface ConfigInput {
@@ -44,7 +46,7 @@ export type ConfigResult<Config> =
       /** Path of the configuration file, if one was given. */
       readonly file?: string | undefined;
       readonly exitOnStdinEnd: boolean;
-      /** One line for each deprecated key that was set, and for each address whose path is ignored. */
+      /** One line for each deprecated key that was set, and for each setting or address path that is ignored. */
       readonly warnings?: readonly string[];
     }
   /** `--help` or `--version` was given. Print `text` to stdout and exit with status 0. */
@@ -91,7 +93,11 @@ export function loadConfig<Schema extends z.ZodType>(
     problems.push(...found.filter(({ source }) => !unread || source !== ''));
   }
   if (parsed.success && (problems.length === 0 || spec.isPartial === true)) {
-    const warnings = [...legacy.warnings, ...describeIgnoredPaths(layer, parsed.data)];
+    const warnings = [
+      ...legacy.warnings,
+      ...describeIgnoredPaths(layer, parsed.data),
+      ...(spec.warnings?.(parsed.data) ?? []),
+    ];
     const extras = { ...(path && { file: path }), ...(warnings.length > 0 && { warnings }) };
     return { kind: 'loaded', config: parsed.data, ...extras, exitOnStdinEnd: flags.exitOnStdinEnd };
   }
