@@ -33,7 +33,10 @@ async function check(change: Partial<AnnouncedSshLogin> = {}, settings: object =
 }
 
 test("a missing account is reported only for the agent's own machine", async () => {
-  assert.match((await check()) ?? '', /^the account xylem-missing does not exist on this node/);
+  assert.match(
+    (await check()) ?? '',
+    /^the account xylem-missing does not exist on this node; .* users set \S+ --add-login ACCOUNT$/,
+  );
   assert.equal(await check({ login: 'root' }), undefined);
   assert.equal(await check({ address: { host: '192.0.2.1', port: 22 } }), undefined);
   assert.equal(await check({ node: 'container.berlin' }), undefined);

@@ -101,7 +101,7 @@ export class SshAccountGuard {
     const { onMissing, authoritiesFile, helperSocket } = this.#settings;
     const missing = `the account ${login} does not exist on this node`;
     if (onMissing !== 'create') {
-      const remedy = `an administrator can create it, or assign you another account: xylem users add ${user} --replace --login ACCOUNT`;
+      const remedy = `an administrator can create it, or assign you another account: xylem users set ${user} --add-login ACCOUNT`;
       return nodeDialFailure('denied', `${missing}; ${remedy}`);
     }
     const details = delegate === undefined ? undefined : { delegate };
