@@ -8,6 +8,7 @@ import { LOGIN_PATH, renewIdentity } from '@xylem/api';
 import { pemToDer, fileTlsSource, generatePrivateKey, createCsr, memoryTlsSource } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
+import { retryWhileBusy } from './testing/busy-retry.ts';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
@@ -127,7 +128,7 @@ test(
     const { request } = createCsr(generatePrivateKey());
     const logIn = async (): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: alice.password, request });
-      return JSON.parse((await sendRaw(registry, post(LOGIN_PATH, body))).body).notAfterMs;
+      return JSON.parse((await retryWhileBusy(() => sendRaw(registry, post(LOGIN_PATH, body)))).body).notAfterMs;
     };
     const endMs = await logIn();
     // A user's logins within the same second share one record, and the last one wins.

@@ -43,6 +43,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { SignJWT, exportJWK, generateKeyPair } from 'jose';
+import { retryWhileBusy } from '../testing/busy-retry.ts';
 import type { JWTPayload } from 'jose';
 import type { RegistrySettings } from '../config.ts';
 import { enrol, makeToken } from '../testing/enrolment.ts';
@@ -158,7 +159,10 @@ describe('a login with a password', () => {
     }
     // Log in from a new machine, in a different network from the attacker.
     const body = JSON.stringify({ user: 'alice', password: 'correct horse', request });
-    assert.equal((await sendRaw(bench.registry, post(LOGIN_PATH, body), { from: '127.0.0.2' })).status, 200);
+    assert.equal(
+      (await retryWhileBusy(() => sendRaw(bench.registry, post(LOGIN_PATH, body), { from: '127.0.0.2' }))).status,
+      200,
+    );
     const { directory, material } = home;
     const options = { directory, addresses: addresses(bench), domain: DOMAIN, trust: material.ca } as const;
     const again = await logIn({ ...options, proof: password('correct horse') });
@@ -172,7 +176,9 @@ describe('a login with a password', () => {
     const { request } = createCsr(generatePrivateKey());
     const from = async (network: number, secret: string): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: secret, request });
-      return (await sendRaw(bench.registry, post(LOGIN_PATH, body), { from: `127.0.1.${network}` })).status;
+      return (
+        await retryWhileBusy(() => sendRaw(bench.registry, post(LOGIN_PATH, body), { from: `127.0.1.${network}` }))
+      ).status;
     };
     let network = 1;
     while ((await from(network, 'wrong')) === 401) network += 1;
@@ -438,7 +444,8 @@ describe('adding a passkey', () => {
     t.after(() => channel.close());
     return async (path: string, body?: object) => {
       const request = { path, body: body === undefined ? '' : JSON.stringify(body), address: '127.0.0.1' };
-      return JSON.parse((await channel.unary(RegistryService.logIn, request, 10_000)).body);
+      const response = await retryWhileBusy(() => channel.unary(RegistryService.logIn, request, 10_000));
+      return JSON.parse(response.body);
     };
   }
 

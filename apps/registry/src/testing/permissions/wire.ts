@@ -5,6 +5,7 @@ import { GrpcChannel, StatusError } from '@xylem/grpc';
 import type { TlsMaterial } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import { MAX_MESSAGE_BYTES } from '../../api/request-limits.ts';
+import { retryWhileBusy } from '../busy-retry.ts';
 import { DOMAIN } from '../enrolment.ts';
 import { post, sendRaw } from '../raw-enrolment.ts';
 
@@ -45,13 +46,13 @@ export class RegistryWire {
   async json(path: string, body: object | undefined): Promise<JsonAnswer> {
     const get = `GET ${path} HTTP/1.1\r\nhost: enrol.${DOMAIN}\r\n\r\n`;
     const bytes = body === undefined ? get : post(path, JSON.stringify(body));
-    return parseAnswer(await sendRaw(this.#ports, bytes, { from: this.#nextAddress() }));
+    return parseAnswer(await retryWhileBusy(() => sendRaw(this.#ports, bytes, { from: this.#nextAddress() })));
   }
 
   /** Forwards a request as a root proxy does for its web UI. Rejects with a StatusError if the path is not forwarded. */
   async forward(proxy: GrpcChannel, path: string, body: object | undefined): Promise<JsonAnswer> {
     const request = { path, body: body === undefined ? '' : JSON.stringify(body), address: this.#nextAddress() };
-    return parseAnswer(await proxy.unary(RegistryService.logIn, request, DEADLINE_MS));
+    return parseAnswer(await retryWhileBusy(() => proxy.unary(RegistryService.logIn, request, DEADLINE_MS)));
   }
 
   /** Each request comes from a loopback network of its own, so that no rate limit decides its outcome. */
