@@ -158,9 +158,9 @@ async function assertReset(socket: Socket): Promise<void> {
 
 for (const effect of ['deny', 'record']) {
   test(`a new ${effect} rule resets open connections and refuses the next one`, async (t) => {
-    t.after(() => setPolicy([ALLOW_ECHO]));
     const forward = await Forward.start(t);
     const socket = await forward.warmUp();
+    t.after(() => setPolicy([ALLOW_ECHO]));
     await setPolicy([ALLOW_ECHO, `{ name: added, ${effect}: [tester], ${ECHO_SCOPE} }`]);
     await forward.assertRefused(/is not accessible to you.*added/);
     await assertReset(socket);
@@ -168,9 +168,9 @@ for (const effect of ['deny', 'record']) {
 }
 
 test('without cutOpenConnections, a new deny rule refuses only the next connection', async (t) => {
-  t.after(() => setPolicy([ALLOW_ECHO]));
   const forward = await Forward.start(t);
   const socket = await forward.warmUp();
+  t.after(() => setPolicy([ALLOW_ECHO]));
   await setPolicy([ALLOW_ECHO, `{ name: added, deny: [tester], ${ECHO_SCOPE} }`], 'cutOpenConnections: false');
   // Its permit would let early data reach the node until the agent has the new policy.
   await eventually('the close of the idle sealed lane', () => forward.sockets.some(({ destroyed }) => destroyed), {
@@ -181,9 +181,9 @@ test('without cutOpenConnections, a new deny rule refuses only the next connecti
 });
 
 test('an expired rule resets open connections and refuses the next one', async (t) => {
-  t.after(() => setPolicy([ALLOW_ECHO]));
   const forward = await Forward.start(t);
   const socket = await forward.warmUp();
+  t.after(() => setPolicy([ALLOW_ECHO]));
   const untilMs = Date.now() + 10_000;
   await setPolicy([`{ name: echo, allow: [tester], ${ECHO_SCOPE}, until: '${new Date(untilMs).toISOString()}' }`]);
   await assertReset(socket);
