@@ -42,7 +42,7 @@ export async function benchIdle(run: BenchRun): Promise<void> {
     }),
   );
   report.about(
-    `Each agent has one root proxy and runs behind an nftables NAT that forgets idle flows after ${NAT_TIMEOUT_S} s. All its IPv4 packets were counted in both directions for ${options.seconds} s, for a metered agent after it had measured the NAT's timeout. That period includes the unanswered FIN packets of its last probe, so the monthly figure is slightly too high.`,
+    `Each agent has one root proxy and runs behind an nftables NAT that forgets idle flows after ${NAT_TIMEOUT_S} s. All its IPv4 packets were counted in both directions for ${options.seconds} s. For a metered agent, counting began after the agent had measured the NAT's timeout. The counted period includes the unanswered FIN packets of its last probe, so the monthly figure is slightly too high.`,
     `One certificate renewal was then counted. A month has 30 days and ${RENEWALS_PER_MONTH} renewals.`,
   );
 }

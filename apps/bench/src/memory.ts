@@ -44,8 +44,8 @@ export async function benchMemory(run: BenchRun): Promise<void> {
   record(run, 'a minute later', loaded);
   report.about(
     `The load is ${options.rounds} bursts, each split between xylem forward and a published port.`,
-    `A burst opens ${options.dials} connections, echoes 32 KiB on each, and transfers ${options.mib} MiB while the agent's link stalls and breaks. Every connection then echoes again, and is replaced by a short one.`,
-    "An agent's figures include its supervisor. PSS divides the executable's pages among the processes that share them, so an agent that is alone on its machine needs its RSS.",
+    `A burst opens ${options.dials} connections, echoes 32 KiB on each, and transfers ${options.mib} MiB while the agent's link stalls and breaks. Each connection then echoes another 32 KiB and is closed, and one short-lived connection is opened in its place.`,
+    "An agent's figures include its supervisor. PSS divides the executable's pages among the processes that share them, so use the RSS figure for an agent that is the only Xylem process on its machine.",
   );
 }
 

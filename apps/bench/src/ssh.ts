@@ -75,7 +75,7 @@ export async function benchSsh(run: BenchRun): Promise<void> {
     await Promise.all(servers.map((server) => server.dispose()));
   }
   report.about(
-    `The columns give the round trip of the user's link, on which a TUN device delays every packet. For Tailscale, that link leads to the machine that runs its client. Each figure is the median of ${options.rounds} runs of \`true\`, or of ${NEAR_REPEATS * options.rounds} for single commands at 0 ms, taken in turns after ${options.restMs / 1_000} s of idle time.`,
+    `The columns give the round trip of the user's link, on which a TUN device delays every packet. For Tailscale, that link leads to the machine that runs its client. Each figure is the median of ${options.rounds} runs of \`true\`. At 0 ms RTT, all rows except Ansible use ${NEAR_REPEATS * options.rounds} runs. The commands alternate, after an initial ${options.restMs / 1_000} s of idle time.`,
     'A "warm" command finds the resident process, an open lane and a certificate, and a "cold" one finds none of them. A "shared" command uses an open ControlMaster.',
     `Ansible runs its raw module on ${NODES.length} names of one server, each with a new connection. Xylem logs in with its certificate, and the others with an Ed25519 key. Every command runs through nsenter, which gives it a private home directory.`,
   );
@@ -113,7 +113,7 @@ async function measureDistance(
         await delay(50 + ms);
         const tookMs = await time(command);
         if (tookMs < 2 * ms) throw new Error(`${row} took ${tookMs} ms, so it has bypassed the delayed link`);
-        report.record(TABLE, row, `${ms} ms`, tookMs);
+        report.record(TABLE, row, `${ms} ms RTT`, tookMs);
       }
   };
   const routes = [
@@ -126,7 +126,7 @@ async function measureDistance(
   const warm = [
     ...listRows('ssh, warm', ([host = '']) => ['ssh', host, 'true']),
     ...listRows('ssh, shared', ([host = '']) => ['ssh', ...SHARED, host, 'true']),
-    ['xylem ssh with a short name, warm', wrapper] as const,
+    ['xylem ssh NODE (site omitted), warm', wrapper] as const,
   ];
   const runs = options.rounds * (ms === 0 ? NEAR_REPEATS : 1);
   for (const [, command] of warm) await time(command);
@@ -148,7 +148,7 @@ async function measureDistance(
   };
   const cold = [
     ['ssh, cold, Xylem', ['ssh', 'n0.office', 'true']],
-    ['xylem ssh with a short name, cold', wrapper],
+    ['xylem ssh NODE (site omitted), cold', wrapper],
   ] as const;
   await takeTurns(cold, runs, coolDown);
   await coolDown();

@@ -32,7 +32,7 @@ export async function benchStorm({ createRig, report }: BenchRun): Promise<void>
   restoreCores();
   report.about(
     `The ${CONNECTIONS.toLocaleString('en')} sealed connections use one xylem forward. The busy ones send a message every ${MESSAGE_PAUSE_MS} ms, half of them from the user and half from the node.`,
-    'Their times count from when the killed process has exited or the restarted ones are ready. The restarted server is a registry and the only root proxy.',
+    'Recovery time is measured from the moment that the killed process exits or the restarted processes are ready. The restarted server is a registry and the only root proxy.',
     'Afterwards every connection carries a message each way, or counts as lost.',
   );
 }
@@ -88,8 +88,8 @@ async function measure(rig: Rig, { hasSpare = false, act }: Failure): Promise<Re
     const checks = crowd.members.map((member) => crowd.send(member, 'node').then(() => crowd.send(member, 'user')));
     const lost = (await Promise.allSettled(checks)).filter(({ status }) => status === 'rejected').length;
     return {
-      'ms, first busy one back': Math.min(...backMs),
-      'ms, all busy ones back': Math.max(...backMs),
+      'ms until the first busy connection resumes': Math.min(...backMs),
+      'ms until all busy connections resume': Math.max(...backMs),
       'connections lost': lost,
     };
   } finally {

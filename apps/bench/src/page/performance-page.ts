@@ -7,7 +7,7 @@ import { HEADLINES, TIE_FACTOR, compareRows, listLosses } from './comparisons.ts
 import { collectRows, drawTable, formatCell, renderTables } from './tables.ts';
 
 const METHOD = `The user, the tunnel and the node all run on one machine, and the tunnels take turns in the same run. Compare them with
-each other, not with figures from another machine or day. Every figure is the median of its rounds. Xylem runs with its default
+each other, not with figures from another machine or day. Where a measurement is repeated, the figure is the median. Xylem runs with its default
 limits, and the other tunnels with their defaults except as listed here.
 
 The *server* faces the internet, the *agent* runs next to the node, and the *client* runs next to the user. CPU time
@@ -72,7 +72,7 @@ export function renderPage(results: readonly BenchResult[]): string {
 \`npm run bench -- report\` then copies the new samples to \`apps/bench/results\` and generates this page from that
 directory, so a benchmark that was not run again keeps its previous figures. A run with more than
 ${MAX_STEAL_PERCENT} % steal time is not saved.`,
-    `\`npm run bench -- show NAME\` prints every saved figure of a benchmark with its method, also for these:`,
+    `\`npm run bench -- show NAME\` prints every saved figure of a benchmark with its method. It also covers these benchmarks, which are not on this page:`,
     others.map(({ bench, tables }) => `- \`${bench}\`: ${Object.keys(tables).join('; ')}`).join('\n'),
   ];
   return `${sections.join('\n\n')}\n`;
@@ -118,11 +118,11 @@ export function renderSummary(results: readonly BenchResult[]): string {
   const columns = ['xylem-forward', ...paths.map((path) => `tailscale-${path}`)];
   return drawTable([
     ['', 'Xylem, relayed and sealed', ...paths.map((path) => `Tailscale, ${path}`)],
-    ['Warm SSH command (ms)', ...ssh('0 ms')],
-    ['The same, 150 ms away', ...ssh('150 ms')],
+    ['Warm SSH command (ms)', ...ssh('0 ms RTT')],
+    ['The same, 150 ms away', ...ssh('150 ms RTT')],
     ...Object.entries(SUMMARY_ROWS).map(([title, row]) => [
       title,
-      ...columns.map((column) => cell('Beside Tailscale', row, column)),
+      ...columns.map((column) => cell('Compared with Tailscale', row, column)),
     ]),
   ]);
 }

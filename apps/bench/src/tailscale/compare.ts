@@ -7,7 +7,7 @@ import type { BenchTunnel } from '../tunnels.ts';
 import { Turns } from '../turns.ts';
 import { assertPathTaken, startTailnet } from './tailnet.ts';
 
-const TABLE = 'Beside Tailscale';
+const TABLE = 'Compared with Tailscale';
 /** Transfers through Tailscale's relay are smaller, because it is several times slower. */
 const RELAYED_SIZE_DIVISOR = 6;
 
@@ -39,6 +39,6 @@ export async function benchTailscale(run: BenchRun): Promise<void> {
   for (const site of tailnet.sites) await assertPathTaken(site);
   report.about(
     `Each transfer was ${options.mib} MiB, or ${smaller.options.mib} MiB through Tailscale's relay. The "warm" transfer followed the "after idle" one immediately. Idle memory was read before any load.`,
-    "CPU time and memory leave out Xylem's registry and Tailscale's coordination server. Both Tailscale columns include the same client and relay, so their idle time applies only to the site.",
+    "CPU time and memory leave out Xylem's registry and Tailscale's coordination server. Both Tailscale columns include the same client and relay, so only the site's Tailscale process is sure to have been idle for the stated time.",
   );
 }
