@@ -41,7 +41,7 @@ test('the certificate lifetime must be at least ten seconds', () => {
 test('A31: etcd without mTLS is rejected unless explicitly allowed', () => {
   const plain = ['--store-endpoints', 'http://etcd:2379'];
   for (const argv of [plain, [...plain, ...PEM], ETCD.slice(0, 2), ETCD.slice(0, 4)])
-    assert.match(refusal(...argv), /store\.tls  etcd requires TLS and a client certificate/);
+    assert.match(refusal(...argv), /store\.tls  the registry requires mutual TLS with etcd/);
   assert.equal(load(...plain, '--store-any-etcd-client-becomes-administrator').store.kind, 'etcd');
 });
 

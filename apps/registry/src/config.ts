@@ -55,7 +55,7 @@ const etcd = z
   .refine(({ endpoints, tls, ...danger }) => danger.anyEtcdClientBecomesAdministrator || isSecured(endpoints, tls), {
     path: ['tls'],
     error:
-      'etcd requires TLS and a client certificate, because any process that can reach it could take over the cluster; ' +
+      'the registry requires mutual TLS with etcd, because otherwise any process that can reach etcd could take over the deployment; ' +
       'use https:// endpoints and set store.tls.ca, store.tls.cert and store.tls.key, ' +
       'or set store.anyEtcdClientBecomesAdministrator if no other process can reach etcd',
   });

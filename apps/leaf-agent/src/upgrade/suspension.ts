@@ -9,7 +9,7 @@ import * as z from 'zod';
 import { ENDED_VARIABLE, SUSPENDED_VARIABLE } from './variables.ts';
 
 const SHELL = '/bin/sh';
-/** Holds the script, which would otherwise fill the output of `ps` and `systemctl status`. */
+/** The environment variable that passes the script to the shell. As an argument, it would fill the output of `ps`. */
 const SCRIPT_VARIABLE = 'SCRIPT_FOR_XYLEM';
 /** Linux refuses a longer environment variable, and Node aborts if execve(2) fails. */
 const MAX_VARIABLE_BYTES = 131_000;

@@ -49,7 +49,10 @@ function readPeriod({ at, since, until }: admin.GetAccessReportRequest, nowMs: n
   if (fromMs > nowMs + CLOCK_TOLERANCE_MS) throw invalid(`${at || since} is in the future`, 'choose an earlier time');
   const untilMs = at === '' ? (until === '' ? Infinity : readTime('until', until)) : fromMs + 1;
   if (untilMs <= fromMs)
-    throw invalid(`the period ends at ${until}, which is not after its start`, 'swap the two times');
+    throw invalid(
+      `the period ends at ${until}, which is not after its start`,
+      'choose an end that is later than the start',
+    );
   return { fromMs: Math.min(fromMs, nowMs), untilMs: Math.min(untilMs, nowMs + 1) };
 }
 

@@ -34,7 +34,10 @@ export function parsePolicyVersion(yaml: string): Policy {
   return read.ok ? read.policy : { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 }
 
-/** Yields after each small step. @param changes In the order of the log. */
+/**
+ * Builds the history of policies, users, sites and requests during `period`. Yields often, so that the caller can
+ * pause the work. `changes` must be in log order.
+ */
 export function* buildTimeline(changes: readonly FactChange[], period: Period): Generator<void, Timeline> {
   const bySubject = new Map<string, FactChange[]>();
   for (const [atMs, key, value] of changes) {

@@ -55,7 +55,7 @@ export class ProxyRecorder {
   readonly #claiming = new Map<string, SpanHandle>();
   /** Unanswered claim requests to the registry. */
   readonly #claimRequests = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
-  /** Session failures that were already logged since the last successful session. */
+  /** Registry session failures that were logged since this root proxy last connected to a registry. */
   readonly #failedSessions = new Set<string>();
 
   constructor(telemetry: Telemetry, audit: AuditLog) {

@@ -279,7 +279,7 @@ function dial<Started extends Socket>(
     const startedAt = performance.now();
     let stage: 'tcp' | 'tls' = 'tcp';
     let socket: Started | undefined;
-    // Until the proxy has been reached, a failure concerns the proxy and not the server behind it.
+    // Until the connection to the HTTP proxy is established, errors name that proxy as well as the target.
     let address = via === undefined ? formatHostPort(at) : `${target} through ${via.proxy.name}`;
     const settle = (error?: Error): void => {
       signal.removeEventListener('abort', late);

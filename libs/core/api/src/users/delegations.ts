@@ -60,7 +60,7 @@ export interface CreatedDelegation {
   readonly warnings: readonly string[];
 }
 
-/** Delegates from the login in `from`, and stores the result in `to`. Rejects with an EnrolmentError or a KeyFileError. */
+/** Creates a delegated login from the login in the directory `from`, and stores it in the directory `to`. Rejects with an EnrolmentError or a KeyFileError. */
 export async function createDelegation(
   from: string,
   to: string,

@@ -109,7 +109,7 @@ export type LinkEffect =
       readonly removed: readonly ClaimKey[];
       readonly complete: boolean;
     }
-  /** This root proxy's records were removed (`clean`), or the attempt failed. No further effects follow. */
+  /** Deregistration has ended. `clean` is true if this root proxy's records were removed. No further effects follow. */
   | { readonly type: 'reportLeft'; readonly clean: boolean };
 
 export interface RegistryLinkStatus {

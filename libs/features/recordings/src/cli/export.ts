@@ -29,7 +29,7 @@ const PIECE_CHARACTERS = 65_536;
 export function addExportCommand(recordings: Command, terminal: Terminal): void {
   const format = new Option(
     '--format <format>',
-    'the format (default: text if --output ends in .txt, csv for a database session if --output ends in .csv, otherwise asciicast); raw has the exact bytes, and needs --output',
+    'output format (default: asciicast). An --output file that ends in .txt selects text, and .csv selects csv for a database session. raw writes the original bytes of the session, and requires --output',
   );
   withKeyOptions(addClientCommand(recordings, 'export <id>', 'verify a recording and write it as one file'))
     .addOption(format.choices(['asciicast', 'text', 'csv', 'raw']))
