@@ -68,6 +68,19 @@ describe('attaching to a root proxy', { timeout: 30_000 }, () => {
     assert.equal((await tunnel.next('ping')).value.nonce, 0n);
   });
 
+  test('reports each jump of its clock without waiting for a keepalive', async (t) => {
+    await startAgent();
+    const tunnel = await root.attached();
+    tunnel.accept({ pingIntervalMs: 500_000, deadAfterMs: 600_000 });
+    await tunnel.next('poolReport');
+    const realNow = Date.now;
+    const nextOffsetMinutes = async () => (Number((await tunnel.next('ping')).value.clockMs) - realNow()) / 60_000;
+    const clock = t.mock.method(Date, 'now', () => realNow() - 30 * 60_000);
+    assert.equal(Math.round(await nextOffsetMinutes()), -30);
+    clock.mock.restore();
+    assert.equal(Math.round(Math.abs(await nextOffsetMinutes())), 0);
+  });
+
   test('after a slow dial, sends a long node list behind the hello', async () => {
     const ports = [{ port: 80, address: '10.0.0.5:80' }];
     await startAgent({ nodes: Array.from({ length: 1_000 }, (_, index) => ({ name: `node-${index}`, ports })) });

@@ -7,7 +7,7 @@ import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
-import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM, onClockJump } from '@xylem/platform';
 import { VerificationBackoff } from '../trust/gossip-verification.ts';
 import { GossipRepeater } from '../trust/gossip-repeater.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
@@ -80,6 +80,8 @@ export class AgentTunnel implements PingHost {
   readonly #recordingsFinished: DialHandlerDeps['recordingsFinished'];
   readonly #lanes: SpareLanePool;
   readonly #arrivals: ArrivalWatch | undefined;
+  /** A PING carries the time. The root proxy uses it to send dials to a spare while this agent's clock is wrong. */
+  readonly #stopWatchingClock = onClockJump(() => this.sendPing('ping', 0n));
   /** Set while the control stream is congested. It holds the latest offer, which is sent when the congestion ends. */
   #congestion: { offer?: tunnel.Offer } | undefined;
   #goodbye: TunnelCloseInfo | undefined;
@@ -302,6 +304,7 @@ export class AgentTunnel implements PingHost {
     this.#gossip.stop();
     this.pings.stop();
     this.#arrivals?.stop();
+    this.#stopWatchingClock();
     this.#dials.abortAll('tunnel-lost', 'the tunnel to the root proxy was lost');
     this.#lanes.tunnelClosed(this.attached.proxy, this.id);
     this.attached.channel.close();
