@@ -38,7 +38,7 @@ export class LoginStore {
     this.#logins = new Collection(store, LOGINS_PREFIX, decode);
   }
 
-  /** Rejects with a StoreDownError. */
+  /** Rejects with a StoreDownError if the store is unavailable. */
   async add(user: string, login: LoginRecord): Promise<void> {
     await this.#logins.put(loginId(user, login.issuedAtMs), login, login.notAfterMs - Date.now());
   }

@@ -166,7 +166,11 @@ export class ResourceReconciler {
       if (outage !== undefined && outage !== earlierOutage)
         throw new RegistryRequestError('unavailable', `an earlier xylem apply cannot be finished: ${outage.message}`);
     }
-    throw new RegistryRequestError('unavailable', 'another xylem apply is still being written', 'try again');
+    throw new RegistryRequestError(
+      'unavailable',
+      'another xylem apply has not finished writing its changes',
+      'try again',
+    );
   }
 
   /** Validates the files by staging every change. */

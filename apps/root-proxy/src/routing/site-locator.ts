@@ -24,8 +24,8 @@ const MAX_SEARCHES = 256;
  */
 const RESERVED_SEARCHES = 8;
 /**
- * A search waits this long per peer after the last search for the same target, or after an unsuccessful search for the
- * same site.
+ * Multiplied by the number of responsive peers, this is the minimum interval between searches for one target. After an
+ * unsuccessful search, the interval applies to the whole site.
  */
 const PAUSE_MS_PER_PEER = 5;
 /** For this long after a peer is lost, agents that depended on it may still be reconnecting. */

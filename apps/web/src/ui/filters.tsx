@@ -5,7 +5,7 @@ import { path, queryString, replaceQueryString } from '../route.ts';
 import { Field } from './field.tsx';
 import './page.css';
 
-/** The filters of a list, by their name in the URL. */
+/** A list's filter values, keyed by URL query parameter. */
 type Filters = Readonly<Record<string, Signal<string>>>;
 type Period = Readonly<Record<'since' | 'until', Signal<string>>>;
 

@@ -34,8 +34,8 @@ export interface RelayedLogin extends NodeConnection {
   /** Whether the policy requires sessions on `client` to be recorded. */
   readonly isRecorded: boolean;
   /**
-   * Starts a recording, or resolves to undefined if that is not required. If it rejects, the session must be closed and
-   * the message shown to the user.
+   * Starts a recording, or resolves to undefined if no recording is required. If the promise rejects, the caller must
+   * close the session and show the error's message to the user.
    */
   readonly record: (size: TerminalSize) => Promise<SessionRecording | undefined>;
 }

@@ -32,7 +32,7 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
       case 'app.pinned':
         if (store.includes(event)) break;
         store.undecided.push({
-          text: `the app ${event.subject} will trust the next certificate that it sees; give it "pin: ${event.values.fingerprint}" in the policy`,
+          text: `the certificate of app ${event.subject} was pinned after the backup, so root proxies will trust the next certificate that the app presents; add "pin: ${event.values.fingerprint}" to the app in the policy`,
           command: xylem('policy', 'set', 'FILE'),
         });
         break;

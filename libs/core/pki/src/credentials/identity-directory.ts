@@ -235,7 +235,7 @@ export function installIdentity(
   canLink = canUseSymlinks(),
 ): void {
   prepareIdentityDirectory(directory);
-  // A directory that was copied from Windows keeps its layout, because changing it could not be atomic.
+  // A directory copied from Windows keeps its plain files, because they cannot all become symlinks atomically.
   const usesLinks = canLink && readVersionFile(directory) === undefined;
   const name = `v${known.generation}-${randomBytes(4).toString('hex')}`;
   const version = join(directory, name);
