@@ -13,6 +13,8 @@ export interface Fault {
   readonly isInBalancer?: boolean;
   /** A root proxy that cannot answer `xylem doctor` during this fault. */
   readonly silences?: Host;
+  /** A root proxy that loses the registries. Clients that know its address may still dial through it. */
+  readonly isolates?: Host;
   set(isActive: boolean): void;
 }
 
@@ -38,7 +40,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       const [tier, diagnosis] = ['proxy', new RegExp(`\\b${host.name}\\b`)] as const;
       return [
         { tier, diagnosis, silences: host, ...pause(host) },
-        ...partitions(host, registries).map((each) => ({ tier, diagnosis, ...each })),
+        ...partitions(host, registries).map((each) => ({ tier, diagnosis, isolates: host, ...each })),
         ...partitions(host, others(proxies, host))
           .slice(1)
           .map((each) => ({ tier, diagnosis: /root proxy p\d/, ...each })),

@@ -80,6 +80,12 @@ export async function checkDials({ laptop }: Deployment, isLasting: boolean): Pr
   return `${failures} of ${count} dials failed${failures === 0 ? '' : ` in the first ${Math.ceil(lastFailureMs / 1_000)} s`}`;
 }
 
+/** Dials through one root proxy, bypassing the load balancer. */
+export async function checkDirectDial({ laptop }: Deployment, { address }: Host): Promise<void> {
+  const args = ['connect', `echo.berlin:${PORTS.node}`, '--root', `${address}:7200`];
+  assert.equal(await laptop.run(args, 'hello'), '0 hello');
+}
+
 /** Asks each root proxy that can answer. No root proxy may have two claims, and `doctor` must name every fault. */
 export async function checkReports(deployment: Deployment, faults: readonly Fault[]): Promise<void> {
   for (const proxy of deployment.proxies.filter((host) => !faults.some(({ silences }) => silences === host))) {

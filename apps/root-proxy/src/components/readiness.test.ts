@@ -12,6 +12,7 @@ test('long without a registry, a root proxy is unready only if another may have 
     {
       link: { status: () => ({ incarnation: 1n }), silence: () => ({ silentMs: 1_800_000 }) },
       peers: { names: () => ['p2'], get: () => peer },
+      dials: { setIsolated: () => undefined },
       tunnelServer: { status: () => ({}) },
       security: { authorizer: { version: 1 } },
     },

@@ -51,7 +51,7 @@ export class ProxyReadiness {
   }
 
   async #checkIsolation(): Promise<void> {
-    const { link, peers } = this.#core;
+    const { link, peers, dials } = this.#core;
     // Filter by the nonexistent site "-", so that the responses list no tunnels.
     const answers =
       link.silence().silentMs === 0
@@ -65,5 +65,6 @@ export class ProxyReadiness {
         status.proxy?.state === tunnel.ProxyState.PROXY_STATE_READY,
     );
     this.#isolatedChecks = isAlone ? this.#isolatedChecks + 1 : 0;
+    dials.setIsolated(this.#isolatedChecks >= ISOLATION.checks);
   }
 }

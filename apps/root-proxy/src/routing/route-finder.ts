@@ -23,6 +23,8 @@ const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
 
 /** Tries the local tunnels and the peers that may lead to a dial's target, until one of them gives a final result. */
 export class RouteFinder {
+  /** See `RouteCandidates.isIsolated`. */
+  isIsolated = false;
   readonly #self: string;
   readonly #deps: DialRouterDeps;
   readonly #nextHop: NextHopDialler;
@@ -105,7 +107,8 @@ export class RouteFinder {
     while (!pending.isOver) {
       const tunnels = [...(this.#deps.tunnels.get(leaf) ?? [])];
       const holders = (): readonly ClaimingProxy[] => this.#locator.holders(request, tried.peers);
-      const route = selectRoute(request, { tunnels, holders, isKnown: this.#knownLeaves.has(leaf) }, tried);
+      const isKnown = this.#knownLeaves.has(leaf);
+      const route = selectRoute(request, { tunnels, holders, isKnown, isIsolated: this.isIsolated }, tried);
       pending.route = route;
       if (route.kind === 'none') return overload ?? route;
       if (route.kind === 'tunnel') {

@@ -298,6 +298,11 @@ export class DialRouter implements ConnectionOwner {
     return result;
   }
 
+  /** While this root proxy is isolated from the registries, dials prefer a peer to a local tunnel. */
+  setIsolated(isIsolated: boolean): void {
+    this.#finder.isIsolated = isIsolated;
+  }
+
   /** Tells a peer whether a tunnel here leads to a target. */
   locate(request: peer.LocateRequest): peer.LocateResponse {
     return this.#finder.locate(request);

@@ -33,14 +33,23 @@ function route(
     tunnels = [],
     others = [],
     isKnown = true,
+    isIsolated = false,
   }: Partial<RouteCandidates> & { readonly others?: readonly ClaimingProxy[] },
   changes: Partial<Parameters<typeof selectRoute>[0]> = {},
   tried: RouteAttempts = { peers: new Set(), unlisted: undefined },
 ): string {
-  const found = selectRoute({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
+  const found = selectRoute({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown, isIsolated }, tried);
   if (found.kind === 'none') return found.outcome;
   return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
 }
+
+test('an isolated root proxy uses its own tunnel only if no peer can take the dial', () => {
+  const isolated = { tunnels: [tunnel('a1')], isIsolated: true };
+  assert.equal(route({ ...isolated, others: [holder('p2')] }), 'p2');
+  assert.equal(route({ ...isolated, others: [holder('p2')] }, { hops: 1 }), 'a1:80');
+  assert.equal(route({ ...isolated, others: [holder('p2', false)] }), 'a1:80');
+  assert.equal(route(isolated), 'a1:80');
+});
 
 test('prefers the agent with the claim, then the one with the fewest connections', () => {
   const [holds, standsBy] = [tunnel('a1', { uses: 7 }), tunnel('a2', { hasClaim: false })];

@@ -26,6 +26,11 @@ export interface RouteCandidates {
   readonly holders: () => readonly ClaimingProxy[];
   /** Whether the leaf cluster has been seen before. */
   readonly isKnown: boolean;
+  /**
+   * Set if this root proxy cannot reach a registry although a peer can. The load balancer and the peers have then
+   * removed this root proxy, so its agents may be unable to open new lanes to it.
+   */
+  readonly isIsolated?: boolean;
 }
 
 /** The peers that a dial has already tried. */
@@ -56,12 +61,12 @@ const PATH_TOLERANCE = { ms: 5, ratio: 1.2 } as const;
  * that offer the node are considered.
  *
  * The order of preference is a local tunnel (claimed ones first, then the nearest, then the least used), the ready peer
- * with the shortest path, a draining or unresponsive local tunnel, and a draining peer.
- * A dial from a peer is never forwarded again.
+ * with the shortest path, a draining or unresponsive local tunnel, and a draining peer. An isolated root proxy treats
+ * all of its tunnels as unresponsive. A dial from a peer is never forwarded again.
  */
 export function selectRoute(
   dial: RouteQuery,
-  { tunnels, holders, isKnown }: RouteCandidates,
+  { tunnels, holders, isKnown, isIsolated = false }: RouteCandidates,
   tried: RouteAttempts,
 ): SelectedRoute | NoRoute {
   const { leaf, node, hops, resume } = dial;
@@ -75,7 +80,7 @@ export function selectRoute(
   const mayLeave = hops === 0 && (tried.unlisted === undefined || tried.peers.size < MAX_PEERS_TRIED);
   for (const isLast of [false, true]) {
     const here = chooseTunnel(
-      fitting.filter(({ isDraining, isUnresponsive }) => (isDraining || isUnresponsive) === isLast),
+      fitting.filter(({ isDraining, isUnresponsive }) => (isDraining || isUnresponsive || isIsolated) === isLast),
       dial,
     );
     if (here !== undefined) return here;
