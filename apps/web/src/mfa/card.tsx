@@ -37,7 +37,7 @@ export function SecondFactorCard({ account: { mfa, passkeys } }: { readonly acco
         <h2 id="second-factor">Second factor</h2>
         <span class="end">
           <button type="button" onClick={() => run(addTotp)}>
-            {hasTotp ? 'Replace the app' : 'Add an authenticator app'}
+            {hasTotp ? 'Replace authenticator app' : 'Add an authenticator app'}
           </button>
         </span>
       </header>
