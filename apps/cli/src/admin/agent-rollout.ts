@@ -87,7 +87,7 @@ export function planUpgradeWaves(agents: readonly string[], waveSize: number): r
   return waves.map((wave) => [...wave.values()]);
 }
 
-/** Upgrades the agents and returns a result for each, in the same order. It starts no wave after a failure. */
+/** Upgrades the agents in waves, and skips the remaining waves after a failure. Returns the results in input order. */
 export async function rollOutUpgrade(
   client: RolloutClient,
   agents: readonly string[],

@@ -227,8 +227,8 @@ export class AgentSupervisor implements RunningService {
   }
 
   /**
-   * Returns the state that could not be saved, if the file has not changed since. Using the outdated file would repeat
-   * a rollback forever.
+   * Reads the state file. If a save failed and the file has not changed since, returns the unsaved state instead,
+   * because using the outdated file would repeat a rollback forever.
    */
   #load(): UpgradeState {
     const stored = this.#directory.read();

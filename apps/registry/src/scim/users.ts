@@ -135,7 +135,8 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
   }
 
   /**
-   * Plans to disable the user and remove every credential that works without the identity provider, except a password.
+   * Returns the changes that disable the user and remove their SSH keys, passkeys and invitation, all of which work
+   * without the identity provider. The password is kept.
    */
   async #planBlock(read: PersonRead, actor: string): Promise<Effect[]> {
     const { record } = read;

@@ -130,7 +130,7 @@ async function readReleaseFile(
   if (file === undefined)
     throw new StatusError(
       status.NOT_FOUND,
-      'no release file has the signed hash; copy the file to downloads.dir on the root proxies (by default /usr/share/xylem/downloads)',
+      'no release file has the signed hash of this upgrade; copy the new executable to downloads.dir on the root proxies (by default /usr/share/xylem/downloads)',
     );
   const handle = await open(file.path);
   try {

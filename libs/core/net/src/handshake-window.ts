@@ -1,5 +1,8 @@
-/** Window sizes, in concurrent handshakes. The lower bound is `min`, or `thin` on a low-bandwidth link. */
-const OPENING = { thin: 3, initial: 4, min: 8, max: 64 } as const;
+/**
+ * Window sizes, in concurrent handshakes. After the first handshake, the window is at least `min`, or `slowLinkMin` on
+ * a low-bandwidth link.
+ */
+const WINDOW_SIZE = { slowLinkMin: 3, initial: 4, min: 8, max: 64 } as const;
 /**
  * Threshold for queueing delay, which is how much longer a handshake took than the fastest one. The window grows if the
  * delay is within the threshold, and shrinks if the delay exceeds three times the threshold.
@@ -8,7 +11,7 @@ const QUEUEING_MS = 100;
 /**
  * If even the fastest handshake takes this long, delays are attributed to a low-bandwidth link instead of a busy CPU.
  */
-const THIN_MS = 500;
+const SLOW_LINK_MS = 500;
 const MIN_SILENT_MS = 1_000;
 const MAX_SILENT_MS = 3_000;
 
@@ -17,7 +20,7 @@ const MAX_SILENT_MS = 3_000;
  * for a second, TCP retransmissions and repeated dials add more load, until all of them time out.
  */
 export class HandshakeWindow {
-  size: number = OPENING.initial;
+  size: number = WINDOW_SIZE.initial;
   /** How long a handshake may take before another is tried in parallel. */
   silentMs = MIN_SILENT_MS;
   #fastestMs = Infinity;
@@ -28,8 +31,8 @@ export class HandshakeWindow {
     this.silentMs = Math.min(MAX_SILENT_MS, Math.max(MIN_SILENT_MS, 4 * this.#fastestMs));
     const queuedMs = tookMs - this.#fastestMs;
     const change = queuedMs <= QUEUEING_MS ? 2 : queuedMs > 3 * QUEUEING_MS ? -1 : 0;
-    const floor = this.#fastestMs < THIN_MS ? OPENING.min : OPENING.thin;
-    this.size = Math.min(OPENING.max, Math.max(floor, this.size + change));
+    const floor = this.#fastestMs < SLOW_LINK_MS ? WINDOW_SIZE.min : WINDOW_SIZE.slowLinkMin;
+    this.size = Math.min(WINDOW_SIZE.max, Math.max(floor, this.size + change));
   }
 }
 

@@ -134,7 +134,7 @@ test('after pg_upgrade from 15, doctor prints the SQL that completes a revocatio
   await site.expectDisabled(account, 1);
   await expectUnconfirmed(site.deployment, 'REVOKE "writer"');
   await site.server.sql(
-    /may not alter some existing .*; run: (.*)/.exec((await site.deployment.onAgent('doctor')).out)[1],
+    /lacks permission to alter some existing .*; run: (.*)/.exec((await site.deployment.onAgent('doctor')).out)[1],
   );
   await site.deployment.setRules([]);
   for (const each of [account, earlier]) await site.expectDisabled(each);

@@ -1,7 +1,7 @@
 /** The problems that verification can find in a recording, and how they determine the overall verdict. */
 
 export type ProblemCode =
-  /** Segments before the last known one are absent. */
+  /** The sequence of segments has a gap, or there are no segments. */
   | 'missing'
   | 'altered'
   | 'reordered'

@@ -202,7 +202,7 @@ function buildQuery(options: SearchOptions): AuditQuery {
   const afterMs = BigInt(readTimeOption('--since', options.since, nowMs));
   const beforeMs = BigInt(readTimeOption('--until', options.until, nowMs));
   if (beforeMs !== 0n && afterMs >= beforeMs) {
-    const problem = `--since ${options.since} is not before --until ${options.until}; swap them or widen the period (--until is exclusive, so for one day give the next day)`;
+    const problem = `--since ${options.since} is not before --until ${options.until}; swap them or widen the period (--until is exclusive: to select a single day, set --until to the following day)`;
     throw new CommandError(STATUS.usage, problem);
   }
   const user = options.user === undefined ? '' : normalizeUserName(options.user.replace(/^user\//, ''));

@@ -24,7 +24,7 @@ test('invalid filters are usage errors', async () => {
     [['--since', 'soon'], /invalid --since "soon"; write a duration/],
     [['--until', '2026-02-30'], /invalid --until/],
     [['--since', '1h', '--until', '2h'], /--since 1h is not before --until 2h/],
-    [['--since', '2026-03-01', '--until', '2026-03-01'], /for one day give the next day/],
+    [['--since', '2026-03-01', '--until', '2026-03-01'], /set --until to the following day/],
     [['--user', 'a b'], /invalid --user "a b"/],
     [['--label', '=prod'], /invalid label/],
     [['--request', 'a b'], /invalid --request "a b"; use an ID from: xylem access ls/],

@@ -47,7 +47,7 @@ export function readForward(text: string): Forward {
   return { local: isFile ? readSocketPath(local) : readPort(digits ?? local), target };
 }
 
-/** Parses the path of a Unix socket, or on Windows of a named pipe. Throws a CommandError for the other kind. */
+/** Parses the path of a Unix socket or a Windows named pipe. Throws a CommandError if this platform cannot use it. */
 function readSocketPath(text: string): string {
   const pipe = parseNamedPipe(text);
   if (pipe !== undefined && usesNamedPipes()) return pipe;

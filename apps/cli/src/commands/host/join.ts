@@ -105,7 +105,7 @@ async function joinCluster(
   hooks: readonly JoinHooks[],
   note: Note,
 ): Promise<void> {
-  // Quote the argument only if it is a boolean word, because any other text may be part of a token.
+  // Show the argument in the error only if it is a boolean. Any other text may be part of a secret join token.
   if (/^(?:true|false|yes|no|on|off)$/i.test(words.join()))
     throw new CommandError(
       STATUS.usage,

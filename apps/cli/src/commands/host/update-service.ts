@@ -38,8 +38,11 @@ export async function updateAgentServices(dir: string | undefined, note: (text: 
     .filter((directory) => dir === undefined || directory === resolve(dir))
     .filter(isAgentUnit);
   if (directories.length === 0) {
-    const problem = `xylem join has installed no systemd unit for an agent${dir === undefined ? '' : ` in ${dir}`}`;
-    throw new CommandError(STATUS.usage, `${problem}; the units of a package are updated with the package`);
+    const problem = `cannot find a systemd unit that xylem join created for an agent${dir === undefined ? '' : ` in ${dir}`}`;
+    throw new CommandError(
+      STATUS.usage,
+      `${problem}; if you installed the agent from a package, upgrade the package instead`,
+    );
   }
   for (const directory of directories) {
     const obstacle = findSystemdObstacle(directory);

@@ -6,7 +6,7 @@ import { decodeExpiringRules, encodeExpiringRules } from './expiring-rules.ts';
 import { decodeRecordingTerms, encodeRecordingTerms, isRecordingTerm } from './recording-terms.ts';
 import type { RevokedEntry } from './recording-terms.ts';
 
-/** Returns the claims `policy` and `revoked`. */
+/** Encodes the `policy` and `revoked` fields of a signed leaf policy in the legacy format. */
 export function encodeLegacyClaims(
   { policy, leaf, revoked }: { policy: Policy; leaf: string; revoked: Iterable<RevokedEntry> },
   pack: (json: string) => string,

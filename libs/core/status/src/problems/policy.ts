@@ -42,7 +42,7 @@ function checkWildcards({ rules }: Policy): Finding {
       ({ labels, leaves, targets }) => !labels && leaves.includes('*') && targets.some(({ node }) => node === '*'),
     )
     .map(({ name }) => name);
-  if (names.length === 0) return passed(what, 'no rule allows every node without an access request');
+  if (names.length === 0) return passed(what, 'no rule grants standing access to all nodes');
   return found('wildcard-rule', { what, cause: `every node of every site is allowed by: ${names.join(', ')}` });
 }
 

@@ -283,7 +283,10 @@ function sizeOf(events: readonly StoreEvent[]): number {
 /** Applies the validation that etcd performs before it reads any keys. */
 function checkTxn({ compares, success, failure }: TxnOperation): MvccRejection | undefined {
   if (Math.max(compares.length, success.length, failure.length) > MAX_TXN_STEPS)
-    return refusal('refused', `a transaction may have at most ${MAX_TXN_STEPS} steps`);
+    return refusal(
+      'refused',
+      `a transaction may have at most ${MAX_TXN_STEPS} comparisons, and ${MAX_TXN_STEPS} operations in each branch`,
+    );
   if ([...compares, ...success, ...failure].some(({ key }) => key === ''))
     return refusal('refused', 'a key must not be empty');
   for (const steps of [success, failure]) {

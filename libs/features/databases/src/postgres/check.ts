@@ -83,7 +83,7 @@ function* findAccountProblems(
           ],
     ),
   ]);
-  const text = `${server.admin} may not alter some existing personal accounts or revoke their roles, as happens after an upgrade to PostgreSQL 16 or later`;
+  const text = `${server.admin} lacks permission to alter some existing personal accounts or revoke their roles (an upgrade to PostgreSQL 16 or later can cause this)`;
   if (statements.length > 0) yield { text, sql: [...new Set(statements)].join('\n'), isFatal: true };
 }
 

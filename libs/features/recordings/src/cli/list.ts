@@ -228,7 +228,7 @@ function readFilter({ user: name, node = '', site = '', since, until }: ListOpti
   if (untilMs !== 0 && sinceMs >= untilMs)
     throw new CommandError(
       STATUS.usage,
-      `--since ${since} is not before --until ${until}; swap them or widen the period (--until is exclusive, so for one day give the next day)`,
+      `--since ${since} is not before --until ${until}; swap them or widen the period (--until is exclusive: to select a single day, set --until to the following day)`,
     );
   const user = name === undefined ? '' : normalizeUserName(name.replace(/^user\//, ''));
   if (user === undefined)
