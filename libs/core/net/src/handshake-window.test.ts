@@ -11,6 +11,12 @@ test('the window grows on a distant link, and shrinks again when handshakes queu
   assert.equal(window.size, 3);
 });
 
+test('the window tolerates more queueing in a set-up that takes several round trips', () => {
+  const window = new HandshakeWindow();
+  for (const tookMs of [1_500, 1_700, 2_000]) window.record(tookMs);
+  assert.equal(window.size, 8);
+});
+
 test('a handshake is repeated later on a slow link, but not because another one stalled', () => {
   const window = new HandshakeWindow();
   window.record(600);

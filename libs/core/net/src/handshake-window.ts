@@ -9,6 +9,11 @@ const WINDOW_SIZE = { slowLinkMin: 3, initial: 4, min: 8, max: 64 } as const;
  */
 const QUEUEING_MS = 100;
 /**
+ * The threshold is at least this fraction of the fastest handshake. A sealed lane takes several round trips to set up,
+ * and their short delays add up long before the link is full. A larger fraction costs extra traffic at 64 kbit/s.
+ */
+const QUEUEING_RATIO = 0.15;
+/**
  * If even the fastest handshake takes this long, delays are attributed to a low-bandwidth link instead of a busy CPU.
  */
 const SLOW_LINK_MS = 500;
@@ -30,7 +35,8 @@ export class HandshakeWindow {
     this.#fastestMs = Math.min(this.#fastestMs, tookMs);
     this.silentMs = Math.min(MAX_SILENT_MS, Math.max(MIN_SILENT_MS, 4 * this.#fastestMs));
     const queuedMs = tookMs - this.#fastestMs;
-    const change = queuedMs <= QUEUEING_MS ? 2 : queuedMs > 3 * QUEUEING_MS ? -1 : 0;
+    const thresholdMs = Math.max(QUEUEING_MS, QUEUEING_RATIO * this.#fastestMs);
+    const change = queuedMs <= thresholdMs ? 2 : queuedMs > 3 * thresholdMs ? -1 : 0;
     const floor = this.#fastestMs < SLOW_LINK_MS ? WINDOW_SIZE.min : WINDOW_SIZE.slowLinkMin;
     this.size = Math.min(WINDOW_SIZE.max, Math.max(floor, this.size + change));
   }
