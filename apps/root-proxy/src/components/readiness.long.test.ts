@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { TestBalancer, roundRobin } from '../testing/balancer.ts';
-import { World } from '../testing/world.ts';
+import { World, connectThrough } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 async function probe({ ports }: WorldProxy) {
@@ -35,3 +37,39 @@ test(
     await eventually(() => probe(p2), /^503 its certificate has expired/, LONG_WAIT);
   },
 );
+
+describe('a metered agent moves to a healthy root proxy', { concurrency: true, timeout: 180_000 }, () => {
+  const FAULTS = {
+    'loses the registry': ({ link }) => {
+      link.backends = [];
+      link.closeAllFor();
+    },
+    'cannot write its audit file': ({ auditFile }) => appendFileSync(auditFile, 'another writer\n'),
+  };
+  for (const [name, impair] of Object.entries(FAULTS))
+    test(`when its own ${name}`, { timeout: 180_000 }, async (t) => {
+      const world = await World.create();
+      const link = new TestBalancer(roundRobin);
+      t.after(() => world.close().then(() => link.close()));
+      link.backends = [world.registryPort];
+      const auditFile = join(world.tempDir, 'p2.audit');
+      const p2 = await world.proxy('p2', { registryPort: await link.listen(), auditFile });
+      await world.echoNode('echo');
+      world.agentKeys = { metered: true };
+      await world.agent('berlin', 'a1');
+      const dial = async (proxy) => {
+        const { client, head } = await connectThrough(proxy, 'echo.berlin:80');
+        client.socket.destroy();
+        return head;
+      };
+      await eventually(() => dial(p2), /^HTTP\/1.1 200/);
+      const p1 = await world.proxy('p1');
+      await eventually('the peers know each other', () => p2.status().peers.length === 1);
+
+      impair({ link, auditFile });
+      await dial(p2);
+      await eventually(() => probe(p2), /^503/, LONG_WAIT);
+      world.balancer.backends = [p1.ports.public];
+      await eventually(() => dial(p1), /^HTTP\/1.1 200/, LONG_WAIT);
+    });
+});

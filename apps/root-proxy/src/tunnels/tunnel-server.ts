@@ -178,6 +178,13 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     return this.#drained.promise;
   }
 
+  /** Closes the selected tunnels, so that their agents reconnect through the load balancer to a ready root proxy. */
+  disconnect(isSelected: (tunnel: Tunnel) => boolean, problem: string): void {
+    const detail = `root proxy ${this.#options.proxy} is not ready: ${problem}`;
+    for (const tunnel of [...this.#tunnels.values()])
+      if (isSelected(tunnel) && !tunnel.isDraining) tunnel.goodbye(Reason.REASON_TUNNEL_LOST, 'unready', detail);
+  }
+
   /** Closes every tunnel with a GOODBYE message. */
   stop(): void {
     this.#idleProbes.cancelAll();
