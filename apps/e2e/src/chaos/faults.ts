@@ -11,10 +11,8 @@ export interface Fault {
   readonly diagnosis: RegExp;
   /** Set if only a connection through the load balancer can show this fault. */
   readonly isInBalancer?: boolean;
-  /** A root proxy that cannot answer `xylem doctor` during this fault. */
+  /** A root proxy that cannot answer clients during this fault. */
   readonly silences?: Host;
-  /** A root proxy that loses the registries. Clients that know its address may still dial through it. */
-  readonly isolates?: Host;
   set(isActive: boolean): void;
 }
 
@@ -40,7 +38,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       const [tier, diagnosis] = ['proxy', new RegExp(`\\b${host.name}\\b`)] as const;
       return [
         { tier, diagnosis, silences: host, ...pause(host) },
-        ...partitions(host, registries).map((each) => ({ tier, diagnosis, isolates: host, ...each })),
+        ...partitions(host, registries).map((each) => ({ tier, diagnosis, ...each })),
         ...partitions(host, others(proxies, host))
           .slice(1)
           .map((each) => ({ tier, diagnosis: /root proxy p\d/, ...each })),

@@ -9,7 +9,7 @@ import { readModelFlags, runIsolated } from '../lifecycle-model/isolation.ts';
 import { Deployment, OWN_ADDRESS, PORTS } from './deployment.ts';
 import { listFaults } from './faults.ts';
 import type { Fault } from './faults.ts';
-import { Transfer, checkDials, checkDirectDial, checkRecovery, checkReports, dial } from './properties.ts';
+import { Transfer, checkDials, checkDirectDials, checkRecovery, checkReports, dial } from './properties.ts';
 
 const TRANSFERS = 4;
 const CHANCES: Readonly<Record<Fault['tier'], number>> = { registry: 0.6, proxy: 0.7, agent: 0.6, visitors: 0.2 };
@@ -36,7 +36,7 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
   await eventually('the transfers have started', () => transfers.every(({ hasStarted }) => hasStarted));
   for (const fault of faults) fault.set(true);
   const during = await checkDials(deployment, true);
-  for (const { isolates } of faults) if (isolates !== undefined) await checkDirectDial(deployment, isolates);
+  await checkDirectDials(deployment, faults);
   await checkReports(deployment, faults);
   for (const fault of faults) fault.set(false);
   const after = await checkDials(deployment, false);

@@ -80,15 +80,22 @@ export async function checkDials({ laptop }: Deployment, isLasting: boolean): Pr
   return `${failures} of ${count} dials failed${failures === 0 ? '' : ` in the first ${Math.ceil(lastFailureMs / 1_000)} s`}`;
 }
 
-/** Dials through one root proxy, bypassing the load balancer. */
-export async function checkDirectDial({ laptop }: Deployment, { address }: Host): Promise<void> {
-  const args = ['connect', `echo.berlin:${PORTS.node}`, '--root', `${address}:7200`];
-  assert.equal(await laptop.run(args, 'hello'), '0 hello');
+function listAnsweringProxies({ proxies }: Deployment, faults: readonly Fault[]): readonly Host[] {
+  return proxies.filter((host) => !faults.some(({ silences }) => silences === host));
+}
+
+/** Dials through each root proxy that can answer, including any that the load balancer has removed. */
+export async function checkDirectDials(deployment: Deployment, faults: readonly Fault[]): Promise<void> {
+  for (const { name, address } of listAnsweringProxies(deployment, faults)) {
+    const args = ['connect', `echo.berlin:${PORTS.node}`, '--root', `${address}:7200`];
+    const result = await deployment.laptop.run(args, 'hello');
+    assert.equal(result, '0 hello', `a dial through ${name} ended with: ${result}`);
+  }
 }
 
 /** Asks each root proxy that can answer. No root proxy may have two claims, and `doctor` must name every fault. */
 export async function checkReports(deployment: Deployment, faults: readonly Fault[]): Promise<void> {
-  for (const proxy of deployment.proxies.filter((host) => !faults.some(({ silences }) => silences === host))) {
+  for (const proxy of listAnsweringProxies(deployment, faults)) {
     const claimed = await listClaimedProxies(deployment, proxy);
     assert.equal(new Set(claimed).size, claimed.length, `${proxy.name} reports claims on ${claimed.join(', ')}`);
     const diagnose = async (): Promise<true> => {
