@@ -31,7 +31,7 @@ test('long without a registry, a root proxy is unready only if another may have 
 for (const [name, peerNotAfterMs, expected] of [
   ['disconnects agents that have a tunnel limit, with backoff', 2n, ['20 limited', '40 limited', '80 limited']],
   ['keeps its agents if the certificate of its peer has also expired', 0n, []],
-])
+] as const)
   test(`a root proxy with an expired certificate ${name}`, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] });
     const proxy = { state: tunnel.ProxyState.PROXY_STATE_READY };
