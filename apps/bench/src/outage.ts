@@ -20,7 +20,8 @@ const TUNNELS_PER_AGENT = 2;
 const AGENTS_PER_PROCESS = 2_500;
 const BALANCER_CONNECTIONS = 9_500;
 const GC_FLAGS = ['--expose-gc', '--no-memory-reducer'];
-const SETTLE_TIMEOUT_MS = 420_000;
+/** Long enough for 10,000 agents to connect on two slow cores. The actual time is part of the result. */
+const SETTLE_TIMEOUT_MS = 1_200_000;
 const DIAL_INTERVAL_MS = 50;
 /** Without this limit, dials would pile up on a machine that is too slow for the fleet. */
 const MAX_PENDING_DIALS = 8;
