@@ -3,8 +3,9 @@
  * its views and routines no longer give access to the roles' privileges.
  *
  * The server checks a foreign key as the owner of the table that it reads, who needs USAGE on the schema. If the roles
- * cannot grant USAGE, or a cascade fires triggers as the owner, the table is transferred to the role that let the user
- * create it. A table is never transferred if it would then run a personal account's code with that role's privileges.
+ * cannot grant USAGE, or a cascade fires triggers as the owner, the table is transferred to the first of those roles,
+ * by name, that can create tables in the schema. A table is never transferred if it would then run a personal account's
+ * code with that role's privileges.
  *
  * A delegated login's account is never used again, so all of its objects are transferred, provided that the role is
  * unambiguous and the objects would not expose the role's privileges to other users.
