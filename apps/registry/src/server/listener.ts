@@ -71,7 +71,8 @@ export class EnrolmentListener {
   }
 
   /**
-   * Queues a connection only after its first bytes arrive, because they may be a PROXY header. Idle connections
+   * Queues a connection for its TLS handshake only after its first bytes arrive, because the queue needs the client's
+   * address, which may be in a PROXY header. Idle connections
    * therefore do not count toward the handshake rate limit.
    */
   #accepted(socket: Socket): void {

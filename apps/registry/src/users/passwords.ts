@@ -18,8 +18,8 @@ const MAX_CONCURRENT = 2;
 /** Each kind of caller has its own queue, so that a flood of logins cannot block administrators or known devices. */
 const MAX_WAITING = { anonymous: 32, known: 256 } as const;
 /**
- * The part of a request's deadline that is left for the work after hashing. Within these bounds, it is the time that the
- * last hash took, because a shortage of CPU time slows that work down as much as it slows hashing.
+ * Bounds on the time reserved for the work that follows hashing. The reserve is the duration of the last hash, clamped
+ * to these bounds, because CPU contention slows both steps equally.
  */
 const RESERVE_MS = { min: 500, max: 2_000 } as const;
 /** Limit on scrypt's memory (128 * N * r bytes plus overhead). A record that needs more is rejected. */

@@ -137,8 +137,8 @@ type ChainLink = PeerCertificate & Partial<Pick<DetailedPeerCertificate, 'issuer
 
 /** Ends the period at the earliest expiry of any certificate in a server's chain. */
 export function endWithServerChain(period: VerifiedPeriod, certificate: ChainLink): void {
-  // The set ends the walk at the root, which is its own issuer. Its iterator also visits certificates added in the
-  // loop.
+  // A Set's iterator visits entries added during the loop. The root certificate is its own issuer, so it adds no new
+  // entry and the loop ends.
   const chain = new Set([certificate]);
   for (const link of chain) {
     period.endBy(Date.parse(link.valid_to));

@@ -249,7 +249,7 @@ export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
     .option('--wave-size <count>', 'agents to upgrade concurrently, after a first wave of one', '10')
     .option('--reconnect-timeout <duration>', 'time for the new version to connect before the agent rolls back', '2m')
     .option('--soak <duration>', 'time for which each wave must run without a restart or rollback', '1m')
-    .option('--allow-downgrade', 'also change agents that run a newer version')
+    .option('--allow-downgrade', 'downgrade agents that run a newer version than the one being installed')
     .option('--dry-run', 'show the waves and the skipped agents without changing anything')
     .option(...JSON_OPTION)
     .action((names: readonly string[], _: unknown, self: Command) => upgradeAgents(names, self, terminal));

@@ -125,7 +125,8 @@ async function withdrawUnsaved(
   const isSameTouch = (wanted.touchRequired ?? false) === (lock.touchRequired ?? false);
   const addsKeys = listed.some((line) => !stored.includes(line));
   if (isSameTouch && !addsKeys && wanted.nodes?.join() === lock.nodes?.join()) return;
-  const effect = 'revoked, removed and edited keys are refused until the agent restarts, but nothing else was changed';
+  const effect =
+    'the running agent now refuses the keys that you revoked, removed or edited, but will accept them again if it restarts; your other changes were not applied';
   throw new CommandError(
     STATUS.failed,
     `${errorMessage(cause)}; ${effect}; repeat this command when the disk can be written`,

@@ -13,7 +13,7 @@ import type { Policy, PolicyQuery, RequestableRule, Rule, Subject } from './type
 /** The name of an approved request's rule is this prefix and the request's ID. */
 export const APPROVED_RULE_PREFIX = 'request-';
 
-/** Returns the ID of the request from which a rule stems, or undefined for a rule of the policy document. */
+/** Returns the ID of the access request that created the rule, or undefined if the policy document defines it. */
 export function getRequestOfRule({ name, untilMs }: Pick<Rule, 'name' | 'untilMs'>): string | undefined {
   if (untilMs === undefined || !name.startsWith(APPROVED_RULE_PREFIX)) return undefined;
   return name.slice(APPROVED_RULE_PREFIX.length).replace(/\.\d+$/, '');

@@ -230,7 +230,7 @@ export class PostgresEngine implements DatabaseEngine {
 function explainRefusedPassword(error: unknown): never {
   if (!(error instanceof ServerError) || error.code !== INVALID_PASSWORD) throw error;
   throw new Error(
-    `the server refused the agent's password: ${error.message}; check pg_hba.conf, and that the site's agents have the same, current secrets`,
+    `the server refused the agent's password: ${error.message}; check pg_hba.conf, and check that all of the site's agents have the current database password (and the same --secret-file, if you use one)`,
     { cause: error },
   );
 }

@@ -50,7 +50,7 @@ export function addNamesCommand(program: Command, terminal: Terminal): void {
     const { installNameHelper } = await import('../privileged/install.ts');
     if (process.platform !== 'linux') terminal.note('warning: names are experimental on macOS and Windows\n');
     const resolver = await asAdministrator('install', installNameHelper);
-    print(flags, { resolver }, `names resolve through ${resolver}\nnext, in your own account: xylem up\n`);
+    print(flags, { resolver }, `names resolve through ${resolver}\nnext, run as your normal user: xylem up\n`);
   });
   add('uninstall', 'remove the name helper and undo its changes (needs root)').action(async (flags: JsonFlag) => {
     const { hasNameHelper } = await import('../privileged/installation.ts');

@@ -12,7 +12,8 @@ export const MAX_UDP_PORTS = 64;
 const RELAY_PORTS = { from: 916, to: 988 } as const;
 
 /**
- * Relays one account's datagrams over its client's control connection. Datagrams are redirected to privileged ports of
+ * Relays the datagrams of one local OS user over the control connection to that user's xylem client. Datagrams are
+ * redirected to privileged ports of
  * the helper rather than to the client, because UDP has no handshake in which nftables could check the receiver's
  * account.
  */

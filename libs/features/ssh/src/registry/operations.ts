@@ -39,7 +39,7 @@ const sshTargetField = z.string().refine((text) => parseTarget(splitLogin(text).
 /** Limits `login` as `LOGIN_PREFIX` does, because a denied login name is written to the audit log. */
 const certificateRequest = z.object({ target: z.string(), login: z.string().regex(/^.{0,256}$/) });
 
-/** The permission of the methods for users, and of their adapters. */
+/** The permission shared by the SSH methods of UserService and the equivalent routes in the enrolment API. */
 const OWN_SSH = { caller: 'user', viaRootProxy: 'never' } as const;
 const GET_ACCESS = { route: 'GET /v1/me/ssh-access/{target}', ...OWN_SSH } as const;
 const CREATE_CERTIFICATE = { route: 'POST /v1/me/ssh-certificates', ...OWN_SSH } as const;
