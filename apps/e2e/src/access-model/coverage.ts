@@ -182,7 +182,7 @@ export const USER_METHODS: Readonly<Record<keyof typeof UserService, Coverage>> 
   addTotp: ['verify'],
   removeTotp: ['removeTotp'],
   renewRecoveryCodes: ['verify'],
-  approvePasskey: { unmodelled: 'the model has no passkey logins or factors; login.test.ts checks who may approve' },
+  approvePasskey: ['approvePasskey'],
   removePasskey: ['changePasskeys'],
   createDelegation: ['delegate'],
   listOwnDelegations: READS,

@@ -3,11 +3,12 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
+import { errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN } from '@xylem/harness';
-import { PASSKEYS_PATH } from '@xylem/api';
-import { AdminService, admin } from '@xylem/wire/admin';
+import { EnrolmentError, PASSKEYS_PATH, approvePasskey } from '@xylem/api';
+import { AdminService, UserService, admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { State } from '../oracle/state.ts';
 import type { Check, Checks } from '../oracle/steps.ts';
@@ -56,6 +57,25 @@ const CHECKERS: Checkers = {
     callRegistry(deployment, login, (channel) =>
       channel.unary(AdminService.removeUser, { name: 'nobody' }, DEADLINE_MS),
     ),
+  /** The registry looks up the code only after it has accepted the caller, so an unknown code counts as allowed. */
+  async approvePasskey(deployment, { login, via }) {
+    const code = '0'.repeat(20);
+    const ignoreUnknownCode = (error: unknown): void => {
+      if (!errorMessage(error).includes('no pending passkey')) throw error;
+    };
+    if (via === 'grpc') {
+      return callRegistry(deployment, login, (channel) =>
+        channel.unary(UserService.approvePasskey, { code }, DEADLINE_MS).catch(ignoreUnknownCode),
+      );
+    }
+    try {
+      await approvePasskey(deployment.people.session(login).directory, code).catch(ignoreUnknownCode);
+      return ALLOWED;
+    } catch (error) {
+      if (error instanceof EnrolmentError) return refused(error.message);
+      throw error;
+    }
+  },
   audit: (deployment, { login }) =>
     callRegistry(deployment, login, (channel) =>
       channel.unary(AdminService.listUsers, admin.ListUsersRequest.fromPartial({}), DEADLINE_MS),

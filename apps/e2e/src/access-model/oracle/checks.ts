@@ -29,6 +29,12 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     const user = findLoggedIn(state, login);
     return all(isLoginValid(state, login), user && isAdministrator(state, user));
   },
+  approvePasskey(state, { login }) {
+    const user = findLoggedIn(state, login);
+    const { scope, predatesRestore } = state.logins.get(login) ?? {};
+    const isPersonal = user && user.kind !== 'service' && scope === undefined;
+    return all(isLoginValid(state, login), isPersonal, predatesRestore ? undefined : true);
+  },
   audit(state, { login }) {
     const user = findLoggedIn(state, login);
     return all(isLoginValid(state, login), user && mayAudit(state, user));

@@ -54,8 +54,10 @@ export function restore(state: State, { noReplay, withPolicy }: Actions['restore
   for (const on of keysOf(state.labels))
     state.labels[on] = restoreLabels(state.policy, since.saved.labels[on], state.labels[on]);
   for (const name of since.addedUsers) state.users.delete(name);
-  for (const login of state.logins.values())
+  for (const login of state.logins.values()) {
+    login.predatesRestore = true;
     if (noReplay && since.addedUsers.includes(login.user)) login.isOrphaned = true;
+  }
   for (const user of state.users.values()) {
     restoreUser(state, since, user);
     if (noReplay) user.epoch += 1;

@@ -118,6 +118,8 @@ export interface Login extends Holder {
   readonly usedFiles: Target[];
   /** Whether a restore without the audit log lost the user. Only registries then know that the login has ended. */
   isOrphaned?: true;
+  /** Whether a restore may have lost the registry's record of this login. */
+  predatesRestore?: true;
   /** Set for a delegated login. */
   readonly scope?: Scope;
   /** The device whose next logout ends this delegated login, even after the user has logged in there again. */

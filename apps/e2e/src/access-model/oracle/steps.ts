@@ -136,6 +136,7 @@ export interface Actions {
 /** The arguments of each check of a credential that leads to no node. */
 export interface Checks {
   administer: OfLogin;
+  approvePasskey: OfLogin & { readonly via: 'grpc' | 'signed-request' };
   audit: OfLogin;
   changePasskeys: OfLogin;
   downloadLink: OfLogin;

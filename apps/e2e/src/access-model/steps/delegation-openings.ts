@@ -1,7 +1,8 @@
 /** The openings for delegated logins. */
 import type { Step } from '../oracle/steps.ts';
 import type { Target } from '../oracle/world.ts';
-import { ALICE, CLUSTER, DEPLOY, EVERYTHING, PHONE, ROOT, join, open, policy, rule, shell } from './phrases.ts';
+import { ALICE, CLUSTER, DEPLOY, EVERYTHING, PHONE, ROOT } from './phrases.ts';
+import { approvePasskey, join, open, policy, rule, shell } from './phrases.ts';
 
 const [SQL, SSH, ECHO, OTHER] = ['alice/sql', 'alice/ssh', 'alice/echo', 'alice/other'];
 const READER = rule('reader', 'allow', 'alice', { nodes: ['orders'], databaseRoles: ['reader'] });
@@ -21,6 +22,7 @@ export const DELEGATION_OPENINGS = {
     ...join(ALICE, 'dev'),
     delegate(SQL, 'orders:sql', 'reader'),
     delegate(SSH, 'web:ssh'),
+    ...approvePasskey(SSH),
     delegate(OTHER, 'web:ssh', 'root'),
     delegate(OTHER, 'web:ssh', 'deploy', SSH),
     policy([DEPLOY, ROOT, READER, WRITER]),

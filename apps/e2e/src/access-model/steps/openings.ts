@@ -10,7 +10,7 @@ import type { Sequence } from '../run.ts';
 import { DATABASE_OPENINGS, LONG_DATABASE_OPENINGS } from './database-openings.ts';
 import { LASTING_OPENINGS, LONG_LASTING_OPENINGS } from './lasting-openings.ts';
 import { ALICE, BOB, CI, CLUSTER, DEPLOY, EVERYTHING, PHONE, PUBLISHED, ROOT, SAM } from './phrases.ts';
-import { apply, echo, join, open, policy, publish, reattach, rule, shell, watch } from './phrases.ts';
+import { apply, approvePasskey, echo, join, open, policy, publish, reattach, rule, shell, watch } from './phrases.ts';
 import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-openings.ts';
 import { LONG_REQUEST_OPENINGS, REQUEST_OPENINGS } from './request-openings.ts';
 import { DELEGATION_OPENINGS, LONG_DELEGATION_OPENINGS } from './delegation-openings.ts';
@@ -233,6 +233,7 @@ const IDENTITY_OPENINGS = {
     { do: 'removeUser', user: 'bob' },
     { check: 'downloadLink', login: BOB },
     { check: 'changePasskeys', login: BOB },
+    ...approvePasskey(BOB),
     ...join('bob/phone'),
     echo(BOB),
     { check: 'recording', login: 'bob/phone', of: 'bob' },
@@ -258,6 +259,7 @@ const IDENTITY_OPENINGS = {
     { check: 'invitation', user: 'bob' },
     { do: 'logIn', login: BOB },
     { check: 'changePasskeys', login: BOB },
+    ...approvePasskey(BOB),
     { do: 'addSshKey', user: 'bob' },
     shell('gateway-key', 'bob', 'deploy', 'key'),
     publish(BOB),
@@ -283,6 +285,7 @@ const IDENTITY_OPENINGS = {
     { do: 'removeTotp', login: PHONE },
     { do: 'removeTotp', login: ALICE },
     { do: 'endLogin', login: PHONE, by: ALICE },
+    ...[ALICE, PHONE].flatMap(approvePasskey),
     echo(PHONE),
     { do: 'logIn', login: PHONE },
     shell('gateway-key', 'alice', 'deploy', 'key'),
@@ -360,6 +363,7 @@ const IDENTITY_OPENINGS = {
     { do: 'backUp' },
     { do: 'acceptInvitation', user: 'carol' },
     { do: 'disableUser', user: 'alice' },
+    ...approvePasskey(CI),
     { do: 'removeApiKey', user: 'ci' },
     { do: 'unpublish', login: BOB, place: 'published-tcp' },
     { do: 'restore' },
@@ -379,6 +383,7 @@ const IDENTITY_OPENINGS = {
     { do: 'logIn', login: BOB },
     echo(BOB),
     { check: 'changePasskeys', login: 'dave/laptop' },
+    ...approvePasskey('dave/laptop'),
     { check: 'administer', login: 'dave/laptop' },
   ],
   handover: [
@@ -418,6 +423,7 @@ const SCIM_OPENINGS = {
     ...join(ALICE, 'dev'),
     { do: 'addSshKey', user: 'sam' },
     publish(SAM),
+    ...approvePasskey(SAM),
     echo(SAM, 'echo'),
     shell('gateway-key', 'sam', 'deploy', 'shell'),
     echo(ALICE, 'alice'),
@@ -517,6 +523,7 @@ const WAITING_OPENINGS = {
     { do: 'lapse' },
     { check: 'administer', login: ALICE },
     { check: 'changePasskeys', login: ALICE },
+    ...approvePasskey(ALICE),
     ...[ALICE, BOB, CI, 'carol/laptop', SAM].map((login) => echo(login)),
     open('proxy-socks', BOB, 'web:echo'),
     PUBLISHED,

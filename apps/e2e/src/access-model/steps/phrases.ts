@@ -53,3 +53,10 @@ export const EVERYTHING = rule('everything', 'allow', 'group:dev', {
 export const CLUSTER = rule('cluster', 'allow', 'group:dev', { kubernetesGroups: ['viewers'] });
 export const DEPLOY = rule('deploy', 'allow', 'everyone', { nodes: ['web'], logins: ['deploy'] });
 export const ROOT = rule('root', 'allow', 'everyone', { nodes: ['web:ssh'], logins: ['root'] });
+
+export function approvePasskey(login: string): readonly Step[] {
+  return [
+    { check: 'approvePasskey', login, via: 'grpc' },
+    { check: 'approvePasskey', login, via: 'signed-request' },
+  ];
+}

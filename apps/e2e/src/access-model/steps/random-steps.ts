@@ -217,6 +217,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
 const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   administer: [1, ofLogin],
   audit: [1, ofLogin],
+  approvePasskey: [1, (source) => ({ ...ofLogin(source), via: source.random.chance(0.5) ? 'grpc' : 'signed-request' })],
   changePasskeys: [1, ofLogin],
   downloadLink: [1, ofLogin],
   invitation: [1, ofUser],
