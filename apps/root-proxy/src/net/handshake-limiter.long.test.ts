@@ -52,12 +52,18 @@ function countBusyLogLines(proxy: WorldProxy): number {
 
 test('rejects clients as busy before the handshake when the queue is full', async () => {
   const proxy = await startLimitedProxy('busy', 2);
+  const startedAt = performance.now();
   const { failures, clients } = await connectMany(proxy.ports.public, 'busy', 30);
-  // At one handshake per second and a five-second timeout, five or six clients are queued and the rest are rejected.
-  await eventually('the remaining clients are rejected', () => failures.length >= 24);
+  // One handshake starts per second, so the number of admitted clients depends on how quickly they arrive.
+  const admitted = () => clients.filter((client) => client.authorized).length;
+  await eventually('the queue is full', () => failures.length > 0);
+  const admittedWhenFull = admitted();
+  await eventually('every client is admitted or rejected', () => admitted() + failures.length === 30);
+  assert.ok(admitted() > admittedWhenFull, 'no client was rejected while others were queued');
+  const seconds = (performance.now() - startedAt) / 1_000;
+  assert.ok(admitted() <= 1 + Math.ceil(seconds), `${admitted()} handshakes in ${seconds.toFixed(1)} s`);
   assert.deepEqual(new Set(failures), new Set([BUSY]));
   await eventually('every rejection is logged', () => countBusyLogLines(proxy) === failures.length);
-  assert.ok(failures.length < 30, 'no client was queued');
   for (const client of clients) client.destroy();
   await proxy.kill();
 });
