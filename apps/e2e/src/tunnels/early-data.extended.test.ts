@@ -20,6 +20,7 @@ const FIRST = 'first bytes '.repeat(500);
 
 let rig: Rig;
 let relay: LossyRelay;
+let clientRelay: LossyRelay;
 let root: string;
 let agent: Service;
 let handoverSocket: ReturnType<typeof bindWithoutAccepting>;
@@ -44,13 +45,14 @@ before(async () => {
   ports['a published port'] = await rig.publish(TARGET);
   const port = (ports['xylem forward'] = Number((await rig.freeAddress()).split(':')[1]));
   const [program, ...args] = xylemCommand();
-  const user = ['--root', addresses.public, '--identity-dir', rig.user.path];
+  clientRelay = new LossyRelay(Number(addresses.public.split(':')[1]));
+  const user = ['--root', await clientRelay.listen(), '--identity-dir', rig.user.path];
   const child = rig.run('forward', program, [...args, 'forward', ...user, `${port}:${TARGET}`]);
   await eventually(() => child.exit !== undefined || child.tail().includes(`:${port}`));
 }, LIMIT);
 after(async () => {
   await rig.close();
-  for (const each of [relay, node, handoverSocket]) each.close();
+  for (const each of [relay, clientRelay, node, handoverSocket]) each.close();
 });
 
 async function startAgent(): Promise<void> {
@@ -76,6 +78,15 @@ async function dialWhileLosing(port: number, lost: 'dial' | 'outcome') {
   else for await (const [bytes] of on(relay, 'dropped')) if (bytes >= FIRST.length) break;
   return { user, echoed };
 }
+
+for (const lost of ['dial', 'outcome'] as const)
+  test(`the node gets the first bytes once if the ${lost} is lost on the client's silent lane`, LIMIT, async () => {
+    assert.equal(await text(open(ports['xylem forward']).end('warm')), 'warm');
+    await delay(300);
+    received = '';
+    clientRelay.forget(lost === 'dial' ? undefined : 'to-server');
+    assert.deepEqual([await text(open(ports['xylem forward']).end(FIRST)), received], [FIRST, FIRST]);
+  });
 
 for (const kind of ['xylem forward', 'a published port'] as const) {
   describe(kind, () => {

@@ -25,9 +25,11 @@ export class IdleLanePool {
     return this.#lanes.length;
   }
 
-  take(): Lane | undefined {
+  /** Returns the next open lane, and closes those before it that `isUsable` rejects. */
+  take(isUsable: (lane: Lane) => boolean = () => true): Lane | undefined {
     for (let last = this.#lanes.pop(); last !== undefined; last = this.#lanes.pop()) {
-      if (last.lane.isOpen) return last.lane;
+      if (last.lane.isOpen && isUsable(last.lane)) return last.lane;
+      last.lane.close();
     }
     return undefined;
   }

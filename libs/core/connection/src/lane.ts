@@ -86,6 +86,10 @@ export class Lane implements DialTransport {
   readonly totals = { sent: 0, received: 0 };
   /** Set if the lane was reset or lost during a connection. */
   failure: LaneFailure | undefined;
+  /** When the last bytes arrived, by `performance.now()`. */
+  receivedAt = performance.now();
+  /** Whether the peer has ever answered `ping`. Releases before 0.7 do not. */
+  peerAnswersPings = false;
   readonly #stream: Duplex;
   readonly #reader: StreamReader;
   readonly #memory = new MemoryCharge();
@@ -186,6 +190,11 @@ export class Lane implements DialTransport {
   beat(): void {
     if (!this.#hasSent) this.send({ $case: 'alive', value: {} });
     this.#hasSent = false;
+  }
+
+  /** Sends a heartbeat that the peer answers as soon as it reads it. A peer does not read while it serves an `open`. */
+  ping(): void {
+    this.send({ $case: 'alive', value: { ping: true } });
   }
 
   /**
@@ -371,6 +380,7 @@ export class Lane implements DialTransport {
   /** Handles one read. It avoids a copy only if the read consists entirely of payload from a single frame. */
   #readBorrowed(bytes: Buffer): void {
     this.#hasReceived = true;
+    this.receivedAt = performance.now();
     if (this.#isClosed) return;
     if (this.#unread !== undefined) {
       this.#unread = Buffer.concat([this.#unread, bytes]);
@@ -460,6 +470,10 @@ export class Lane implements DialTransport {
     if (this.#held) return this.#failProtocol('malformed early data');
     if (message.$case === 'alive') {
       this.#peerSendsHeartbeats ||= message !== UNKNOWN_MESSAGE;
+      this.peerAnswersPings ||= message.value.pong === true;
+      // Answers would pile up in memory if the peer does not read them.
+      if (message.value.ping === true && !this.#stream.writableNeedDrain)
+        this.send({ $case: 'alive', value: { pong: true } });
       return;
     }
     if (this.#listener !== undefined) return this.#receiveInConnection(message);

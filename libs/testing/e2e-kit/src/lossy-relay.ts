@@ -8,7 +8,8 @@ type Direction = 'to-server' | 'to-client';
 export class LossyRelay extends EventEmitter<{ dropped: [bytes: number] }> {
   drops: Direction | 'both' | undefined;
   readonly #server: Server;
-  readonly #sockets = new Set<Socket>();
+  readonly #sockets = new Map<Socket, Direction>();
+  #forgotten = new Set<Socket>();
 
   constructor(port: number) {
     super();
@@ -26,8 +27,13 @@ export class LossyRelay extends EventEmitter<{ dropped: [bytes: number] }> {
 
   /** Closes the open connections. New ones lose nothing. */
   cut(): void {
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
     this.drops = undefined;
+  }
+
+  /** Loses everything on the open connections, even their end, as a router does that has lost its NAT table. */
+  forget(except?: Direction): void {
+    this.#forgotten = new Set(this.#sockets.keys().filter((socket) => this.#sockets.get(socket) !== except));
   }
 
   close(): void {
@@ -36,14 +42,16 @@ export class LossyRelay extends EventEmitter<{ dropped: [bytes: number] }> {
   }
 
   #copy(from: Socket, to: Socket, direction: Direction): void {
-    this.#sockets.add(from);
+    this.#sockets.set(from, direction);
     from.on('error', () => undefined);
     from.on('data', (bytes) =>
-      this.drops === direction || this.drops === 'both' ? this.emit('dropped', bytes.length) : to.write(bytes),
+      this.drops === direction || this.drops === 'both' || this.#forgotten.has(from)
+        ? this.emit('dropped', bytes.length)
+        : to.write(bytes),
     );
     from.once('close', () => {
       this.#sockets.delete(from);
-      to.destroySoon();
+      if (!this.#forgotten.has(from)) to.destroySoon();
     });
   }
 }

@@ -5,10 +5,11 @@ import type { Lane } from '@xylem/connection';
 import { HandshakePacer, Preconnector, clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
-import type { FileTlsSource } from '@xylem/pki';
+import type { FileTlsSource, TlsMaterial } from '@xylem/pki';
 import { toRootProxyError, proxyTo, rootProxies } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import type { Exchange } from './dial-exchange.ts';
+import { ReuseWatch } from './reuse-watch.ts';
 import { ClientSealedLanes } from './sealed-lanes.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { ShortestPaths } from './shortest-paths.ts';
@@ -35,6 +36,7 @@ interface LaneEntry {
   readonly address: string;
   /** Equals `address` if that was chosen as the shortest path to a site, and is otherwise undefined. */
   readonly path: string | undefined;
+  readonly login: TlsMaterial;
 }
 
 /** Opens and pools a client's lanes, and fails those that go silent. */
@@ -42,6 +44,11 @@ export class ClientLanes {
   readonly sealed: ClientSealedLanes;
   readonly paths: ShortestPaths;
   readonly preconnector = new Preconnector();
+  readonly reuse: ReuseWatch = new ReuseWatch({
+    silentMs: () => this.#resumeSilentMs(),
+    openBeside: async (lane) => this.put(await this.#open(this.#entries.get(lane)?.path, this.#resumeSilentMs())),
+    listLanes: () => [...this.#lanes, ...this.sealed.lanes],
+  });
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
   readonly #idle = new Map<LaneEntry['path'], IdleLanePool>();
@@ -83,18 +90,23 @@ export class ClientLanes {
   /** Returns an idle or new lane to a root proxy, on the shortest known path to the site. Rejects with a CommandError. */
   async take(leaf: string, isResume = false): Promise<Lane> {
     const path = this.paths.find(leaf);
-    const idle = this.#idle.get(path)?.take();
+    const idle = this.#takeIdle(path);
     if (idle !== undefined) return idle;
     if (isResume) return this.#open(path, this.#resumeSilentMs());
     let freed: Lane | undefined;
     const open = async (): Promise<Lane> => {
-      freed = this.#idle.get(path)?.take();
+      freed = this.#takeIdle(path);
       return freed ?? this.#open(path, this.#pacer.silentMs);
     };
     return withProgress(
       'connecting to a root proxy',
       this.#pacer.run(open, (lane) => lane !== freed),
     );
+  }
+
+  /** Skips the lanes of an earlier login, on which a root proxy would refuse the dials of another user. */
+  #takeIdle(path: LaneEntry['path']): Lane | undefined {
+    return this.#idle.get(path)?.take((lane) => this.#entries.get(lane)?.login === this.#tls.current());
   }
 
   /** Runs a sealed lane's set-up through the site's pacer, which limits concurrent handshakes. */
@@ -173,6 +185,7 @@ export class ClientLanes {
   async #open(path: string | undefined, silentMs?: number): Promise<Lane> {
     const startedAt = performance.now();
     const { domain } = this.#config;
+    const login = this.#tls.current();
     let address = '';
     const onConnected = (answered: string): void => void (address ||= answered);
     const options = { ...this.#dialOptions(path, rootProxies(this.#config)), silentMs, onConnected };
@@ -183,11 +196,11 @@ export class ClientLanes {
     );
     this.#latestOpenMs = performance.now() - startedAt;
     if (path !== undefined && address !== path) this.paths.forget(path);
-    // Send a heartbeat immediately, so that the root proxy knows to expect heartbeats on this lane.
-    lane.beat();
+    // The root proxy learns to expect heartbeats on this lane, and this client learns whether it answers pings.
+    lane.ping();
     const identity = parseIdentity(peer.uris, domain);
     const proxy = identity.kind === 'proxy' ? identity.proxy : '';
-    this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined });
+    this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined, login });
     return this.#watch(lane);
   }
 

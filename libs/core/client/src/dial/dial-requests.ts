@@ -147,7 +147,7 @@ export class DialRequests {
     const lane = await this.#lanes.take(target.leaf, resume !== undefined);
     const credentials = this.#sign(lane, target, resume);
     if (dial.seal !== undefined) this.#lanes.preconnector.start();
-    const exchange = await sendOpen(lane, dial, credentials);
+    const exchange = await this.#lanes.reuse.run(lane, () => sendOpen(lane, dial, credentials));
     // Forget the preferred root proxy. The configured address may lead to a healthier one.
     if (isRouteAtFault(exchange)) this.#lanes.paths.forget(this.#lanes.paths.find(target.leaf));
     return exchange;
@@ -161,7 +161,8 @@ export class DialRequests {
       loginSignature: this.#readSignature(),
     };
     const sealedTo = this.#lanes.sealed.agentOf(lane) ?? '';
-    const exchange = await sendOpen(lane, dial, credentials, this.#earlyDataTokens.get(lane));
+    const send = (): Promise<Exchange> => sendOpen(lane, dial, credentials, this.#earlyDataTokens.get(lane));
+    const exchange = await this.#lanes.reuse.run(lane, send, this.#lanes.sealed.controlLaneOf(lane));
     if (exchange.answer?.$case === 'outcome' && dial.resume === undefined)
       this.#earlyDataTokens.set(lane, exchange.answer.value.earlyDataToken);
     return { ...exchange, sealedTo };

@@ -47,13 +47,24 @@ const MAX_CACHED_AGENTS = 256;
 export class ClientSealedLanes {
   readonly #options: ClientSealedLanesOptions;
   readonly #certificates: VerifiedCertificateCache;
-  readonly #open = new Map<Lane, { readonly key: string; readonly agent: string; readonly login: TlsMaterial }>();
+  readonly #open = new Map<
+    Lane,
+    { readonly key: string; readonly agent: string; readonly login: TlsMaterial; readonly controlLane: Lane }
+  >();
   readonly #idle = new Map<string, IdleLanePool>();
   #isClosed = false;
 
   constructor(options: ClientSealedLanesOptions) {
     this.#options = options;
     this.#certificates = new VerifiedCertificateCache({ domain: options.domain, eku: 'client' }, MAX_CACHED_AGENTS);
+  }
+
+  get lanes(): Iterable<Lane> {
+    return this.#open.keys();
+  }
+
+  controlLaneOf(lane: Lane): Lane | undefined {
+    return this.#open.get(lane)?.controlLane;
   }
 
   /** Returns the verified name of the agent at the other end of a sealed lane, or undefined for any other lane. */
@@ -64,11 +75,7 @@ export class ClientSealedLanes {
   /** Returns an idle lane to the target that was opened under the current login. */
   take(target: Target): Lane | undefined {
     const key = this.#options.poolKey(target);
-    const pool = this.#idle.get(key);
-    let lane = pool?.take();
-    for (; lane !== undefined && this.#open.get(lane)?.login !== this.#options.tls.current(); lane = pool?.take())
-      lane.close();
-    return lane;
+    return this.#idle.get(key)?.take((lane) => this.#open.get(lane)?.login === this.#options.tls.current());
   }
 
   put(lane: Lane): void {
@@ -132,7 +139,7 @@ export class ClientSealedLanes {
       });
       lane = opened.lane;
       cancel.signal.throwIfAborted();
-      this.#open.set(lane, { key, agent: opened.agent, login });
+      this.#open.set(lane, { key, agent: opened.agent, login, controlLane });
     } catch (error) {
       lane?.close();
       control.reset('tunnel-lost', 'the end-to-end TLS handshake failed');

@@ -245,6 +245,12 @@ export interface Confirmed {
 }
 
 export interface Alive {
+  /** Asks for an immediate `alive` with `pong`. Older components ignore it. */
+  ping?:
+    | boolean
+    | undefined;
+  /** Marks the answer to a `ping`. */
+  pong?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1559,11 +1565,17 @@ export const Confirmed: MessageFns<Confirmed> = {
 };
 
 function createBaseAlive(): Alive {
-  return { _unknownFields: {} };
+  return { ping: undefined, pong: undefined, _unknownFields: {} };
 }
 
 export const Alive: MessageFns<Alive> = {
   encode(message: Alive, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ping !== undefined) {
+      writer.uint32(8).bool(message.ping);
+    }
+    if (message.pong !== undefined) {
+      writer.uint32(16).bool(message.pong);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1588,6 +1600,22 @@ export const Alive: MessageFns<Alive> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.ping = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.pong = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1611,8 +1639,10 @@ export const Alive: MessageFns<Alive> = {
   create<I extends Exact<DeepPartial<Alive>, I>>(base?: I): Alive {
     return Alive.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<Alive>, I>>(_: I): Alive {
+  fromPartial<I extends Exact<DeepPartial<Alive>, I>>(object: I): Alive {
     const message = createBaseAlive();
+    message.ping = object.ping ?? undefined;
+    message.pong = object.pong ?? undefined;
     return message;
   },
 };
