@@ -7,8 +7,8 @@ let timer: NodeJS.Timeout | undefined;
 
 /**
  * Calls the listener when the wall clock jumps relative to the monotonic clock that timers use. That happens when the
- * machine wakes from sleep or its clock is set. `forwardMs` is negative if the clock was set back. Returns a function
- * that removes the listener.
+ * clock is set, and when Linux wakes from sleep. On macOS both clocks run during sleep, so timers are not delayed.
+ * `forwardMs` is negative if the clock was set back. Returns a function that removes the listener.
  */
 export function onClockJump(listener: (forwardMs: number) => void): () => void {
   const entry = (forwardMs: number): void => listener(forwardMs);
