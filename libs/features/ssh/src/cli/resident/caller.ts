@@ -7,6 +7,7 @@ import type { BackgroundMode } from '@xylem/client/background/control';
 import { serviceEnvironment } from '@xylem/client/profiles/config';
 import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { parentOf, readCommandLine, readProcessFile } from '../openssh/processes.ts';
+import { belongsToOtherJob } from './jobs.ts';
 
 /**
  * Environment variables that affect a connection's login, route or tracing. XYLEM_PROFILE is exempt, because each
@@ -48,10 +49,7 @@ export class Caller {
   matches(mode: BackgroundMode): boolean {
     const own = serviceEnvironment();
     const names = Object.keys({ ...own, ...this.env }).filter((name) => SIGNIFICANT_VARIABLE.test(name));
-    // If this process was started inside a systemd service, serve only that service. Stopping the service kills this
-    // process, which would end other callers' sessions.
-    const cgroup = readProcessFile(process.pid, 'cgroup');
-    const endsWithService = mode === 'on-demand' && /^0::.*\.service$/m.test(cgroup);
+    const resident = { env: own, cgroup: readProcessFile(process.pid, 'cgroup') };
     const given = this.command[1]?.match(/^XDG_CONFIG_HOME=(.*)/)?.[1] ?? this.env['XDG_CONFIG_HOME'];
     const hasRelativePath = names.some((name) => name.includes('_CERT') && /^[^/]/.test(this.env[name] ?? ''));
     return (
@@ -62,7 +60,7 @@ export class Caller {
       ['net', 'mnt'].every(
         (kind) => readlinkSync(`/proc/${this.pid}/ns/${kind}`) === readlinkSync(`/proc/self/ns/${kind}`),
       ) &&
-      (!endsWithService || cgroup === readProcessFile(this.pid, 'cgroup'))
+      !belongsToOtherJob(resident, { env: this.env, cgroup: readProcessFile(this.pid, 'cgroup') }, mode)
     );
   }
 
