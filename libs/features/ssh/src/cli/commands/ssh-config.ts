@@ -7,6 +7,7 @@ import type { Command } from 'commander';
 import { listDnsPatterns, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
 import { listProfiles, profileAt, selectProfile } from '@xylem/client/profiles/profiles';
 import { fetchNames } from '@xylem/client/cluster/root-proxy-client';
+import { variable } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { sshConfigPath, sshMatchCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -23,7 +24,7 @@ import {
   installMatchLauncher,
 } from '../openssh/installation.ts';
 import { refreshProfiles, releaseShortNames } from '../openssh/host-names.ts';
-import { findOpenSshProblem } from '../openssh/program.ts';
+import { findOpenSshProblem, isUsableShell } from '../openssh/program.ts';
 import { formatExistenceCheck, hostFilesDirectory } from '../openssh/host-files.ts';
 import type { SshSetup } from '../openssh/options.ts';
 import { loadSshSetup, withConfigHome } from '../openssh/setup.ts';
@@ -52,6 +53,10 @@ export function addSshConfigCommand(program: Command, terminal: Terminal): void 
       if (flags.uninstall === true) return uninstall(terminal);
       const problem = findOpenSshProblem();
       if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
+      if (!isUsableShell(variable('SHELL')))
+        terminal.note(
+          `warning: ssh cannot start xylem with SHELL=${variable('SHELL')}; set SHELL=/bin/sh, or use xylem ssh\n`,
+        );
       if (flags.install === true) return install(self, terminal);
       const setup = loadSshSetup(self);
       const known = leaves.length > 0 ? leaves : listSiteNames(await fetchNames(setup.config));

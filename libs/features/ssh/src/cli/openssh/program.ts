@@ -25,12 +25,18 @@ export const STARTED_BY_XYLEM = '_XYLEM_SSH';
 /** Returns the value of a lower-case ssh_config keyword. `user` is undefined unless set; `identityfile` has one line per file. */
 export type SshSettings = (keyword: string) => string | undefined;
 
+/** Reports whether ssh can run a ProxyCommand or `Match exec` with this value of SHELL. Without one, it uses /bin/sh. */
+export function isUsableShell(shell: string | undefined): boolean {
+  if (shell === undefined || process.platform === 'win32') return true;
+  return existsSync(shell) && !/\/(?:nologin|false|true|git-shell)$/.test(shell);
+}
+
 /**
  * Returns an environment that disables Xylem's generated ssh_config, for an ssh that gets its options directly from
- * Xylem.
+ * Xylem. An account without a login shell gets /bin/sh.
  */
 export function withoutGeneratedConfig(env: NodeJS.ProcessEnv = serviceEnvironment()): NodeJS.ProcessEnv {
-  return { ...env, [STARTED_BY_XYLEM]: '1' };
+  return { ...env, [STARTED_BY_XYLEM]: '1', ...(!isUsableShell(env['SHELL']) && { SHELL: '/bin/sh' }) };
 }
 
 export function isGeneratedConfigOff(): boolean {
