@@ -259,8 +259,10 @@ export function installIdentity(
   }
   syncDirectory(directory);
   deleteNextKey(directory, material.key);
-  deleteOldVersions(directory, name);
-  deleteStaleTemporaryFiles(directory);
+  // Ages are measured by the clock that stamps the files, which may be a file server's.
+  const nowMs = statSync(directory).mtimeMs;
+  deleteOldVersions(directory, name, nowMs);
+  deleteStaleTemporaryFiles(directory, nowMs);
 }
 
 function copyActiveFile(directory: string, file: string): void {
@@ -384,11 +386,11 @@ function isLink(path: string): boolean {
 }
 
 /** Deletes temporary files left by a crash. Recent ones are skipped, because another process may be writing them. */
-function deleteStaleTemporaryFiles(directory: string): void {
+function deleteStaleTemporaryFiles(directory: string, nowMs: number): void {
   for (const name of readdirSync(directory)) {
     const path = join(directory, name);
     const stat = TEMPORARY.test(name) ? lstatSync(path, { throwIfNoEntry: false }) : undefined;
-    if (stat !== undefined && Date.now() - stat.mtimeMs > CRASH_AGE_MS) rmSync(path, { force: true });
+    if (stat !== undefined && nowMs - stat.mtimeMs > CRASH_AGE_MS) rmSync(path, { force: true });
   }
 }
 
@@ -396,13 +398,13 @@ function deleteStaleTemporaryFiles(directory: string): void {
  * Deletes old versions. Retains the previous version for concurrent readers, and recent versions of the last two
  * generations, which another process may be installing.
  */
-function deleteOldVersions(directory: string, current: string): void {
+function deleteOldVersions(directory: string, current: string, nowMs: number): void {
   const generation = parseGeneration(current);
   const others = readdirSync(directory).filter((name) => VERSION.test(name) && name !== current);
   const madeAt = (name: string): number => statSync(join(directory, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const newestFirst = others.map((name) => ({ name, at: madeAt(name) })).toSorted((a, b) => b.at - a.at);
   for (const { name, at } of newestFirst.slice(RETAINED_VERSIONS - 1)) {
-    const isRecent = Date.now() - at < CRASH_AGE_MS;
+    const isRecent = nowMs - at < CRASH_AGE_MS;
     if (isRecent && parseGeneration(name) >= generation - 1) continue;
     rmSync(join(directory, name), { recursive: true, force: true });
   }

@@ -1,6 +1,6 @@
 /** The ssh_config files that `xylem ssh-prepare` writes for one connection, and the lines that make ssh read them. */
 import { hash } from 'node:crypto';
-import { readdirSync, rmSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldHostName } from '@xylem/base';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
@@ -45,6 +45,19 @@ export function formatExistenceCheck(files: readonly string[]): string {
   return `${paths.map((file) => `test -e ${sshMatchCommand([file])} && `).join('')}exec `;
 }
 
+/** Returns the time by the clock that stamps the directory's files, which may be a file server's. */
+function readFileClock(directory: string): number {
+  const file = join(directory, '.clock');
+  try {
+    // Truncating the file would make ext4 flush it.
+    writeFileSync(file, '\n', { flag: existsSync(file) ? 'r+' : 'w', mode: 0o600 });
+    return statSync(file).mtimeMs;
+  } catch {
+    // On a full or read-only disk, no file counts as old.
+    return 0;
+  }
+}
+
 function write(directory: string, host: string, name: string, criteria: string, options: readonly SshOption[]): void {
   makePrivateDirectory(directory);
   const lines = options.map(([keyword, value]) => `  ${keyword} ${value}\n`);
@@ -52,7 +65,7 @@ function write(directory: string, host: string, name: string, criteria: string, 
   const text = `Match host ${host}${criteria}\n${lines.join('')}`;
   const modifiedAtMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
   // Skip rewriting a recent, identical file, because a synced write takes longer than a command on a shared connection.
-  if (Date.now() - modifiedAtMs > KEPT_MS / 2 || readForeignFile(file) !== text) writeKeyFile(file, text);
+  if (readForeignFile(file) !== text || readFileClock(directory) - modifiedAtMs > KEPT_MS / 2) writeKeyFile(file, text);
 }
 
 /**
@@ -79,8 +92,9 @@ export function writeHostOptions(directory: string, host: string, port: string, 
 }
 
 export function removeOldHostFiles(directory: string): void {
+  const nowMs = readFileClock(directory);
   for (const file of readdirSync(directory).map((name) => join(directory, name))) {
     const modifiedAtMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? Infinity;
-    if (modifiedAtMs < Date.now() - KEPT_MS) rmSync(file, { force: true });
+    if (modifiedAtMs < nowMs - KEPT_MS) rmSync(file, { force: true });
   }
 }

@@ -14,8 +14,6 @@ import type { Caller } from './caller.ts';
  * process.
  */
 const QUERY_TIMEOUT_MS = 5_000;
-/** How far file timestamps may lag behind `Date.now()`, because the kernel takes them from a coarse clock. */
-const TIMESTAMP_LAG_MS = 10;
 const MAX_HOSTS = 1_000;
 /**
  * Matches directives that prevent caching, because their effect can change while the files and their directories stay
@@ -25,7 +23,7 @@ const DYNAMIC = /^[ \t]*Match\b.*\b(?:exec|localnetwork)\b|^[^#\n]*\$\{|^[ \t]*I
 const READ_FILE =
   /^debug1: (?:Reading configuration data (.+?)(?: \(parse only\))?|.*: include (.+) matched no files)$/gm;
 
-const cache = new Map<string, { settings: SshSettings; paths: readonly string[]; versions: string }>();
+const cache = new Map<string, { settings: SshSettings; paths: readonly string[]; versions: string | undefined }>();
 
 /**
  * Runs `ssh -G` in the caller's environment, and caches the result until the configuration changes. Rejects if ssh
@@ -34,8 +32,8 @@ const cache = new Map<string, { settings: SshSettings; paths: readonly string[];
 export async function queryCallerSshSettings(host: string, { pid, env }: Caller): Promise<SshSettings> {
   const key = `${host} ${env['PATH']}`;
   const cached = cache.get(key);
-  if (cached !== undefined && cached.versions === describeVersions(cached.paths)) return cached.settings;
-  const startedAtMs = Date.now();
+  const before = describeVersions(cached?.paths ?? []);
+  if (cached?.versions === before) return cached.settings;
   const query = writeQueryConfiguration();
   const args = ['-G', '-v', '-F', query, '-o', 'CanonicalizeHostname=no', host];
   const options = { cwd: `/proc/${pid}/cwd`, env: withoutGeneratedConfig(env), timeout: QUERY_TIMEOUT_MS };
@@ -49,11 +47,12 @@ export async function queryCallerSshSettings(host: string, { pid, env }: Caller)
   if (cache.size >= MAX_HOSTS) cache.clear();
   // Track the directories too, to notice a new file that an Include may match.
   const paths = [...new Set(files.flatMap((file) => [file, dirname(file)]))];
-  // Do not cache if ssh escaped characters in a logged path, or if a file may have changed since ssh read it.
-  const isUncertain = (path: string): boolean =>
-    path.includes('\\') || Number(describeVersions([path])) >= startedAtMs - TIMESTAMP_LAG_MS;
-  if (files.length > 0 && !files.some(isDynamic) && !paths.some(isUncertain))
-    cache.set(key, { settings, paths, versions: describeVersions(paths) });
+  // The result is valid for the versions from before the query, so the first query only learns which files to track.
+  // Comparing timestamps with the time of the query would fail on a file server, which has its own clock.
+  const versions = paths.join() === cached?.paths.join() ? before : undefined;
+  // Do not cache if ssh escaped characters in a logged path.
+  if (files.length > 0 && !files.some(isDynamic) && !paths.some((path) => path.includes('\\')))
+    cache.set(key, { settings, paths, versions });
   return settings;
 }
 
