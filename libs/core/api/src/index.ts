@@ -63,6 +63,7 @@ export {
   fetchPinnedRoot,
   formatCaPin,
   fetchLoginMethods,
+  prepareLogout,
 } from './users/login.ts';
 export type { LoginProof, LoginSigner, StoredLogin } from './users/login.ts';
 export { readLoginSignature, storeLoginSignature } from './users/login-signature.ts';

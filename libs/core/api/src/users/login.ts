@@ -20,6 +20,7 @@ import {
 } from '@xylem/pki';
 import type { KeyWithCsr, EnrolmentAddress, StoredIdentity, Secret, TlsMaterial } from '@xylem/pki';
 import type { LoginSubject } from '@xylem/pki/signers';
+import { readTextOrEmpty } from '@xylem/platform';
 import { connectVerified, fetchRoot, fetchSuccessor } from '../joining/enrolment-connection.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
@@ -31,7 +32,7 @@ import type { SignOnTransport } from './sign-on.ts';
 import { storeLoginSignature } from './login-signature.ts';
 import { MFA_PATH, mfaAnswerSchema, readMfaChallenge, storeMfaProof } from './mfa.ts';
 import type { MfaPrompt } from './mfa.ts';
-import { deleteSavedLogout, readSavedLogouts } from './saved-logouts.ts';
+import { deleteSavedLogout, hasSavedLogout, readSavedLogouts, saveLogout } from './saved-logouts.ts';
 import type { SignedLogout } from './saved-logouts.ts';
 
 /** Name of the access token file (mode 0600) in an identity directory. */
@@ -283,10 +284,14 @@ export function signLogout({ facts: { identity, notAfterMs }, material }: Stored
   return { identity, notAfterMs, body: signRequest(LOGOUT_PATH, material, '') };
 }
 
-/**
- * Revokes the stored login, and any earlier logins in its directory that created delegated logins. Returns the first
- * failure.
- */
+/** Lets the next logout in the directory end the current login, even if another login has replaced it by then. */
+export function prepareLogout(directory: string): void {
+  if (hasSavedLogout(directory, readTextOrEmpty(join(directory, 'cert.pem')))) return;
+  const stored = readLogin(directory);
+  if (stored !== undefined) saveLogout(directory, signLogout(stored));
+}
+
+/** Revokes the stored login, and any earlier logins in its directory that saved a logout. Returns the first failure. */
 async function endLogins(
   directory: string,
   stored: StoredIdentity,

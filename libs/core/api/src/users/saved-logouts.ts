@@ -1,7 +1,7 @@
 /**
- * Stores pre-signed logout requests. A new login overwrites the previous login's key, but logins delegated from the
- * previous login stay valid. Each login therefore signs its own logout request before it delegates, and the next logout
- * in the same directory also sends the saved requests. The files grant no access.
+ * Stores pre-signed logout requests. A new login overwrites the previous login's key, but the previous login's SSH
+ * connections and delegated logins stay valid. Each login therefore signs its own logout request when it creates one of
+ * those, and the next logout in the same directory also sends the saved requests. The files grant no access.
  */
 import { accessSync, constants, existsSync, readdirSync, rmSync } from 'node:fs';
 import { hash } from 'node:crypto';
@@ -20,8 +20,12 @@ const logoutSchema = z.object({
 });
 export type SignedLogout = z.output<typeof logoutSchema>;
 
-function logoutFile(directory: string, { body }: SignedLogout): string {
-  return join(directory, DIRECTORY, `${hash('sha256', body.certificate)}.json`);
+function logoutFile(directory: string, certificate: string): string {
+  return join(directory, DIRECTORY, `${hash('sha256', certificate)}.json`);
+}
+
+export function hasSavedLogout(directory: string, certificate: string): boolean {
+  return existsSync(logoutFile(directory, certificate));
 }
 
 /**
@@ -37,7 +41,7 @@ export function saveLogout(directory: string, logout: SignedLogout): void {
   for (const saved of readSavedLogouts(directory))
     if (saved.notAfterMs < Date.now()) deleteSavedLogout(directory, saved);
   makePrivateDirectory(join(directory, DIRECTORY));
-  writeKeyFile(logoutFile(directory, logout), JSON.stringify(logout));
+  writeKeyFile(logoutFile(directory, logout.body.certificate), JSON.stringify(logout));
 }
 
 export function readSavedLogouts(directory: string): readonly SignedLogout[] {
@@ -48,5 +52,5 @@ export function readSavedLogouts(directory: string): readonly SignedLogout[] {
 }
 
 export function deleteSavedLogout(directory: string, logout: SignedLogout): void {
-  rmSync(logoutFile(directory, logout), { force: true });
+  rmSync(logoutFile(directory, logout.body.certificate), { force: true });
 }

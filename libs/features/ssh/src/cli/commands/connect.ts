@@ -6,7 +6,7 @@ import { isatty } from 'node:tty';
 import { errorMessage, formatTarget } from '@xylem/base';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { requestSshSignature } from '@xylem/api';
+import { prepareLogout, requestSshSignature } from '@xylem/api';
 import { loadClientConfig, sshWrapperPid } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import type { HostKeyAttestation, HostKeyListener } from '@xylem/client/dial/dialler';
@@ -29,6 +29,7 @@ import { explainUncertifiedLogin } from '../openssh/certificates.ts';
 import { saveHostKey } from '../openssh/node-files.ts';
 import { findCallingSsh, isBatchMode } from '../openssh/processes.ts';
 import { isGeneratedConfigOff } from '../openssh/program.ts';
+import { hashUser, recordProxyCommand } from '../openssh/sharing.ts';
 
 /** Time for the server to close the connection after ssh has exited. */
 const CLOSE_MS = 1_000;
@@ -44,16 +45,17 @@ export interface ConnectFlags {
   readonly ownAgent?: string | undefined;
 }
 
-/** Like `connectTo`, but also saves the host key and announces the login. */
+/** Like `connectTo`, but also saves the host key and announces the login. `pid` is ssh's ProxyCommand. */
 export async function connectForSsh(
   config: ClientConfig,
   address: string,
   socket: Duplex,
   note: (text: string) => void,
   { login, checkLogin, signer: path, ownAgent }: ConnectFlags,
-  options: ConnectOptions,
+  { pid, ...options }: ConnectOptions & { readonly pid: number },
 ): Promise<void> {
   const target = readTarget(address);
+  const user = hashUser(config.identityDir);
   // Check the account here if `xylem ssh-prepare` could not. That command receives no account name on Windows.
   // Elsewhere, it cannot tell whether the user typed the local account's name or ssh used that name by default.
   if (checkLogin === true && login !== undefined && (process.platform === 'win32' || login === userInfo().username))
@@ -68,6 +70,12 @@ export async function connectForSsh(
   const onHostKey: HostKeyListener = (key, attestation) => {
     attested = attestation;
     saveHostKey(config, address, key);
+    try {
+      prepareLogout(config.identityDir);
+      recordProxyCommand(config.identityDir, user, pid);
+    } catch (error) {
+      note(`xylem: warning: ${errorMessage(error)}; close this connection before another user logs in\n`);
+    }
   };
   const sign = (data: Buffer): Promise<Buffer> => {
     const [attestation = '', nonce = ''] = [attested?.message, attested?.nonce].map((bytes) =>
@@ -123,7 +131,7 @@ export function runSshConnect(
     const config = loadClientConfig(flags);
     const prompt = new DialFactorPrompt(config, isDiscarded ? noteThroughSsh : note, true);
     const renew: DialFactorPrompt['renew'] = async (...refusal) => !isSshUnattended() && prompt.renew(...refusal);
-    const options = { hooks, signals, factorPrompt: { renew } };
+    const options = { pid: process.pid, hooks, signals, factorPrompt: { renew } };
     await connectForSsh(config, address, socket, note, self.opts<ConnectFlags>(), options);
   });
 }

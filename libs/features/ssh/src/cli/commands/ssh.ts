@@ -45,6 +45,7 @@ import {
 } from '../openssh/options.ts';
 import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
+import { stopOutdatedSharing } from '../openssh/sharing.ts';
 import { withoutJumpOption } from '../openssh/jump.ts';
 import { prepareLauncher, preconnectResident } from '../openssh/launcher.ts';
 import { readProcessFile } from '../openssh/processes.ts';
@@ -84,6 +85,7 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const { port, hasLocalCommand } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
   preconnectResident(setup.xylem);
+  await stopOutdatedSharing(setup.config.identityDir);
   const guess = prefetchCertificate(setup, typed, asked, note);
   const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
   const target = normalizeTarget(`${host}:${port}`);

@@ -15,6 +15,7 @@ import type { CachedSshLogin } from './certificate-file.ts';
 import { isOpenSshBefore } from './program.ts';
 import type { SshSettings } from './program.ts';
 import { knownHostName, linkKey } from './node-files.ts';
+import { hashUser } from './sharing.ts';
 
 /** The settings needed to route OpenSSH through Xylem. */
 export interface SshSetup {
@@ -140,8 +141,8 @@ export function certificateFirstOptions(
 }
 
 /**
- * Gives each deployment its own control sockets in the directory of the user's ControlPath. That path might identify a
- * node only by its short name, which is not unique across deployments.
+ * Gives each deployment and user their own control sockets in the directory of the configured ControlPath. That path
+ * might identify a node only by its short name, which is not unique across deployments.
  */
 export function controlOptions(
   { identityDir }: ClientConfig,
@@ -149,6 +150,12 @@ export function controlOptions(
   path: string | undefined,
 ): readonly SshOption[] {
   if (path === undefined || path === 'none') return [];
-  const parts = [resolve(identityDir), readForeignFile(identityFiles(identityDir).ca), target, path];
+  const parts = [
+    resolve(identityDir),
+    readForeignFile(identityFiles(identityDir).ca),
+    hashUser(identityDir),
+    target,
+    path,
+  ];
   return [['ControlPath', sshConfigPath(dirname(path), `xylem-${hash('sha256', parts.join('\n')).slice(0, 16)}-%r`)]];
 }

@@ -42,6 +42,7 @@ import {
   userOption,
 } from './options.ts';
 import type { SshOption, SshSetup } from './options.ts';
+import { stopOutdatedSharing } from './sharing.ts';
 import { withConfigHome } from './setup.ts';
 import { prepareLauncher } from './launcher.ts';
 import { ANY_HOST } from './program.ts';
@@ -290,6 +291,7 @@ export async function prepareConnection(
   try {
     const route = await findRoute(request, printed);
     if (route === undefined) return false;
+    await stopOutdatedSharing(route.setup.config.identityDir);
     for (const port of ports) {
       const asked = port === likelyPort ? request : { ...request, note: (): void => undefined };
       writeHostOptions(directory, host, port, await listOptions(route, port, asked, port === likelyPort));

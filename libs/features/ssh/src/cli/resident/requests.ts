@@ -99,6 +99,7 @@ async function connect(
     pools
       .use(config, (shared) =>
         connectForSsh(config, target, socket, note, flags, {
+          pid,
           hooks,
           shared,
           signals: [],
