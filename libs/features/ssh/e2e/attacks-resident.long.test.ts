@@ -1,8 +1,9 @@
 /** The resident process: what it serves, what it declines, and how it ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
-import { checkHabits, HABITS } from './habits.ts';
+import { checkHabits } from './habits.ts';
 import { createWorkstation } from './workstation.ts';
 
 const LIMIT = { timeout: 180_000 };
@@ -15,7 +16,7 @@ const [RESIDENT, OWN_PROCESS] = [/^\/bin\/sh \S+\/ssh\.sh .* web\.berlin:22$/, /
 
 test('the resident process', { timeout: 600_000 }, async (suite) => {
   const workstation = await createWorkstation();
-  const { run, deployment, close } = workstation;
+  const { run, root, deployment, close } = workstation;
   suite.after(close);
 
   await suite.test('starts once for concurrent connections, and serves git, rsync and scp', LIMIT, async () => {
@@ -29,9 +30,49 @@ test('the resident process', { timeout: 600_000 }, async (suite) => {
     assert.equal(JSON.parse(await run('xylem status --json')).background, undefined);
   });
 
-  await suite.test('keeps the main habits of ssh', { ...LIMIT, concurrency: true }, (t) =>
-    checkHabits(t, workstation, 'ssh', HABITS.slice(0, 4)),
-  );
+  await suite.test('keeps the habits of ssh', { ...LIMIT, concurrency: 8 }, async (t) => {
+    await Promise.all([checkHabits(t, workstation, 'ssh'), checkHabits(t, workstation, 'xylem ssh')]);
+  });
+
+  await suite.test("does not end a job's session when another job is cleaned up", LIMIT, async () => {
+    const script = `xylem down >/dev/null; RUNNER_TRACKING_ID=first ssh web.berlin true; first=$(residentPid)
+      export RUNNER_TRACKING_ID=second; ${OPEN}; kill -KILL $first 2>/dev/null; touch go; wait $!; echo $?; xylem down >/dev/null`;
+    assert.equal(await run(script), 'finished\n0');
+  });
+
+  await suite.test('replaces the lanes that a router has forgotten', LIMIT, async (t) => {
+    const relay = new LossyRelay(Number(root.split(':')[1]));
+    t.after(() => relay.close());
+    const connect = 'ssh web.berlin echo reached; nc -NU forwarded </dev/null | head -c 7';
+    const settings = `export XYLEM_ROOT=${await relay.listen()} XYLEM_TIMEOUT_MS=4000`;
+    const forward = await run(
+      `${settings}; xylem forward $PWD/forwarded:web.berlin:22 >/dev/null 2>&1 & echo $!; await forwarded`,
+    );
+    t.after(() => run(`kill ${forward}; xylem down`));
+    assert.equal(await run(`${settings}; ${connect}`), 'reached\nSSH-2.0');
+    relay.forget();
+    assert.equal(await run(`${settings}; ${connect}`), 'reached\nSSH-2.0');
+  });
+
+  await suite.test("shares no connection with the profile's next user, and ends all at a logout", LIMIT, async (t) => {
+    await deployment.administer('users', 'add', 'bob', '--password-file', `${deployment.userDir}.password`);
+    await run(
+      `cp .ssh/config saved; printf 'Host *\\nControlMaster auto\\nControlPath ~/%%C\\nControlPersist 60\\n' >>.ssh/config`,
+    );
+    t.after(() => run('touch go; cp saved .ssh/config; log-in'));
+    const each = `for ssh in 'xylem ssh -S wrapped' ssh 'ssh ${SHARED}'; do $ssh root@web.berlin true 2>/dev/null; echo $?; done`;
+    assert.equal(await run(`rm -f began; ${each}`), '0\n0\n0');
+    const session = run(`${OPEN}; echo $! >session; wait $!; echo $?`);
+    assert.match(
+      await run(`await session; log-in; ssh -O check web.berlin && ssh ${SHARED} -O check web.berlin`),
+      /^Master running.*\r\nMaster running/,
+    );
+    assert.equal(
+      await run(`log-in --user bob; ${each}; kill -0 $(cat session); xylem logout >/dev/null 2>&1`),
+      '77\n255\n255',
+    );
+    assert.match(await session, /255$/);
+  });
 
   await suite.test("follows a change to the user's configuration", LIMIT, async () => {
     const script = `cp .ssh/config saved; printf 'Host web.berlin\\nPort 2200\\n' >>.ssh/config

@@ -1,7 +1,7 @@
 import { dirname } from 'node:path';
 import { test } from 'node:test';
 import { installDebianPackages, installOpenSsh10 } from '@xylem/testkit';
-import { checkHabits, HABITS } from './habits.ts';
+import { checkHabits } from './habits.ts';
 import { createWorkstation } from './workstation.ts';
 
 const OPTIONS = { timeout: 900_000, concurrency: 3 };
@@ -19,10 +19,10 @@ for (const [version, bin] of [
   test(`Unix habits with ${version}`, { timeout: 1_800_000 }, async (suite) => {
     const workstation = await createWorkstation(bin);
     suite.after(workstation.close);
-    await suite.test('without Xylem', OPTIONS, (t) => checkHabits(t, workstation, 'direct', HABITS));
+    await suite.test('without Xylem', OPTIONS, (t) => checkHabits(t, workstation, 'direct'));
     for (const [name, setUp] of Object.entries(STATES))
       await suite.test(name, OPTIONS, async (t) => {
         await workstation.run(setUp);
-        for (const ssh of ['ssh', 'xylem ssh']) await checkHabits(t, workstation, ssh, HABITS);
+        for (const ssh of ['ssh', 'xylem ssh']) await checkHabits(t, workstation, ssh);
       });
   });

@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import type { Workstation } from './workstation.ts';
 
 /** A script runs in an empty directory. `$SSH` is the command, `$HOST` the server, and `$OTHER` another name of it. */
-type Habit = readonly [name: string, script: string, expected: RegExp, only?: 'plain ssh'];
+type Habit = readonly [name: string, script: string, expected: RegExp, except?: 'ssh' | 'xylem ssh'];
 
 /**
  * `$HOLD` is a remote command that prints `finished` once `release` has run. `terminal` types its input into an interactive
@@ -25,7 +25,7 @@ const sharedSurvives = (signal: string): string =>
   $SSH $SHARED $HOST "$HOLD" & await began; kill -${signal} -$first; release; finish $!
   kill -KILL -$first 2>/dev/null; $SSH $SHARED -O exit $HOST 2>/dev/null`;
 
-export const HABITS: readonly Habit[] = [
+const HABITS: readonly Habit[] = [
   [
     'streams and the exit status',
     'echo in | $SSH $HOST "cat; echo err >&2; exit 7" 2>err; echo $?; cat err',
@@ -86,6 +86,13 @@ export const HABITS: readonly Habit[] = [
     /^dash\nzsh\nfish$/,
   ],
   [
+    'an account without a login shell',
+    'SHELL=/usr/sbin/nologin $SSH $HOST echo reached',
+    /^reached$/,
+    // ssh runs `Match exec` and the ProxyCommand with $SHELL.
+    'ssh',
+  ],
+  [
     'nohup and a terminal that closes',
     `{ echo 'nohup $SSH $HOST "$HOLD" &'; await began
       echo 'kill -HUP $$'; release; } | terminal; ln -f nohup.out screen; see finished; cat screen`,
@@ -107,13 +114,14 @@ export const HABITS: readonly Habit[] = [
     'Ctrl-C at the prompt of sftp',
     String.raw`{ echo 'sftp $HOST; touch ended; exit'; see 'sftp>'; sleep 0.3; printf '\003'; release; echo "mkdir $PWD/made"; echo bye; await ended; } | terminal; ls -d made`,
     /^made$/,
-    'plain ssh',
+    'xylem ssh',
   ],
   [
     'Ctrl-C under a program that shields ssh, as borg does',
     `(trap '' INT; exec $SSH $HOST "$HOLD") & await began; kill -INT -$!; release; finish $!`,
     /^finished\nstatus 0$/,
-    'plain ssh',
+    // Node.js resets an ignored SIGINT when it starts.
+    'xylem ssh',
   ],
 ];
 
@@ -121,11 +129,9 @@ export async function checkHabits(
   t: TestContext,
   { run }: Workstation,
   ssh: 'direct' | 'ssh' | 'xylem ssh',
-  habits: readonly Habit[],
 ): Promise<void> {
   const names = ssh === 'direct' ? 'SSH=ssh HOST=direct OTHER=direct2' : `SSH='${ssh}' HOST=web.berlin OTHER=db.berlin`;
-  // Node.js resets an ignored SIGINT when it starts, so `xylem ssh` cannot pass that on.
-  const applicable = habits.filter(([, , , only]) => only === undefined || ssh !== 'xylem ssh');
+  const applicable = HABITS.filter(([, , , except]) => except !== ssh);
   await Promise.all(
     applicable.map(([name, script, expected]) =>
       t.test(`${ssh}: ${name}`, async () => assert.match(await run(`export ${names}; ${PRELUDE}${script}`), expected)),

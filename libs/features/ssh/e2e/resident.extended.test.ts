@@ -8,7 +8,7 @@ const LIMIT = { timeout: 300_000 };
 const CARRIER = `sh -c 'exec ssh web.berlin ps -o args= --ppid $$'`;
 
 test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
-  const { run, close } = await createWorkstation();
+  const { run, deployment, close } = await createWorkstation();
   suite.after(close);
 
   await suite.test("the resident process keeps none of its first caller's descriptors", LIMIT, async () => {
@@ -63,6 +63,15 @@ test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
     },
   );
 
+  await suite.test("a saved forward does not use the lanes of the profile's previous user", LIMIT, async (t) => {
+    await deployment.administer('users', 'add', 'bob', '--password-file', `${deployment.userDir}.password`);
+    t.after(() => run('xylem down; log-in'));
+    // The refused dial leaves an idle lane.
+    const script = `{ for node in broken web; do xylem forward --save $PWD/$node:$node.berlin:22; done; xylem up
+      nc -NU broken; log-in --user bob; xylem status; } >/dev/null 2>&1; nc -NU web | head -c 7`;
+    assert.equal(await run(script), 'SSH-2.0');
+  });
+
   await suite.test('an upgrade replaces the resident process, and a logout ends it', LIMIT, async () => {
     const exits = 'timeout 60 sh -c "while [ -e /proc/$pid/fd/0 ]; do sleep 0.1; done"; echo $?';
     const script = `xylem down >/dev/null; cp bin/xylem current; cp ${xylemCommand()[0]} bin/xylem; xylem ssh-config --install >/dev/null
@@ -72,7 +81,7 @@ test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
     assert.equal(await run(script), 'upgraded\nfinished\n0\n0');
   });
 
-  for (const release of ['0.4', '0.5'].map((name) => findRelease(name)))
+  for (const release of ['0.4', '0.5', '0.6'].map((name) => findRelease(name)))
     await suite.test(`the entries of ${release.name} work after an upgrade and after a rollback`, LIMIT, async () => {
       const old = `printf '#!/bin/sh\\nexec ${(await releaseCommand(release)).join(' ')} "$@"\\n' >bin/xylem`;
       await run(`xylem down; xylem ssh-config --uninstall; cp bin/xylem current; ${old}

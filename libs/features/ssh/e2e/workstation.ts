@@ -16,11 +16,14 @@ import { guardChild, startSshd } from '@xylem/testkit';
 const POLICY = `rules:
   - { name: all, allow: [tester], sites: ['*'], nodes: [web, db, broken], logins: [root] }
   - { name: guarded, allow: [tester], sites: ['*'], nodes: [vault], logins: [root], mfa: 5m }
+  - { name: guest, allow: [bob], sites: ['*'], nodes: [web], logins: [nobody] }
 `;
 const TIMEOUT_MS = 120_000;
 
 export interface Workstation {
   readonly home: string;
+  /** The root proxy's address. */
+  readonly root: string;
   readonly deployment: JoinedDeployment;
   /** Runs a bash script, and resolves with its output and errors once all of its processes have closed them. */
   readonly run: (script: string) => Promise<string>;
@@ -73,7 +76,7 @@ export async function createWorkstation(bin?: string): Promise<Workstation> {
   const pin = /sha256:\w+/.exec(readFileSync(join(deployment.userDir, 'client.yaml'), 'utf8'))?.[0];
   write(
     'bin/log-in',
-    `#!/bin/sh\necho 'a long password' | xylem login --root ${root} --pin ${pin} --user tester --password-file - >/dev/null 2>&1\n`,
+    `#!/bin/sh\necho 'a long password' | xylem login --root ${root} --pin ${pin} --user tester --password-file - "$@" >/dev/null 2>&1\n`,
   );
   const setUp = `set -e; log-in; xylem ssh-config --install
     ssh-keygen -q -t ed25519 -N '' -f key; cp key.pub ${sshd.directory}/authorized_keys
@@ -84,5 +87,5 @@ export async function createWorkstation(bin?: string): Promise<Workstation> {
     holder.kill();
     await Promise.all([deployment.close(), sshd.dispose()]);
   };
-  return { home, deployment, run, close };
+  return { home, root, deployment, run, close };
 }
