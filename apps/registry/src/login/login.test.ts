@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { createHash, generateKeyPairSync, sign } from 'node:crypto';
-import { readFileSync, readdirSync, statSync } from 'node:fs';
+import { readFileSync, readdirSync, renameSync, statSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
@@ -31,6 +31,7 @@ import {
   LOGIN_PATH,
   logIn,
   logOut,
+  prepareLogout,
   fetchUnverifiedRoot,
   fetchPinnedRoot,
   formatCaPin,
@@ -209,6 +210,14 @@ describe('a login with a password', () => {
     const untold = await logOut(other.directory);
     assert.ok(untold.kind === 'untold' && untold.identity === 'user/alice');
     assert.deepEqual(readdirSync(other.directory), []);
+  });
+
+  it('logs out although an earlier login in its directory has an untrusted root', async (t) => {
+    const { directory } = await enter(t, await openBench(t), password('correct horse'));
+    prepareLogout(directory);
+    const current = await enter(t, await openBench(t), password('correct horse'));
+    renameSync(join(directory, 'logouts'), join(current.directory, 'logouts'));
+    assert.deepEqual(await logOut(current.directory), { kind: 'ended' });
   });
 
   it('is listed for its user, who can revoke it from another device', async (t) => {

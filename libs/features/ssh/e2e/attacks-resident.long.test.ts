@@ -75,7 +75,8 @@ test('the resident process', { timeout: 600_000 }, async (suite) => {
   });
 
   await suite.test("follows a change to the user's configuration", LIMIT, async () => {
-    const script = `cp .ssh/config saved; printf 'Host web.berlin\\nPort 2200\\n' >>.ssh/config
+    const script = `cp .ssh/config saved; for i in 1 2; do ssh -TG web.berlin >/dev/null; done
+      printf 'Host web.berlin\\nPort 2200\\n' >>.ssh/config
       ssh -TG web.berlin | grep '^port '; cp saved .ssh/config; ssh -TG web.berlin | grep '^port '`;
     assert.equal(await run(script), 'port 2200\nport 22');
   });

@@ -319,6 +319,8 @@ async function endLogins(
       deleteSavedLogout(directory, logout);
     } catch (error) {
       if (!(error instanceof EnrolmentError)) throw error;
+      // An earlier login whose root CA is no longer trusted has ended already.
+      if (error.code === 'certificate-refused' && earlier.includes(logout)) continue;
       failure ??= { kind: 'untold', identity: logout.identity, notAfterMs: logout.notAfterMs, detail: error.message };
     }
   }

@@ -52,6 +52,14 @@ describe('identity directory', { timeout: 60_000 }, () => {
     };
   }
 
+  it("keeps another process's temporary file on a file server whose clock is behind", (t) => {
+    const [directory, temporary] = [mkdtempSync(nextDirectory()), 'current.0123456789abcdef.tmp'];
+    writeFileSync(join(directory, temporary), '');
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 86_400_000 });
+    installIdentity(directory, versions[0] ?? assert.fail());
+    assert.ok(readdirSync(directory).includes(temporary));
+  });
+
   it('works without symbolic links, and keeps that layout on a system that has them', () => {
     const directory = nextDirectory();
     versions.slice(0, 3).forEach((each, index) => installIdentity(directory, each, index === 2));
