@@ -6,7 +6,7 @@ import { Machine } from '@xylem/e2e-kit/machine';
 import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
 import type { Step } from '@xylem/e2e-kit/pseudo-terminal';
 
-const QUESTION = /- User u\d+\s+remove 2 resources that are not in the files\?/;
+const QUESTION = /- User u\d+\s+continuing in 30 s unless .*\s+remove 2 resources that are not in the files\?/;
 
 test('removals by xylem apply', { timeout: 300_000 }, async (t) => {
   const machine = new Machine(t);
@@ -33,6 +33,12 @@ test('removals by xylem apply', { timeout: 300_000 }, async (t) => {
   await t.test('a terminal asks, and the answer holds only for the state that was shown', async () => {
     const file = keep(12);
     assert.match(await type(`cat ${file} | xylem apply -`, [QUESTION, () => '\n']), /cancelled.*status 1/s);
+    assert.match(await type(`xylem apply ${file}`, [QUESTION, () => '\u0003']), /status 130/);
+    const mistyped: Step[] = [
+      [QUESTION, () => 'ja\n'],
+      [/yes or no\s+remove 2/, () => 'no\n'],
+    ];
+    assert.match(await type(`xylem apply ${file}`, ...mistyped), /cancelled.*status 1/s);
     const agreeLate = (): Promise<string> => machine.run(['users', 'disable', 'u1']).then(() => 'yes\n');
     assert.match(await type(`xylem apply ${file}`, [QUESTION, agreeLate]), /have changed since.*status 1/s);
     assert.match(await type(`xylem apply ${file}`, [QUESTION, () => 'yes\n']), /2 removed.*status 0/s);
@@ -44,6 +50,13 @@ test('removals by xylem apply', { timeout: 300_000 }, async (t) => {
     assert.match(await type(`xylem apply ${keep(7)} --json`), /"finished": ?true/);
     assert.match(await type(`xylem apply ${keep(5)} < /dev/null`), /2 removed/);
     assert.match(await type(`CI=true xylem apply ${keep(3)}`), /2 removed/);
+  });
+
+  await t.test('a script on a terminal at which nobody types goes ahead', async () => {
+    await machine.run(['apply', keep(7)]);
+    assert.match(await type(`timeout 80 xylem apply ${keep(5)}`), /2 removed.*status 0/s);
+    const output = await type(`xylem apply ${keep(3)} --prune && stty -a`, [QUESTION, () => '']);
+    assert.match(output, /2 removed.* icanon .* echo .*status 0/s);
   });
 
   await t.test('--partial overrides XYLEM_EXPORT_PARTIAL, which must be a boolean', async () => {

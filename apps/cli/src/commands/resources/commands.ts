@@ -7,11 +7,10 @@ import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isCiJob, isExportPartial } from '@xylem/client/profiles/config';
-import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
-import { canPrompt } from '@xylem/client/terminal/prompt';
+import { canPrompt, isBackgroundJob, promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { readResourceFiles, writeResourceFiles } from './files.ts';
@@ -37,6 +36,8 @@ interface ExportFlags {
 /** Applying thousands of users needs more time and larger messages than any other administrative call. */
 const DEFAULT_DEADLINE_MS = 600_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
+/** An unattended script may have a terminal too, as under `ssh -t`. */
+const UNATTENDED_SECONDS = 30;
 /** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED, INTERNAL (a reset stream) and UNAVAILABLE. */
 const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 13, 14]);
 /** Terminal control and bidirectional override characters. */
@@ -150,12 +151,13 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
  * standard input, the prompt can still use the terminal.
  */
 function mayAsk(paths: readonly string[], { yes, json }: DesiredFlags): boolean {
-  return yes !== true && json !== true && !isCiJob() && (process.stdin.isTTY || paths.includes('-')) && canPrompt();
+  if (yes === true || json === true || isCiJob()) return false;
+  return (process.stdin.isTTY || paths.includes('-')) && canPrompt() && !isBackgroundJob();
 }
 
 /**
  * Asks for confirmation if several resources would be removed. Returns the confirmed revision, or '' if no prompt was
- * needed.
+ * needed or nobody is at the terminal.
  */
 async function confirmRemovals(
   terminal: Terminal,
@@ -167,8 +169,11 @@ async function confirmRemovals(
   const removals = plan.changes.filter(({ action }) => action === 'remove');
   if (removals.length <= 1) return '';
   terminal.note(formatLines(removals.map(({ kind, name }) => `- ${kind} ${name}`)));
-  await confirmOrCancel(`remove ${removals.length} resources that are not in the files?`, false, terminal);
-  return plan.revision;
+  terminal.note(`continuing in ${UNATTENDED_SECONDS} s unless you press a key; --yes skips this question\n`);
+  const question = `remove ${removals.length} resources that are not in the files?`;
+  const isConfirmed = await promptYesNoIfAttended(question, (text) => terminal.note(text), UNATTENDED_SECONDS * 1_000);
+  if (isConfirmed === false) throw new CommandError(STATUS.failed, 'cancelled; nothing was changed');
+  return isConfirmed === true ? plan.revision : '';
 }
 
 async function fetchPlan(desired: resources.DesiredResources, command: Command): Promise<resources.ResourcePlan> {

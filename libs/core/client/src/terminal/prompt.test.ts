@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import { CommandError } from './exit.ts';
-import { promptSecret, promptYesNo } from './prompt.ts';
+import { promptSecret, promptYesNo, readIfAttended } from './prompt.ts';
 
 /** A fake keyboard that records whether echo is enabled. */
 class Typist extends PassThrough {
@@ -85,3 +85,23 @@ test('a password from a terminal that does not send UTF-8 is refused', async () 
   keyboard.write(Buffer.from('hörse\r', 'latin1'));
   await assert.rejects(asked, /password is not UTF-8 text/);
 });
+
+for (const [name, early, late, answer, echoed] of [
+  ['no key in time gives no answer', '', 'no\r', undefined, ''],
+  ['one key stops the timeout', 'n', 'o\r', 'no', 'no'],
+  ['a key that types nothing stops the timeout', '\u007f', 'y\u007fn\r', 'n', 'y\b \bn'],
+  ['Enter alone is an empty answer', '\r', '', '', ''],
+  ['a control character is not echoed', '\u001b', '\r', '\u001b', '?'],
+] as const)
+  test(`at a prompt with a timeout, ${name}`, async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const keyboard = new Typist();
+    let shown = '';
+    const asked = readIfAttended(keyboard, (text) => (shown += text), 30_000);
+    t.mock.timers.tick(29_999);
+    keyboard.write(early);
+    await new Promise(setImmediate);
+    t.mock.timers.tick(1);
+    keyboard.write(late);
+    assert.deepEqual([await asked, shown], [answer, echoed]);
+  });

@@ -1,5 +1,6 @@
-import { closeSync, constants, openSync, readSync } from 'node:fs';
+import { closeSync, constants, openSync, readFileSync, readSync } from 'node:fs';
 import { open } from 'node:fs/promises';
+import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ReadStream } from 'node:tty';
 import { terminalDevice } from '@xylem/platform';
@@ -33,6 +34,21 @@ export function canPrompt(): boolean {
   try {
     closeSync(openSync(TERMINAL, 'r'));
     return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Reports whether reading from the terminal would suspend this process, as under `timeout` in a script. Only Linux
+ * tells. sudo runs a piped command in the background too, but moves it to the foreground when it needs the terminal.
+ */
+export function isBackgroundJob(): boolean {
+  try {
+    const [, , group, , , foreground] = readFileSync('/proc/self/stat', 'utf8')
+      .replace(/^.*\) /s, '')
+      .split(' ');
+    return group !== foreground && readFileSync(`/proc/${foreground}/comm`, 'utf8') !== 'sudo\n';
   } catch {
     return false;
   }
@@ -73,6 +89,18 @@ export async function promptSecret(
 
 export async function promptLine(question: string, note: Note): Promise<string> {
   return (await promptTerminal(`${question}: `, note)).trim();
+}
+
+/** Like `promptYesNo`, but resolves with undefined if nobody presses a key within `timeoutMs`. */
+export async function promptYesNoIfAttended(
+  question: string,
+  note: Note,
+  timeoutMs: number,
+): Promise<boolean | undefined> {
+  const first = await promptIfAttended(`${question} (yes/no) `, note, timeoutMs);
+  if (first === undefined) return undefined;
+  const answers = [first];
+  return promptYesNo(question, note, async (prompt) => answers.pop() ?? promptTerminal(prompt, note));
 }
 
 /** Asks a yes/no question, and repeats it if the answer is neither. An empty answer or the end of input means no. */
@@ -126,6 +154,30 @@ export async function promptUntil(prompt: string, note: Note, timeoutMs: number)
 }
 
 /**
+ * Reads one line from the terminal, or resolves with undefined if no key is pressed in time. The terminal is in raw
+ * mode, because it would otherwise report nothing before Enter.
+ */
+async function promptIfAttended(prompt: string, note: Note, timeoutMs: number): Promise<string | undefined> {
+  await dropPasted(note);
+  const terminal = new ReadStream(openSync(TERMINAL, 'r+')).setRawMode(true);
+  note(prompt);
+  try {
+    return await readIfAttended(terminal, note, timeoutMs);
+  } finally {
+    if (!terminal.destroyed) terminal.setRawMode(false).destroy();
+    note('\n');
+  }
+}
+
+/** Reads and echoes a line. The timeout applies only to the first key. */
+export async function readIfAttended(keyboard: Readable, echo: Note, timeoutMs: number): Promise<string | undefined> {
+  const isAttended = Promise.withResolvers<boolean>();
+  const timer = setTimeout(() => isAttended.resolve(false), timeoutMs);
+  keyboard.once('readable', () => isAttended.resolve(true)).once('error', isAttended.reject);
+  return (await isAttended.promise.finally(() => clearTimeout(timer))) ? readKeys(keyboard, echo) : undefined;
+}
+
+/**
  * Discards lines pasted after the command and warns about them, so that the next pasted command is not taken as the
  * answer.
  */
@@ -154,7 +206,7 @@ function takeWaiting(): string {
   return waiting;
 }
 
-async function readKeys(keyboard: Keyboard): Promise<string> {
+async function readKeys(keyboard: Keyboard, echo?: Note): Promise<string> {
   const characters: string[] = [];
   const decoder = new TextDecoder();
   for await (const chunk of chunksOf(keyboard)) {
@@ -162,8 +214,12 @@ async function readKeys(keyboard: Keyboard): Promise<string> {
     for (const character of text) {
       if (ENTER.has(character)) return characters.join('');
       if (character === INTERRUPT) throw new CommandError(INTERRUPTED, 'interrupted');
-      if (BACKSPACE.has(character)) characters.pop();
-      else if (characters.length < MAX_CHARACTERS) characters.push(character);
+      if (BACKSPACE.has(character)) {
+        if (characters.pop() !== undefined) echo?.('\b \b');
+      } else if (characters.length < MAX_CHARACTERS) {
+        characters.push(character);
+        echo?.(character < ' ' ? '?' : character);
+      }
     }
   }
   return characters.join('');
