@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { promisify } from 'node:util';
 import { eventually } from '@xylem/testkit/eventually';
-import { runXylem } from '../../testing/run.ts';
+import { BIN, runXylem } from '../../testing/run.ts';
 import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
 
 const LIMIT = { timeout: 180_000 };
@@ -13,6 +15,12 @@ rules:
 
 const server = new SingleServer();
 const xylem = (...args: string[]) => runXylem(args, { HOME: join(server.directory, 'alice') });
+
+async function listProfilesOnTerminal(): Promise<string> {
+  const env = { PATH: process.env.PATH, HOME: join(server.directory, 'alice'), TERM: 'xterm' };
+  const line = `'${process.execPath}' '${BIN}' profiles ls`;
+  return (await promisify(execFile)('script', ['-qec', line, '/dev/null'], { env })).stdout;
+}
 
 before(async () => {
   await server.start();
@@ -28,10 +36,11 @@ test("login and ls mark an administrator's nodes that need an access request", L
   assert.match(login.err, /^nodes on request: web\.first$/m);
 });
 
-test('status does not describe a revoked login as logged in', LIMIT, async (t) => {
+test('status, up and profiles ls do not describe a revoked login as logged in', LIMIT, async (t) => {
   t.after(() => xylem('down'));
   await xylem('up');
   assert.match((await xylem('status')).out, /^profile default: logged in as alice /m);
+  assert.match(await listProfilesOnTerminal(), / alice .* left /);
   const revoked = await xylem(
     'identities',
     'revoke',
@@ -45,4 +54,6 @@ test('status does not describe a revoked login as logged in', LIMIT, async (t) =
     return `${status} ${out}`;
   };
   await eventually(describeStatus, /^77 .*^profile default: the login of alice was refused, /ms);
+  await eventually(async () => (await xylem('up')).out, /^profile default: the login of alice was refused, /m);
+  await eventually(listProfilesOnTerminal, / alice +refused /);
 });

@@ -12,6 +12,7 @@ import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup } from '@xylem/client/options/common';
+import { listRefusedProfiles } from '../../login/refused-profiles.ts';
 import { changeProfiles, hasExternalCredentials, placeInStandardDirectory } from '../../login/standard-directory.ts';
 import { logOutUser } from './login.ts';
 
@@ -37,9 +38,11 @@ export function addProfilesCommand(program: Command, terminal: Terminal): void {
     .command('ls')
     .description('list your profiles; * marks the one that commands use')
     .option(...JSON_OPTION)
-    .action(({ json }: JsonFlag) => {
+    .action(async ({ json }: JsonFlag) => {
       const summaries = listProfiles().map(summarize);
-      terminal.out(json === true ? formatJsonOutput({ profiles: summaries }) : formatProfiles(summaries));
+      if (json === true) return terminal.out(formatJsonOutput({ profiles: summaries }));
+      // Scripts and shell prompts must not wait for the network.
+      terminal.out(formatProfiles(summaries, terminal.rows === undefined ? [] : await listRefusedProfiles()));
     });
   profiles
     .command('use <profile>')
@@ -83,16 +86,20 @@ function summarize(profile: Profile): ProfileSummary {
   }
 }
 
-function formatProfiles(summaries: readonly ProfileSummary[]): string {
+function formatProfiles(summaries: readonly ProfileSummary[], refused: readonly string[]): string {
   if (summaries.length === 0) return 'you have no profiles; add one: xylem login --root HOST:7200\n';
   const rows = summaries.map(({ current, name, root, user, state, expiresAt, suffix }) => {
     const login =
       state === 'logged-in' && expiresAt !== null
         ? `${formatApproximateDuration(Date.parse(expiresAt) - Date.now())} left`
         : state.replace('-', ' ');
-    return [`${current ? '*' : ' '} ${name}`, root.join(', ') || '-', user ?? '-', login, suffix].map(
-      escapeUnprintable,
-    );
+    return [
+      `${current ? '*' : ' '} ${name}`,
+      root.join(', ') || '-',
+      user ?? '-',
+      refused.includes(name) ? 'refused' : login,
+      suffix,
+    ].map(escapeUnprintable);
   });
   return `${formatColumns([['  PROFILE', 'ROOT', 'USER', 'LOGIN', 'DNS SUFFIX'], ...rows]).join('\n')}\n`;
 }

@@ -19,7 +19,7 @@ import type { BackgroundOptions } from '../../background/background-client.ts';
 import { queryBackground, startBackground, stopBackground } from '../../background/lifecycle.ts';
 import type { WorkloadLoginFlags } from '../account/workload-login.ts';
 import { loadFeatures } from '../../features.ts';
-import { formatBackground } from './format-status.ts';
+import { describeBackground } from './format-status.ts';
 import { requireProfile } from './saving.ts';
 
 interface UpFlags extends JsonFlag, WorkloadLoginFlags {
@@ -105,7 +105,7 @@ async function up(flags: UpFlags, self: Command, terminal: Terminal): Promise<vo
   const start = isEnabled
     ? `on (${autostart.location})`
     : 'off; to start with the desktop session, run: xylem up --autostart';
-  terminal.out(`${formatBackground(background)}autostart: ${start}\n`);
+  terminal.out(`${await describeBackground(background)}autostart: ${start}\n`);
 }
 
 async function runInForeground(options: BackgroundOptions, terminal: Terminal): Promise<never> {

@@ -5,16 +5,13 @@ import { backgroundFile } from '@xylem/client/background/control';
 import type { BackgroundState } from '../../background/lifecycle.ts';
 import { formatDueRemedy } from '../../background/status.ts';
 import type { ProfileStatus } from '../../background/status.ts';
+import { listRefusedProfiles } from '../../login/refused-profiles.ts';
 
 /** Messages older than this are omitted from the text output. They remain in the log and in the JSON output. */
 const RECENT_MS = 3_600_000;
 
-/**
- * Returns the background client's section of `xylem status`, which is empty if it was not started.
- *
- * @param refused The profile whose login a root proxy has just refused. The background client knows only the expiry.
- */
-export function formatBackground(background: BackgroundState, refused?: string): string {
+/** Returns the background client's section of `xylem status`, which is empty if it was not started. */
+export async function describeBackground(background: BackgroundState): Promise<string> {
   if (background.state === 'stopped') return '';
   if (background.state !== 'running') {
     const problem = background.state === 'crashed' ? 'ended unexpectedly' : 'does not respond';
@@ -23,11 +20,12 @@ export function formatBackground(background: BackgroundState, refused?: string):
   const { pid, version, startedAt, names, profiles, log } = background;
   const age = (time: string): string => formatApproximateDuration(Date.now() - Date.parse(time));
   const messages = background.messages.filter(({ time }) => Date.now() - Date.parse(time) < RECENT_MS);
+  const refused = await listRefusedProfiles();
   const lines = [
     `background client: running for ${age(startedAt)} (process ${pid})`,
     ...(version === VERSION ? [] : [`it is version ${version}; to use ${VERSION}, run xylem down and then xylem up`]),
     `names: ${names.detail}`,
-    ...profiles.flatMap((profile) => formatProfile(profile, names.state === 'active', profile.name === refused)),
+    ...profiles.flatMap((profile) => formatProfile(profile, names.state === 'active', refused.includes(profile.name))),
     ...(messages.length === 0 ? [] : [`recent messages (log: ${log}):`]),
     ...messages.map(({ time, text }) => `  ${age(time)} ago, ${text}`),
   ];

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { escapeUnprintable } from '@xylem/base';
 import { clientTransport } from '@xylem/net';
 import type { TransportChoice } from '@xylem/net';
@@ -6,11 +5,10 @@ import { buildMatrix, renderMatrix } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { Command } from 'commander';
-import { isLoginRefusal, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { formatWaitingRequests } from '@xylem/client/access/access-request-text';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
-import { profileAt } from '@xylem/client/profiles/profiles';
 import { readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
@@ -20,7 +18,7 @@ import { addClientCommand, connectionFlags } from '@xylem/client/options/common'
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { queryBackground } from '../../background/lifecycle.ts';
-import { formatBackground } from '../background/format-status.ts';
+import { describeBackground } from '../background/format-status.ts';
 import { diagnoseAgent } from './agent.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
@@ -32,8 +30,6 @@ import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
 import { withFormat1Fields } from '../compat/status-json.ts';
 
 const MAX_NAMED_AGENTS = 3;
-/** How long the background client's section waits to learn whether the root proxy refuses the login. */
-const REFUSAL_WAIT_MS = 2_000;
 
 /** One section of the output of `xylem status`, as both text and JSON. */
 interface StatusReport {
@@ -127,14 +123,6 @@ function fetchReport(command: Command, color: boolean): Promise<StatusReport> {
     : describeLocalServices(local, color);
 }
 
-/** Resolves with the name of the command's profile, if the request for `report` fails on a refused login in time. */
-async function findRefusedProfile(report: Promise<StatusReport>, command: Command): Promise<string | undefined> {
-  const isRefused = report.then(() => false, isLoginRefusal);
-  if (!(await Promise.race([isRefused, sleep(REFUSAL_WAIT_MS, false, { ref: false })]))) return undefined;
-  if (selectLocalServices(command) !== undefined) return undefined;
-  return profileAt(loadClientConfig(connectionFlags(command)).identityDir)?.name;
-}
-
 export function addStatusCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
     program,
@@ -147,13 +135,9 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
     .action(async ({ json }: JsonFlag, self: Command) => {
       const background = await queryBackground();
       const isShown = background.state !== 'stopped';
-      // With --json, an invalid configuration must fail before anything is printed.
-      const start = (): Promise<StatusReport> => fetchReport(self, terminal.color);
-      const pending = json === true ? start() : Promise.resolve().then(start);
       // Print the background client's status first. It explains an expired login, which would make the rest fail.
-      if (isShown && json !== true)
-        terminal.out(`${formatBackground(background, await findRefusedProfile(pending, self))}\n`);
-      const report = await pending.catch((error: unknown) => {
+      if (isShown && json !== true) terminal.out(`${await describeBackground(background)}\n`);
+      const report = await fetchReport(self, terminal.color).catch((error: unknown) => {
         if (isShown && json === true) terminal.out(formatJsonOutput({ background }));
         throw error;
       });

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { errorCode, errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
-import type { HttpProxy } from '@xylem/net';
+import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
 import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/pki';
@@ -127,18 +127,26 @@ export function proxyTo(address: string): HttpProxy | undefined {
   }
 }
 
-/** Connects to the first reachable root proxy, calls `run` with the channel, and then closes it. */
-export async function withRootProxy<T>(config: ClientConfig, run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
-  const tls = openIdentity(config);
-  const channel = new GrpcChannel({
+function createChannel(
+  config: ClientConfig,
+  tls: FileTlsSource,
+  transport: TransportSelector | undefined,
+): GrpcChannel {
+  return new GrpcChannel({
     address: rootProxies(config),
     proxy: proxyTo(config.root[0] ?? ''),
-    transport: clientTransport(),
+    transport,
     tls,
     serverName: config.domain,
     timeoutMs: config.timeoutMs,
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
+}
+
+/** Connects to the first reachable root proxy, calls `run` with the channel, and then closes it. */
+export async function withRootProxy<T>(config: ClientConfig, run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
+  const tls = openIdentity(config);
+  const channel = createChannel(config, tls, clientTransport());
   try {
     await withProgress('connecting to a root proxy', channel.connect());
     return await withProgress('waiting for a root proxy', run(channel));
@@ -165,11 +173,28 @@ export function rootProxyRemedy({ code, reason, detail }: StatusError): string {
   return cause === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(cause);
 }
 
-/** Reports whether an error from `withRootProxy` means that the root proxy refused the login itself. */
-export function isLoginRefusal(error: unknown): boolean {
-  if (!(error instanceof CommandError && error.cause instanceof StatusError)) return false;
-  const { code, reason, detail } = error.cause;
-  return code === PERMISSION_DENIED && (reason ?? legacyRootProxyReason(detail)) !== 'role';
+/** Reports whether a root proxy refuses the login within `waitMs`. Rejects with a CommandError if there is no usable login. */
+export async function isLoginRefused(
+  config: ClientConfig,
+  transport: TransportSelector,
+  waitMs: number,
+): Promise<boolean> {
+  const tls = openIdentity(config);
+  let channel: GrpcChannel | undefined;
+  const timer = setTimeout(() => channel?.close(), waitMs);
+  try {
+    channel = createChannel(config, tls, transport);
+    // Every release has this method. Naming any one site keeps the response small.
+    await channel.unary(AccessService.listNodes, { leaf: 'none' }, waitMs);
+    return false;
+  } catch (error) {
+    if (!(error instanceof StatusError)) throw error;
+    return error.code === PERMISSION_DENIED && (error.reason ?? legacyRootProxyReason(error.detail)) !== 'role';
+  } finally {
+    clearTimeout(timer);
+    channel?.close();
+    tls.close();
+  }
 }
 
 /** Returns the remedy for a login that was refused with this code. Older releases send no code. */
