@@ -34,10 +34,10 @@ fleetTokenSecret: ''
 joinSecret: '' # default: <release>-join
 
 image:
-  repository: xylem/xylem # a local build, so set pullPolicy to Never; the charts of a release name its image here
+  repository: xylem/xylem # a local build; the charts of a release name its image here
   tag: '' # default: the chart's appVersion
   digest: '' # sha256:...
-  pullPolicy: IfNotPresent
+  pullPolicy: '' # default: Never for xylem/xylem without a digest, otherwise IfNotPresent
   pullSecrets: []
 
 replicas: 1

@@ -63,18 +63,19 @@ for (const chart of ['xylem', 'xylem-agent']) {
       { objectStorage: { bucket: 'b', prefix: 2_026, secretName: 's' }, kubectl: { enabled: true, groups: [1] } },
       { service: { type: 'NodePort' }, idToken: { pin: 'sha256:0' }, etcd: { endpoints: ['e'], secretName: 'e' } },
     ];
-    // The delay before a root proxy stops is the only intended difference.
-    const renderWithoutDelay = (...args) =>
-      JSON.parse(JSON.stringify(render(...args), (key, value) => (key === 'lifecycle' ? undefined : value)));
-    const expected = files.map((values) => renderWithoutDelay(chart, values, earlier));
+    // Only the delay before a root proxy stops and the default image's pull policy are meant to differ.
+    const changed = ['lifecycle', 'imagePullPolicy'];
+    const renderUnchanged = (...args) =>
+      JSON.parse(JSON.stringify(render(...args), (key, value) => (changed.includes(key) ? undefined : value)));
+    const expected = files.map((values) => renderUnchanged(chart, values, earlier));
     assert.deepEqual(
-      files.map((values) => renderWithoutDelay(chart, values)),
+      files.map((values) => renderUnchanged(chart, values)),
       expected,
     );
     // --reuse-values combines the new templates with the earlier defaults.
     update(`charts/${chart}/templates`);
     update(`charts/${chart}/values.schema.json`);
-    assert.deepEqual(renderWithoutDelay(chart, {}, earlier), expected[0]);
+    assert.deepEqual(renderUnchanged(chart, {}, earlier), expected[0]);
   });
 
   test(`${chart} gives a probe one handler, and a node selector only strings`, () => {
@@ -109,17 +110,21 @@ for (const chart of ['xylem', 'xylem-agent']) {
   });
 }
 
-test('the notes warn if a node may pull the default image from Docker Hub', () => {
-  const warning = /^WARNING: The default image/m;
-  const safe = [
-    { pullPolicy: 'Never' },
-    { repository: 'registry.example/xylem' },
-    { digest: `sha256:${'0'.repeat(64)}` },
-  ];
-  for (const chart of ['xylem', 'xylem-agent']) {
-    assert.match(renderNotes(chart, {}), warning);
-    for (const image of safe) assert.doesNotMatch(renderNotes(chart, { image }), warning);
-  }
+test('the default image is pulled only on request, and then with a warning', () => {
+  for (const chart of ['xylem', 'xylem-agent'])
+    for (const [image, policy, note] of [
+      [{}, 'Never', 'The default image'],
+      [{ pullPolicy: null }, 'Never', 'The default image'],
+      [{ pullPolicy: 'Never' }, 'Never'],
+      [{ pullPolicy: 'IfNotPresent' }, 'IfNotPresent', 'WARNING: The default image'],
+      [{ repository: 'registry.example/xylem' }, 'IfNotPresent'],
+      [{ repository: 'registry.example/xylem', pullPolicy: 'Always' }, 'Always'],
+      [{ digest: `sha256:${'0'.repeat(64)}` }, 'IfNotPresent'],
+    ]) {
+      const output = renderNotes(chart, { image });
+      assert.deepEqual(new Set(output.match(/(?<=imagePullPolicy: ).*/g)), new Set([policy]));
+      assert.equal(/^.*The default image/m.exec(output)?.[0], note);
+    }
 });
 
 test('the notes name the equivalent of a value that the chart ignores', () => {

@@ -50,12 +50,23 @@ Defaults are here and not in values.yaml, because `helm upgrade --reuse-values` 
 {{- end }}
 {{- end }}
 
+{{- /* Called with the image's values. Anyone may own the default name on Docker Hub, but a digest pins the content. */}}
+{{- define "xylem.common.pullPolicy" -}}
+{{- .pullPolicy | default (ternary "Never" "IfNotPresent" (and (eq .repository "xylem/xylem") (not .digest))) }}
+{{- end }}
+
 {{- define "xylem.common.imageNote" -}}
 {{- $image := .Values.image }}
-{{- if and (eq $image.repository "xylem/xylem") (ne (toString $image.pullPolicy) "Never") (not $image.digest) }}
+{{- if and (eq $image.repository "xylem/xylem") (not $image.digest) }}
+{{- if not $image.pullPolicy }}
+
+The default image, xylem/xylem, names a local build and is not pulled. If a pod reports ErrImageNeverPull, load the image
+onto its node, or upgrade with --set image.repository=<your image>.
+{{- else if ne $image.pullPolicy "Never" }}
 
 WARNING: The default image, xylem/xylem, names a local build. A node that lacks it pulls that name from Docker Hub, where
 it may belong to anyone. Upgrade with --set image.repository=<your image>, or with --set image.pullPolicy=Never.
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -110,7 +121,7 @@ nodeSelector: {{- include "xylem.common.strings" (list .) | nindent 2 }}
 {{- $image := (first .).image }}
 {{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
 image: "{{ $image.repository }}:{{ $image.tag | default (last .) }}{{ with $image.digest }}@{{ . }}{{ end }}"
-imagePullPolicy: {{ $image.pullPolicy }}
+imagePullPolicy: {{ include "xylem.common.pullPolicy" $image }}
 securityContext: {{- include "xylem.common.override" (list $context (first .).containerSecurityContext) | nindent 2 }}
 {{- end }}
 
