@@ -47,3 +47,16 @@ test('a report that would be too large leaves out whole nodes', () => {
   const { hosts } = new NodeList(many, '').reportAddresses(16_384);
   assert.ok(hosts.length > 200 && hosts.length < 2_000 && hosts.length % 2 === 0, String(hosts.length));
 });
+
+for (const [count, reported] of [
+  [17, 17],
+  [32, 32],
+  [33, 0],
+] as const)
+  test(`all ${count} addresses of a name find aliases, and ${reported} are reported`, async () => {
+    const addresses = Array.from({ length: count }, (_, index) => `10.9.0.${100 + index}`);
+    const nodes = new NodeList([node('pool', 'pool.corp.test:22'), node('last', `10.9.0.${99 + count}:22`)], '');
+    await nodes.refreshAddresses(async () => addresses);
+    assert.deepEqual(listNodeAliases(nodes, 'pool'), ['last:22']);
+    assert.equal(nodes.reportAddresses(0).hosts[0].addresses.length, reported);
+  });

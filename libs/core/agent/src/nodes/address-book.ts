@@ -13,8 +13,8 @@ type Nodes = ReadonlyMap<string, ReadonlyMap<number, ServiceAddress>>;
 const NAT64_PREFIX = 0x64_ff9b_0000_0000_0000_0000n;
 const LOCALHOST = ['127-0-0-1', '0--1'];
 const MAX_REPORT_BYTES = 16 * 1_024;
-const MAX_ADDRESSES = 16;
-const MAX_MACHINE_ADDRESSES = 32;
+/** The most addresses that a registry accepts for one host or machine. */
+const MAX_REPORTED_ADDRESSES = 32;
 const MAX_HOST_NODES = 64;
 /** Minimum interval between lookups of a resolved name. A name without an address is retried after `RETRY_MS`. */
 const REFRESH_MS = 240_000;
@@ -47,8 +47,11 @@ export class AddressBook {
 
   /** Returns the addresses of as many nodes as fit in `maxBytes`. A node is included completely or not at all. */
   report(maxBytes: number): tunnel.AddressReport {
-    const { hosts } = this.#all;
-    const machineAddresses = this.#all.machineAddresses.slice(0, MAX_MACHINE_ADDRESSES);
+    // A registry would take a shortened list for a complete one, but assumes that a host without addresses may be any host.
+    const hosts = this.#all.hosts.map((host) =>
+      host.addresses.length > MAX_REPORTED_ADDRESSES ? { ...host, addresses: [] } : host,
+    );
+    const machineAddresses = this.#all.machineAddresses.slice(0, MAX_REPORTED_ADDRESSES);
     const measure = (part: Partial<tunnel.AddressReport>): number =>
       tunnel.AddressReport.encode({ hosts: [], machineAddresses: [], ...part }).finish().length;
     let left = Math.min(maxBytes, MAX_REPORT_BYTES) - measure({ machineAddresses });
@@ -111,8 +114,7 @@ export class AddressBook {
     for (const name of due) this.#resolved.set(name, { addresses: [], ...this.#resolved.get(name), atMs });
     const lookUp = async (name: string): Promise<void> => {
       const found = await resolve(name, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)).catch(() => undefined);
-      if (found !== undefined)
-        this.#resolved.set(name, { atMs, addresses: listAddressLabels(found).toSorted().slice(0, MAX_ADDRESSES) });
+      if (found !== undefined) this.#resolved.set(name, { atMs, addresses: listAddressLabels(found).toSorted() });
     };
     if (due.length === 0 && !this.isComplete) return false;
     while (due.length > 0) await Promise.all(due.splice(0, CONCURRENT_LOOKUPS).map(lookUp));
