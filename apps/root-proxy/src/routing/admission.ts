@@ -24,8 +24,8 @@ type Refusal = Extract<QuotaAdmission, { kind: 'refused' }>;
 type Admitted = Extract<QuotaAdmission, { kind: 'granted' }> & { readonly share: Share };
 
 /**
- * Applies this root proxy's limits to a dial. At a shared limit, it evicts a connection of a user who exceeds their
- * fair share.
+ * Applies this root proxy's limits to a dial. At a shared limit, it makes room by evicting anonymous visitors of the
+ * busiest publication. It never evicts a user's connection.
  */
 export class DialAdmission {
   readonly #options: DialAdmissionOptions;
