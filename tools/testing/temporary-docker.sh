@@ -5,6 +5,8 @@
 forwarding=$(cat /proc/sys/net/ipv4/ip_forward)
 policy=$(iptables -S FORWARD | sed -n 's/^-P FORWARD //p')
 [ -e /sys/class/net/docker0 ] && had_bridge=yes
+# A supervisor may signal every process. Unlike an ignored signal, a handler is not inherited, so `cat` still ends.
+trap : HUP INT TERM
 
 dockerd --data-root "$1/data" --exec-root "$1/exec" --pidfile "$1/pid" -H "$DOCKER_HOST" &
 engine=$!
