@@ -85,8 +85,18 @@ describe('reading recordings', { timeout: 540_000 }, () => {
     const password = ['--password-file', pathOf('tester.password')];
     const { out } = await deployment.administer('users', 'add', 'bob', ...password);
     const where = ['--root', root, '--pin', /sha256:[0-9a-f]{64}/.exec(out)?.[0] ?? ''];
-    await deployment.xylem(['login', '--user', 'bob', ...password, ...where, '--identity-dir', pathOf('bob')]);
-    writeFileSync(join(sshd.directory, 'authorities'), (await as('bob', 'ssh-authority', 'web.berlin')).out);
+    const login = await deployment.xylem([
+      'login',
+      '--user',
+      'bob',
+      ...password,
+      ...where,
+      '--identity-dir',
+      pathOf('bob'),
+    ]);
+    const authority = await as('bob', 'ssh-authority', 'web.berlin');
+    for (const { status, err } of [login, authority]) assert.equal(status, 0, err);
+    writeFileSync(join(sshd.directory, 'authorities'), authority.out);
     await signIn();
   });
   after(async () => {
@@ -172,9 +182,11 @@ describe('reading recordings', { timeout: 540_000 }, () => {
     const { id, files } = await find('mid-0', 'running');
     assert.equal(files[0].proxy, 'p1');
     const uploaded = `recordings/data/${files[0].id}/`;
-    await eventually(async () =>
-      bucket.requests.some((line) => line.includes(uploaded) && line.includes(`${files[0].bytes}.cast`)),
-    );
+    // The file may have grown since it was listed, and then no upload ends at the listed size.
+    await eventually('the whole file is uploaded', async () => {
+      const { size } = statSync(pathOf('p1', 'recordings', `${files[0].id}.cast`));
+      return bucket.requests.some((line) => line.includes(uploaded) && line.includes(`${size}.cast`));
+    });
     proxies[0].service.kill('SIGKILL');
     session.stdin.end('\n');
     assert.deepEqual(await closed, [0, null]);

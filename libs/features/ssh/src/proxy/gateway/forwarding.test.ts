@@ -141,12 +141,20 @@ test('a recorded node allows terminals, and no forward or subsystem', async (t) 
   await assert.rejects(promisify(client.forwardIn.bind(client))('localhost', 0));
   const node = deployment.destination('vault');
   const script = `ssh-agent ssh -tt -A -Y -o XAuthLocation=/bin/true ${node} 'echo "[$SSH_AUTH_SOCK$DISPLAY]"'`;
-  assert.equal((await runScript(script, { DISPLAY: path })).out, '[]\r\n');
+  const session = await runScript(script, { DISPLAY: path });
+  assert.deepEqual([session.status, session.out], [0, '[]\r\n'], JSON.stringify(session));
   for (const type of ['local', 'local-socket', 'remote', 'agent', 'x11'])
     await deployment.audited(new RegExp(`user\\.ssh-forward.*vault\\.berlin:80.*denied.*"type":"${type}"`));
   const recordings = join(deployment.directory, 'recordings-p1');
+  // A terminal writes a line and its end separately, so they may be recorded as two events.
+  const readOutput = (file: string): readonly string[] =>
+    readFileSync(join(recordings, file), 'utf8').match(/(?<=,"o",").*(?="\]$)/gm) ?? [];
   await eventually('the output is recorded', () =>
-    readdirSync(recordings).some((file) => readFileSync(join(recordings, file), 'utf8').includes('"[]\\r\\n"')),
+    readdirSync(recordings)
+      .filter((file) => file.endsWith('.cast'))
+      .flatMap(readOutput)
+      .join('')
+      .includes('[]\\r\\n'),
   );
   for (const command of [`${node} true`, `-tt -s ${node} sftp`]) {
     const { status, err } = await runScript(`ssh ${command}`);
