@@ -1,3 +1,3 @@
-import { SCRIPT_IN_CI, testScript } from './scripts.ts';
+import { testScripts } from './scripts.ts';
 
-testScript(SCRIPT_IN_CI);
+testScripts('long');

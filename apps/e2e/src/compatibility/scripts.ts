@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { Machine } from '@xylem/e2e-kit/machine';
 import { xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
-import { findRelease, readReleases, shippedReleaseCommand } from '@xylem/testkit';
+import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 
 /** XYLEM_PROFILE selects alice's login, even on a machine that has a local administrator. */
@@ -91,16 +91,19 @@ xylem api /v1/resources/owners
 /** Addresses, pins, IDs and times differ between any two deployments. */
 const UNIQUE = /\b\d{13}\b|127\.0\.0\.1:\d+|sha256:\w+|(?<="(?:id|fingerprint|\w+At)": ?")[^"]+/g;
 
-type ScriptName = keyof typeof SCRIPTS;
-export const SCRIPT_NAMES = Object.keys(SCRIPTS) as readonly ScriptName[];
-export const SCRIPT_IN_CI: ScriptName = 'filters an export';
+/** The scripts use commands that 0.4 introduced. */
+const RELEASES = readReleases().slice(readReleases().findIndex(({ name }) => name === '0.4'));
 
-/** Declares the tests that compare a script with 0.4 and with the latest release. */
-export function testScript(name: ScriptName): void {
-  for (const release of [findRelease('0.4'), ...readReleases().slice(-1)])
-    test(`a script that ${name} leaves the same state as under ${release.name}`, { timeout: 400_000 }, (t) =>
-      compare(t, release, SCRIPTS[name]),
-    );
+/** Declares the tests of one tier. CI compares one script with 0.4 and with the latest release. */
+export function testScripts(tier: 'long' | 'extended'): void {
+  for (const [name, script] of Object.entries(SCRIPTS))
+    for (const release of RELEASES) {
+      const isInCi = script === SCRIPTS['filters an export'] && [RELEASES[0], RELEASES.at(-1)].includes(release);
+      if (isInCi !== (tier === 'long')) continue;
+      test(`a script that ${name} leaves the same state as under ${release.name}`, { timeout: 400_000 }, (t) =>
+        compare(t, release, script),
+      );
+    }
 }
 
 async function compare(t: TestContext, release: Release, script: string): Promise<void> {

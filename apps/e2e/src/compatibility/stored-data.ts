@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { freeAddress, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
+import { freeAddress, readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
 import { jsonFields } from './json-fields.ts';
@@ -78,6 +78,36 @@ async function visibleState(site: CompatibilityDeployment): Promise<object> {
   };
 }
 
+/** Stores the kinds of record that 0.6 added or changed. */
+async function populateSince06(site: CompatibilityDeployment): Promise<void> {
+  await site.xylem(
+    ['notifications', 'add', 'ops', '--only', 'requests', ...site.adminFlags],
+    `http://${await freeAddress()}`,
+  );
+  await site.administer('addresses', 'add', await freeAddress());
+  await site.administer('machines', 'set', 'berlin/a1', '--unattended-return');
+  await site.administer('machines', 'replace', 'berlin/a1');
+  // `xylem apps add` would look the name up in DNS.
+  const withHosts = (await site.administer('policy', 'get')).replace('publish: [', "publish: ['*.apps.test', ");
+  const apps = 'apps:\n  wiki.apps.test: web.berlin:80\n';
+  await site.administer('policy', 'set', site.write('policy-3.yaml', withHosts + apps));
+  await site.xylem(['apps', 'share', 'wiki.apps.test', '--name', 'guest', '--path', '/public']);
+  await site.xylem(['publish', 'hooks.apps.test:web.berlin:80', '--key', 'ci', '--path', '/hooks']);
+  await site.xylem(['publish', 'tls.apps.test:web.berlin:80', '--passthrough']);
+  await site.xylem(['delegate', 'web.berlin:80', '--name', 'job', '--out', site.path('job')]);
+}
+
+/** Lists what `populateSince06` stored. */
+async function visibleStateSince06(site: CompatibilityDeployment): Promise<readonly unknown[]> {
+  const outputs = [await site.xylem(['publish', 'ls', '--json'])];
+  for (const list of ['notifications', 'apps', 'users delegations'])
+    outputs.push(await site.administer(...list.split(' '), 'ls', '--json'));
+  // These two also show live state, which a restart changes.
+  assert.match(await site.administer('addresses', 'ls', '--json'), /"state": ?"announced"/);
+  assert.match(await site.administer('machines', 'show', 'berlin/a1', '--json'), /"unattendedReturn": ?true/);
+  return outputs.map((output): unknown => JSON.parse(output));
+}
+
 /** A release without notifications must open and back up a store that has a receiver, and leave the receiver in it. */
 async function checkReceiverSurvives(site: CompatibilityDeployment, release: Release): Promise<void> {
   const url = `http://${await freeAddress()}`;
@@ -108,6 +138,10 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     const { pin, token } = await populate(site, etcd === undefined);
     // JSON output does not depend on the store, so one of the two runs compares it.
     const releasedFields = etcd === undefined ? await jsonFields(site, release.format) : [];
+    const names = readReleases().map(({ name }) => name);
+    const isSince06 = names.indexOf(release.name) >= names.indexOf('0.6');
+    if (isSince06) await populateSince06(site);
+    const beforeSince06 = isSince06 ? await visibleStateSince06(site) : [];
     const before = await visibleState(site);
     await site.stop();
     const auditBefore = readFileSync(site.path('registry.audit'), 'utf8');
@@ -118,6 +152,11 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     await site.start('root-proxy');
     await site.start('leaf-agent');
     assert.deepEqual(await visibleState(site), before);
+    if (isSince06) {
+      assert.partialDeepStrictEqual(await visibleStateSince06(site), beforeSince06);
+      const asJob = ['--identity-dir', site.path('job'), '--root', site.addresses.public];
+      assert.equal(await site.xylem(['connect', 'web.berlin:80', ...asJob], 'delegated'), 'delegated');
+    }
 
     if (release.format === 1) {
       // Certificates of 0.1 logins are not accepted, so users log in once more, with the same password and pin.

@@ -15,6 +15,10 @@ const schema = z.strictObject({
   opening: z.enum(Object.keys(OPENINGS)).optional().describe('run this scripted sequence instead'),
   script: z.string().optional().describe('run these steps instead, as a failure prints them'),
   release: z.enum(releases).optional().describe('test this release instead of the checkout'),
+  earlier: z
+    .enum(releases.slice(releases.indexOf('0.5')))
+    .default('0.5')
+    .describe('release that a downgrade installs'),
   patienceMs: count.default(120_000).describe('how long a machine may take to return'),
 });
 
@@ -39,7 +43,7 @@ const summary = "Checks that every machine becomes reachable again, whatever hap
 const flags = readModelFlags('lifecycle', summary, schema);
 const { opening = '', script = OPENINGS[opening], release, patienceMs } = flags;
 // The outer process builds the releases, because the inner one has no network.
-const earlier = await shippedReleaseCommand(findRelease('0.5'));
+const earlier = await shippedReleaseCommand(findRelease(flags.earlier));
 const tested = release === undefined ? xylemCommand() : await shippedReleaseCommand(findRelease(release));
 await runIsolated('lifecycle', () => {
   const world = new World({ directory: process.cwd(), tested, earlier, patienceMs });

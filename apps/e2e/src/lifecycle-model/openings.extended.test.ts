@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { describe, test } from 'node:test';
+import { readReleases } from '@xylem/testkit';
 import { findObstacle, runModel } from './isolation.ts';
 import { OPENINGS } from './steps.ts';
 
@@ -13,6 +14,12 @@ const STUCK_IN_0_5 = {
 describe('the scripted sequences of the lifecycle model', { skip: findObstacle(), concurrency: 3, timeout }, () => {
   for (const name of Object.keys(OPENINGS).filter((each) => each !== 'short'))
     test(name, { timeout }, async (t) => assert.match(await runModel(t.signal, '--opening', name), /^0 /));
+
+  const latest = readReleases().at(-1).name;
+  for (const name of ['downgrades', 'return-after-downgrade'])
+    test(`${name}, with release ${latest}`, { timeout }, async (t) =>
+      assert.match(await runModel(t.signal, '--opening', name, '--earlier', latest), /^0 /),
+    );
 
   for (const [name, failure] of Object.entries(STUCK_IN_0_5))
     test(`release 0.5 leaves a machine stuck: ${name}`, { timeout }, async (t) => {

@@ -17,6 +17,9 @@ export const OPENINGS: Readonly<Record<string, string>> = {
     'join, join, check, off m2, wrong-server-clock 8760, on m2, check-unaided, wrong-server-clock 96360, check-unaided',
   'return-after-downgrade':
     'join, check, wait, roll-back-disk m1, check, downgrade-server, wait, upgrade-server, roll-back-disk m1, check',
+  downgrades:
+    'join, join, check, downgrade m1, check-unaided, downgrade-server, wait, check-unaided, upgrade-server, ' +
+    'upgrade m1, check-unaided',
   clones:
     'join, join, clone m1, clone m2, wait, rotate-ca, roll-back-ca, check, discard-original m1, discard-clone m2, ' +
     'check-lastingly',
