@@ -1,0 +1,80 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { hashPublicationKey } from '@xylem/api';
+import {
+  addPublication,
+  assertSupportsPassthrough,
+  createPublicationKey,
+  describeKeyChange,
+} from './publication-keys.ts';
+import { MAX_PUBLISHED } from './user-record.ts';
+
+const HOST = 'hooks.apps.example';
+const DAY_SECONDS = 86_400;
+const PUBLIC = { at: HOST, leaf: 'berlin', node: 'web', port: 80, sinceMs: 1 };
+const keyed = (...names: string[]) => ({
+  ...PUBLIC,
+  keys: names.map((name) => ({ name, hash: name, expiresAtMs: name === 'expired' ? 0 : 1 })),
+});
+
+test('a key needs a host name, a valid name, a bounded lifetime and a plain path', (t) => {
+  t.mock.timers.enable({ apis: ['Date'], now: 500 });
+  const create = ({ at = HOST, ...key }) => createPublicationKey(at, { name: 'ci', ttlSeconds: 0, ...key });
+  for (const [key, problem] of [
+    [{ at: '' }, /a port cannot/],
+    [{ at: '8080' }, /a port cannot/],
+    [{ name: 'C I' }, /invalid key name/],
+    [{ ttlSeconds: 366 * DAY_SECONDS + 1 }, /at most 366d/],
+    [{ pathPrefix: '/a/../b' }, /invalid path prefix/],
+  ])
+    assert.throws(() => create(key), problem);
+  for (const [ttlSeconds, days, path] of [
+    [0, 90],
+    [366 * DAY_SECONDS, 366, { pathPrefix: '/hooks' }],
+  ]) {
+    const { secret, record } = create({ ttlSeconds, ...path });
+    const expiresAtMs = (days * DAY_SECONDS + 1) * 1_000;
+    assert.deepEqual(record, { name: 'ci', hash: hashPublicationKey(secret), sinceMs: 500, expiresAtMs, ...path });
+  }
+});
+
+test('passthrough needs a host name without keys', () => {
+  assertSupportsPassthrough(HOST, false);
+  assert.throws(() => assertSupportsPassthrough(HOST, true), /cannot check a key/);
+  for (const at of ['', '8080']) assert.throws(() => assertSupportsPassthrough(at, false), /needs a host name/);
+});
+
+test('publishing again removes no protection, and stays within the limits', (t) => {
+  t.mock.timers.enable({ apis: ['Date'] });
+  const passthrough = { ...PUBLIC, passthrough: true };
+  const ports = Array.from({ length: MAX_PUBLISHED }, (_, index) => ({ ...PUBLIC, at: String(index) }));
+  const full = { ...keyed(...Array(100).fill('k')), at: 'other.example' };
+  for (const [own, wanted, expected] of [
+    [[PUBLIC], keyed('a'), [keyed('a')]],
+    [[keyed('a', 'expired')], keyed('b'), [keyed('a', 'b')]],
+    [[keyed('a')], keyed('b', 'a'), /already has the key a/],
+    [[keyed('a')], PUBLIC, /needs a key/],
+    [[keyed()], PUBLIC, /needs a key/],
+    [[keyed('a')], { ...keyed('b'), port: 22 }, /needs a key/],
+    [[passthrough], PUBLIC, /with TLS passthrough/],
+    [[passthrough], passthrough, [passthrough]],
+    [ports.slice(1), PUBLIC, [...ports.slice(1), PUBLIC]],
+    [ports, PUBLIC, /which is the limit/],
+    [[full], PUBLIC, [full, PUBLIC]],
+    [[full], keyed('a'), /at most 100 keys/],
+  ]) {
+    if (expected instanceof RegExp) assert.throws(() => addPublication(own, wanted), expected);
+    else assert.deepEqual(addPublication(own, wanted), expected);
+  }
+});
+
+test('a change names the added and revoked keys, and whether the publication stays', () => {
+  for (const [before, after, details] of [
+    [PUBLIC, PUBLIC, {}],
+    [undefined, keyed('a'), { addedKeys: 'a' }],
+    [keyed('a'), undefined, { revokedKeys: 'a' }],
+    [keyed('a', 'b'), keyed('b', 'c'), { addedKeys: 'c', revokedKeys: 'a', keysOnly: true }],
+    [keyed('a'), { ...keyed('a'), sinceMs: 2 }, {}],
+  ])
+    assert.deepEqual(describeKeyChange(before, after).details, details);
+});
