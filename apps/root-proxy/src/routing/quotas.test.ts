@@ -58,3 +58,11 @@ test('a rejected dial holds no slot, and a released slot can be reused', () => {
   if (first.kind === 'granted') first.leave();
   assert.equal(quotas.enter(order(), 3_000).kind, 'granted');
 });
+
+test("a dial that the site's rate refuses holds no slot, and is no reason to evict", () => {
+  const one = { ...plenty, connections: 1 };
+  const quotas = new DialQuotas({ perUser: one, perLeaf: { ...one, dialsPerSecond: 0.1, dialBurst: 1 } });
+  quotas.enter(order(), 0).leave();
+  assert.deepEqual(Object.keys(quotas.enter(order(), 0)), ['kind', 'detail']);
+  assert.equal(quotas.enter(order(), 10_000).kind, 'granted');
+});

@@ -44,3 +44,24 @@ test('the limit of one group evicts only visitors in that group', () => {
   shares.evictFor(user('alice'), 'p2');
   assert.deepEqual(closed, ['p2', 'p2']);
 });
+
+test('load is shed from the largest crowd, and never from a slot that was released', () => {
+  const shares = new FairShares();
+  const closed: string[] = [];
+  const slots = ['a1', 'b1', 'b2', 'b3', 'b4', 'c1'].map((name) => {
+    const share = shares.take(publication(name[0]), 'berlin');
+    if (name === 'b1') share.release();
+    share.allowEviction(() => closed.push(name));
+    return share;
+  });
+  slots[2].release();
+  slots[0].shedLoad();
+  assert.deepEqual(closed, ['b3']);
+});
+
+test('closing one connection frees one slot of the reserve', () => {
+  const shares = new FairShares();
+  const fill = () => Array.from({ length: 99 }).flatMap(() => shares.takeFromReserve(user('alice')) ?? []);
+  fill()[0].release();
+  assert.equal(fill().length, 1);
+});

@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FairShares, MemoryCharge, memoryBudgetBytes } from '@xylem/connection';
+import { admitDial, principalOf } from './dial-capacity.ts';
+
+test("users have a reserve of memory, but at a tunnel's limit only its own visitors make room", (t) => {
+  const memory = new MemoryCharge();
+  t.after(() => memory.set(0));
+  for (const [limit, only, proxy, expected] of [
+    ['none', 'blog', 'p1', ['admitted', 0]],
+    ['memory', undefined, 'p1', ['admitted', 0]],
+    ['memory', 'blog', 'p2', ['admitted', 1]],
+    ['memory', 'shop', 'p1', ['overloaded', 0]],
+    ['tunnel', undefined, 'p1', ['admitted', 2]],
+    ['tunnel', undefined, 'p2', ['overloaded', 0]],
+  ]) {
+    const [shares, evict] = [new FairShares(), t.mock.fn()];
+    for (let count = 0; count < 5; count += 1)
+      shares.take({ name: 'shop', isAnonymous: true }, 'p1').allowEviction(evict);
+    memory.set(limit === 'memory' ? Math.ceil(memoryBudgetBytes()) : 0);
+    const principal = principalOf({ user: 'alice', login: only, only });
+    const { outcome = 'admitted' } = admitDial(shares, principal, proxy, limit === 'tunnel' ? 'is full' : undefined);
+    assert.deepEqual([outcome, evict.mock.callCount()], expected, JSON.stringify([limit, only, proxy]));
+  }
+});
