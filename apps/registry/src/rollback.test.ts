@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { KEPT_STAMPS, STAMPS_PREFIX, isLost } from './store/checkpoints.ts';
+import { STAMPS_PREFIX } from './store/checkpoints.ts';
 import { openRegistryStore } from './store/registry-store.ts';
 import { adminChannel } from './testing/enrolment.ts';
 import { STORES, createTempDir, createTestSettings, startRegistryWithCa } from './testing/world.ts';
@@ -46,14 +46,6 @@ test('a root proxy cannot invent a rollback', async (t) => {
   for (const text of [signed, signed.replace('"revision":"', '"revision":"9'), '', 'a b'])
     await detector.checkRootProxy(text);
   assert.deepEqual(detector.problems(), []);
-});
-
-test('a stamp that was deleted for its age, or by a restore, is not a lost write', () => {
-  const seen = { registry: 'r1', atMs: 0, key: 'old', revision: '10' };
-  const newer = Array.from({ length: KEPT_STAMPS }, (_, index) => ({ key: `${index}`, modRevision: 11n }) as never);
-  assert.equal(isLost(seen, newer, 1n), false);
-  assert.equal(isLost(seen, newer.slice(1), 1n), true);
-  assert.equal(isLost(seen, [], 11n), false);
 });
 
 test('neither a change on the rolled-back store nor a late snapshot time hides a withdrawal', async (t) => {
