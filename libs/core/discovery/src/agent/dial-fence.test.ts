@@ -81,3 +81,22 @@ test('drops root proxies that left the pool', () => {
   fence.keepOnly(new Set(['p2']));
   assert.equal(fence.check('p1', { incarnation: 3n, token: 0n }, tunnel), undefined);
 });
+
+test('a dial is stale only under an older registration, or an older token of the same registration', () => {
+  // Each mark is registration.token.
+  for (const [earlier, dial, expected] of [
+    [['2.5'], '2.5', /^accepted/],
+    [['2.5'], '2.0', /^accepted/],
+    [['2.5'], '3.1', /^accepted/],
+    [['2.5', '2.0'], '2.4', /token 4 .* by 5$/],
+    [['2.5', '2.7'], '2.6', /token 6 .* by 7$/],
+    [['2.5', '1.9'], '1.9', /registration 1 .* by 2$/],
+    [['0.0'], '0.0', /^accepted/],
+  ]) {
+    const fence = new DialFence();
+    const parse = (text: string) => ({ incarnation: BigInt(text[0]), token: BigInt(text[2]) });
+    for (const text of earlier) fence.raise('p', parse(text));
+    fence.keepOnly(new Set(['p']));
+    assert.match(fence.check('p', parse(dial), 0) ?? 'accepted', expected);
+  }
+});

@@ -128,3 +128,51 @@ test('an unregistered root proxy is sought for 15 s after the membership changes
   knowledge.recordHandshake(B, 0n as Incarnation, 110_000);
   assert.equal(knowledge.verdict(B, 200_000).kind, 'ready');
 });
+
+test('a repeated snapshot prolongs the view, and an older or invalid one does not', () => {
+  for (const [message, expected] of [
+    [snapshot(10n, ['a']), ['confirmed', EXPIRY + 6]],
+    [snapshot(9n, ['a']), ['older', EXPIRY + 1]],
+    [snapshot(11n, ['no name']), ['invalid', EXPIRY + 1]],
+  ]) {
+    const view = new MembershipView(EXPIRY);
+    view.receive(snapshot(10n, ['a']), 0);
+    assert.deepEqual([view.receive(message, 5), view.nextExpiry(EXPIRY)], expected);
+    assert.equal(view.nextExpiry(EXPIRY + 6), undefined);
+  }
+});
+
+test('the newest incarnation counts, whether a handshake or a snapshot reported it', () => {
+  for (const [handshakes, expected] of [
+    [[0n], 1n],
+    [[12n], 12n],
+    [[13n, 12n], 13n],
+  ]) {
+    const view = new MembershipView(EXPIRY);
+    view.receive(snapshot(10n, ['a']), 0);
+    for (const incarnation of handshakes) view.recordHandshake(A, incarnation, 0);
+    assert.equal(view.verdict(A, 0).incarnation, expected);
+  }
+});
+
+test('a membership change soon ends the handshake only of an unregistered root proxy', () => {
+  for (const [incarnation, revisions, expected] of [
+    [0n, [10n], [A, B]],
+    [0n, [10n, 11n], [B]],
+    [12n, [10n, 11n], [A, B]],
+  ]) {
+    const view = new MembershipView(EXPIRY);
+    view.recordHandshake(A, incarnation, 0);
+    for (const revision of revisions) view.receive(snapshot(revision, ['b']), 0);
+    assert.deepEqual(view.records(15_001), expected);
+  }
+});
+
+test('a superseded handshake is forgotten, in either order', () => {
+  const view = new MembershipView(EXPIRY);
+  view.recordHandshake(A, 5n, 0);
+  view.receive(snapshot(10n, []), 1);
+  assert.equal(view.nextExpiry(1), EXPIRY + 2);
+  view.recordHandshake(A, 5n, 2);
+  assert.equal(view.nextExpiry(EXPIRY + 2), undefined);
+});
