@@ -33,7 +33,7 @@ export class LossyRelay extends EventEmitter<{ dropped: [bytes: number] }> {
 
   /** Loses everything on the open connections, even their end, as a router does that has lost its NAT table. */
   forget(except?: Direction): void {
-    this.#forgotten = new Set(this.#sockets.keys().filter((socket) => this.#sockets.get(socket) !== except));
+    this.#forgotten = new Set([...this.#sockets.keys()].filter((socket) => this.#sockets.get(socket) !== except));
   }
 
   close(): void {
