@@ -19,7 +19,8 @@ jobs:
     # The tests install Debian packages and create network namespaces.
     container:
       image: node:24-bookworm
-      options: --privileged
+      # Without --init, PID 1 is `tail`, which reaps no orphans, so a process that has exited seems to be running.
+      options: --init --privileged
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

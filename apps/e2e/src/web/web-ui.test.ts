@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { appendFileSync, copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { userInfo } from 'node:os';
@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { EVENT } from '@xylem/service';
-import { LocalOidcProvider, startSshd } from '@xylem/testkit';
+import { LocalOidcProvider, startSshd, isRunning } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { UserService, WorkloadService } from '@xylem/wire/admin';
@@ -298,7 +298,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     await other.getByRole('button', { name: 'Close web.berlin' }).last().click();
     await other.getByRole('button', { name: 'End shell' }).click();
     isDown = false;
-    await eventually('the end of the shell', () => !existsSync(`/proc/${pid}`));
+    await eventually('the end of the shell', () => !isRunning(Number(pid)));
     await other.close();
   });
 

@@ -21,7 +21,7 @@ export type { MysqlServer } from './mysql.ts';
 export { simulateBrowserLogin, LocalOidcProvider } from './openid.ts';
 export { installOpenSsh10 } from './openssh-10.ts';
 export type { OpenSsh10 } from './openssh-10.ts';
-export { guardChild, programPath } from './process.ts';
+export { guardChild, isRunning, programPath } from './process.ts';
 export { startPebble } from './pebble.ts';
 export type { Pebble, PebbleOptions } from './pebble.ts';
 export { freeAddress } from './ports.ts';

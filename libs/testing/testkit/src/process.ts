@@ -51,6 +51,16 @@ export async function waitForExit(child: ChildProcess): Promise<void> {
   await new Promise<void>((resolve) => child.once('exit', () => resolve()));
 }
 
+/** A zombie does not count as running. An orphan stays one for ever in a container whose PID 1 does not reap. */
+export function isRunning(pid: number): boolean {
+  try {
+    process.kill(pid, 0);
+  } catch {
+    return false;
+  }
+  return readThreadState(`/proc/${pid}/stat`) !== 'Z';
+}
+
 const STOP_DEADLINE_MS = 5_000;
 
 /**

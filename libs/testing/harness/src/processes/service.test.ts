@@ -7,23 +7,13 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { eventually } from '@xylem/testkit/eventually';
+import { isRunning } from '@xylem/testkit';
 import { Service } from './service.ts';
 import type { LogLine } from './service.ts';
 
 const LIMIT = { timeout: 15_000 };
 const GUARD = fileURLToPath(new URL('./guard.ts', import.meta.url));
 const SERVICE = new URL('./service.ts', import.meta.url).href;
-
-/** Reports whether a process is running. A zombie process counts as not running. */
-function isRunning(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-  } catch {
-    return false;
-  }
-  const [state] = readFileSync(`/proc/${pid}/stat`, 'latin1').split(') ').at(-1) ?? '';
-  return state !== 'Z';
-}
 
 describe('service', LIMIT, () => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-service-'));
