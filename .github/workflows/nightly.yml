@@ -20,7 +20,7 @@ jobs:
     container:
       image: node:24-bookworm
       # The Docker engine that one test starts cannot keep its data on the container's own overlay.
-      options: --privileged --volume /tmp/xylem-compose-check
+      options: --init --privileged --volume /tmp/xylem-compose-check
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -30,10 +30,8 @@ jobs:
       - if: strategy.job-index == 0
         run: npm run sim -- --seeds 2000
       # Unit files share processes on each commit, and must not come to depend on that.
-      - if: strategy.job-index == 1
-        run: npm test -- --alone
-      - if: strategy.job-index == 2
-        run: npm test -- --shuffle ${{ github.run_number }}
+      - run: npm run test:all -- --alone --shard ${{ matrix.shard }}
+      - run: npm run test:all -- --shuffle ${{ github.run_number }} --shard ${{ matrix.shard }}
 
   record:
     needs: extended
@@ -43,4 +41,8 @@ jobs:
       contents: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - run: git push origin "$GITHUB_SHA:refs/extended-tests/$GITHUB_SHA"
+      # The ref points to an empty commit, because this token may not push workflows that differ from every branch's.
+      - run: |
+          tree=$(git mktree </dev/null)
+          record=$(git -c user.name=Nightly -c user.email=nightly@xylem.invalid commit-tree -m "$GITHUB_SHA passed" "$tree")
+          git push --force origin "$record:refs/extended-tests/$GITHUB_SHA"

@@ -18,7 +18,8 @@ const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script
 function makeClones(t: TestContext): string[] {
   const base = mkdtempSync(join(tmpdir(), 'xylem-passed-'));
   t.after(() => rmSync(base, { recursive: true }));
-  shell(base, `git init -q origin; (cd origin; ${COMMIT}); git clone origin runner; git clone origin maintainer`);
+  shell(base, `git init -q origin; cd origin; mkdir .github; touch .github/ci.yml; git add .; ${COMMIT}`);
+  shell(base, 'git clone origin runner; git clone origin maintainer');
   return ['origin', 'runner', 'maintainer'].map((name) => join(base, name));
 }
 
@@ -34,10 +35,14 @@ test('a local run vouches for its own commit only, and not for a changed working
 });
 
 test("the nightly workflow's last job lets another clone release the commit", (t) => {
-  const [, runner, maintainer] = makeClones(t);
+  const [origin, runner, maintainer] = makeClones(t);
   const { record } = parse(readFileSync(join(REPOSITORY, '.github/workflows/nightly.yml'), 'utf8')).jobs;
   assert.deepEqual([record.needs, record.if], ['extended', undefined]);
   assert.throws(() => assertExtendedTestsPassed(maintainer), REFUSAL);
-  shell(runner, `GITHUB_SHA=${findCleanCommit(runner)}; ${record.steps.at(-1).run}`);
+  // GitHub can refuse the job's token a commit that contains workflows.
+  const hook = '#!/bin/sh\ntest -z "$(git ls-tree "$3" .github)"\n';
+  writeFileSync(join(origin, '.git/hooks/update'), hook, { mode: 0o755 });
+  for (const night of ['2027-01-01T03:00:00', '2027-01-02T03:00:00'])
+    shell(runner, `export GIT_AUTHOR_DATE=${night} GITHUB_SHA=${findCleanCommit(runner)}; ${record.steps.at(-1).run}`);
   assertExtendedTestsPassed(maintainer);
 });

@@ -1,6 +1,6 @@
 /**
  * Records the commits on which all extended tests have passed, as git refs. The nightly workflow pushes such a ref to
- * the origin, and local runs create it in the clone.
+ * the origin, and local runs create it in the clone. Only the ref's name counts, not the commit that it points to.
  */
 import { run } from '../shipping/run.ts';
 
@@ -28,7 +28,7 @@ export function forgetExtendedTestsPassed(root: string, commit: string): void {
 export function assertExtendedTestsPassed(root: string): void {
   const commit = git(root, 'rev-parse', 'HEAD');
   const repositories = git(root, 'remote').split('\n').includes('origin') ? ['.', 'origin'] : ['.'];
-  if (repositories.some((each) => git(root, 'ls-remote', each, `${PREFIX}${commit}`).startsWith(commit))) return;
+  if (repositories.some((each) => git(root, 'ls-remote', each, `${PREFIX}${commit}`) !== '')) return;
   throw new Error(
     `The extended tests have not passed on commit ${commit.slice(0, 8)}. ` +
       'Push it and start the Nightly workflow, or run them here with: npm run test:extended',
