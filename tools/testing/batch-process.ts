@@ -2,6 +2,9 @@
  * `batch-process.ts <fixture module or ''> <file>...` runs test files in turn, each as a suite with the file's name. It
  * stops after a file that fails or leaves something behind, and run-files.ts gives the remaining files a new process.
  */
+import childProcess from 'node:child_process';
+import { subscribe } from 'node:diagnostics_channel';
+import { syncBuiltinESMExports } from 'node:module';
 import { describe, mock, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -9,12 +12,29 @@ import { pathToFileURL } from 'node:url';
 import { SharedFixture } from '@xylem/e2e-kit/shared-fixture';
 
 import { findChangedState, readProcessState, type ProcessState } from './process-state.ts';
+import { LISTED_FILES, startsProcessOrService } from './selection.ts';
 
 /** How long a file's sockets and timers get to close. A longer wait would cost more than a new process. */
 const SETTLE_MS = 1_500;
 
+let startedProcesses = 0;
+
+function countProcesses(): void {
+  subscribe('child_process', () => void (startedProcesses += 1));
+  // The channel does not report synchronous calls.
+  for (const name of ['execFileSync', 'execSync', 'spawnSync'] as const) {
+    const original = childProcess[name];
+    Reflect.set(childProcess, name, (...args: unknown[]): unknown => {
+      startedProcesses += 1;
+      return Reflect.apply(original, undefined, args) as unknown;
+    });
+  }
+  syncBuiltinESMExports();
+}
+
 /** Resolves with whether the process is fit for another file. */
 async function runFile(file: string): Promise<boolean> {
+  startedProcesses = 0;
   const resources = process.getActiveResourcesInfo();
   let state: ProcessState = new Map();
   let suite: { readonly passed: boolean } | undefined;
@@ -28,9 +48,18 @@ async function runFile(file: string): Promise<boolean> {
   });
   mock.reset();
   if (suite?.passed !== true) return false;
+  if (startedProcesses > 0 && !LISTED_FILES.includes(file) && !startsProcessOrService(process.cwd(), file)) {
+    await test(file, () => {
+      const remedy =
+        'List it in tools/testing/selection.ts, or leave it to CI with the line: // @test-starts: <program>';
+      throw new Error(`The file starts a process, which only the listed files of npm test may do. ${remedy}`);
+    });
+    return false;
+  }
   const open = await waitForResources(resources);
   const changed = findChangedState(state);
-  if (open.length > 0) console.log(`${file} ends its batch, because it still has open: ${open.join(', ')}`);
+  if (open.length > 0)
+    console.log(`${file} ends its batch, because it still has open: ${[...new Set(open)].join(', ')}`);
   if (changed.length > 0) {
     await test(file, () => {
       const remedy = 'Restore it, or give the file a process of its own with the line: // @test-alone: <reason>';
@@ -61,6 +90,8 @@ const [fixtureModule = '', ...files] = process.argv.splice(2);
 const exported: readonly unknown[] = fixtureModule === '' ? [] : Object.values((await import(fixtureModule)) as object);
 const fixture = exported.find((value) => value instanceof SharedFixture);
 await fixture?.acquire();
+// On other systems, the product runs programs to learn what Linux shows in /proc.
+if (fixture === undefined && process.platform === 'linux') countProcesses();
 // Node.js opens these streams on first use, which must not count against a file.
 for (const stream of [process.stdout, process.stderr]) stream.write('');
 process.stdin.pause();

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { tierOf, type TestPhase } from './test-files.ts';
+import { isEndToEnd, tierOf, type TestPhase } from './test-files.ts';
 
 /** The files of one process. */
 export interface Batch {
@@ -26,7 +26,7 @@ export function planBatches(root: string, { files, concurrency, shares }: TestPh
   for (const file of files) {
     const source = readFileSync(join(root, file), 'utf8');
     const fixture = shares === 'deployments' ? SHARED_FIXTURE.exec(source)?.[1] : undefined;
-    const isShortUnit = shares === 'processes' && tierOf(file) === 'standard';
+    const isShortUnit = shares === 'processes' && tierOf(file) === 'standard' && !isEndToEnd(file);
     if (ALONE.test(source) || (!isShortUnit && fixture === undefined)) batches.push({ files: [file], isAlone: true });
     else if (fixture === undefined) waiting.push(file);
     else sharers.set(fixture, [...(sharers.get(fixture) ?? []), file]);

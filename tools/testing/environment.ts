@@ -1,7 +1,6 @@
 import { isolateFromAws } from '@xylem/testkit/aws-environment';
+import { withServerPaths } from '@xylem/testkit/host-tools';
 import { occupyDefaultServicePorts } from '@xylem/testkit/ports';
-
-import { withServerPaths } from './host-tools.ts';
 
 /** Sets up what test files expect of the process that runs them. */
 export async function prepareTestEnvironment(): Promise<void> {

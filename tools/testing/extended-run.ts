@@ -23,7 +23,7 @@ export async function runExtendedTests(root: string, args: TestArguments): Promi
   const outcome = await runTests(root, 'extended', {
     ...args,
     // This run may have what a skipped test needed.
-    passedEarlier: progress.filter(({ skips }) => skips.length === 0),
+    earlier: progress.filter(({ skips }) => skips.length === 0),
     onFile: (report) => {
       if (commit !== undefined && commit === findCleanCommit(root)) remember(root, commit, report);
     },

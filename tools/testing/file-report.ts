@@ -70,10 +70,11 @@ function failureTypeOf(error: Error): unknown {
   return 'failureType' in error ? error.failureType : undefined;
 }
 
-/** A suite whose own code fails counts as a failed test, because none of its tests may have failed. */
+/** A suite that is skipped or whose own code fails counts as a test, because none of its tests may be reported. */
 function countEvent(event: TestEvent): TestCounts {
   if (event.type !== 'test:pass' && event.type !== 'test:fail') return NO_TESTS;
-  if (event.data.details.type === 'suite' && !isOwnFailure(event)) return { ...NO_TESTS, suites: 1 };
+  if (event.data.details.type === 'suite' && !isOwnFailure(event) && event.data.skip === undefined)
+    return { ...NO_TESTS, suites: 1 };
   const one = { ...NO_TESTS, tests: 1 };
   if (event.data.todo !== undefined) return { ...one, todo: 1 };
   if (event.type === 'test:pass') return event.data.skip === undefined ? { ...one, passed: 1 } : { ...one, skipped: 1 };

@@ -24,7 +24,7 @@ function runIn(root: string, patterns: readonly string[] = []) {
     root,
     `import { runTests } from ${JSON.stringify(RUNNER)};
     import { isSuccess, summaryLines } from ${JSON.stringify(join(import.meta.dirname, 'summary.ts'))};
-    const outcome = await runTests(${JSON.stringify(root)}, 'standard', ${JSON.stringify({ patterns })});
+    const outcome = await runTests(${JSON.stringify(root)}, 'all', ${JSON.stringify({ patterns })});
     console.log(summaryLines(outcome).join('\\n'));
     process.exit(isSuccess(outcome) ? 0 : 1);`,
   );
@@ -123,10 +123,10 @@ test('accepts any part of a path as a pattern', (t) => {
 });
 
 test('long tests run in CI, and otherwise only if a pattern names them', (t) => {
-  const [short, long] = ['apps/e2e/src/a.test.ts', 'apps/e2e/src/compatibility/old.long.test.ts'];
+  const [short, long] = ['apps/e2e/src/tunnels/discovery.test.ts', 'apps/e2e/src/compatibility/old.long.test.ts'];
   const root = makeTests(t, { [short]: '', [long]: '', 'apps/e2e/src/compatibility/old.extended.test.ts': '' });
   const filesFor = (suite: Suite, ...patterns: readonly string[]) => planTests(root, patterns, 2, suite).at(-1)?.files;
-  assert.deepEqual(filesFor('standard'), [short]);
+  assert.deepEqual(filesFor('standard'), [short, 'libs/core/pool/src/size.test.ts']);
   assert.deepEqual(filesFor('all'), [long, short]);
   assert.deepEqual(filesFor('standard', 'compatibility'), [long]);
 });
@@ -182,6 +182,8 @@ test('a file that breaks its batch is named, and the later files still run', (t)
       `process.env.LEFT = 1; Date.now = () => 0; ${PASSES}`,
       /changed: Date.now, process.env.LEFT\..*@test-alone/,
     ],
+    spawn: [`process.getBuiltinModule('child_process').spawn('true'); ${PASSES}`, /starts a process.*@test-starts/],
+    sync: [`process.getBuiltinModule('child_process').execSync('true'); ${PASSES}`, /starts a process.*@test-starts/],
     load: [`${PASSES} throw new Error('cannot load');`, /cannot load/],
     hook: [`test.after(() => assert.fail('cannot clean up')); ${PASSES}`, /cannot clean up/],
     suite: ["describe('s', () => assert.fail('cannot declare'));", /cannot declare/],
@@ -211,6 +213,43 @@ test('a file that leaves a handle open in a batch is named', (t) => {
   const { leaks, next } = runAsBatch(t, { leaks: `setInterval(() => {}, 1_000); ${PASSES}`, next: PASSES }, 15_000);
   assert.match(leaks.failures[0].reason, /a handle was left open/);
   assert.deepEqual([next.counts.passed, next.failures, next.ranAfter], [1, [], []]);
+});
+
+test('a handle that closes by itself ends the batch without failing the file', (t) => {
+  const { slow, next } = runAsBatch(t, {
+    // The runner's notice is the first thing that the process logs.
+    slow: `const timer = setInterval(() => {}, 1_000); console.log = () => clearInterval(timer); ${PASSES}`,
+    next: PASSES,
+  });
+  assert.deepEqual([slow.failures, next.counts.passed, next.ranAfter], [[], 1, []]);
+});
+
+test('CI runs npm test and then the other files, each once, and judges them together', (t) => {
+  const body = (name: string) => `test('${name}', () => console.log('ran ${name} in', process.env.STAGE ?? 'rest'));`;
+  const root = makeTests(t, {
+    'libs/core/pool/src/size.test.ts': `${body('table')} test('fails', () => assert.fail()); describe.skip('etcd');`,
+    'libs/core/link/src/link.test.ts': `// @test-starts: a program\n${body('program')}`,
+    'apps/e2e/src/whole.long.test.ts': body('long'),
+  });
+  writeFileSync(
+    join(root, 'test.mjs'),
+    `import { writeFileSync } from 'node:fs';
+    import { runTests } from ${JSON.stringify(RUNNER)};
+    writeFileSync(process.argv[3], JSON.stringify(await runTests(import.meta.dirname, 'standard', { patterns: [] })));`,
+  );
+  const runWith = (script: string) => {
+    writeFileSync(join(root, 'package.json'), JSON.stringify({ type: 'module', scripts: { test: script } }));
+    return runProgram(
+      root,
+      `import { runCiTests } from ${JSON.stringify(join(import.meta.dirname, 'ci-run.ts'))};
+      import { summaryLines } from ${JSON.stringify(join(import.meta.dirname, 'summary.ts'))};
+      console.log(summaryLines(await runCiTests(import.meta.dirname, { patterns: [] }, [])).join('\\n'));`,
+    ).output;
+  };
+  const output = runWith('STAGE=npm node test.mjs');
+  assert.deepEqual(output.match(/^ran .*/gm), ['ran table in npm', 'ran program in rest', 'ran long in rest']);
+  assert.match(output, /allowed-skips\.ts: "etcd"\nFAILED: 3 passed, 1 failed, 1 skipped\n/);
+  assert.match(runWith('true'), /npm test ended unexpectedly with status 0.*\nFAILED/);
 });
 
 test('the extended tests continue after an interruption, and count for a release once all have passed', (t) => {

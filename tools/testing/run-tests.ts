@@ -3,14 +3,17 @@ import { availableParallelism } from 'node:os';
 import { pipeline } from 'node:stream/promises';
 import { spec } from 'node:test/reporters';
 
+import { formatInstallHint, HOST_TOOLS } from '@xylem/testkit/host-tools';
+
 import { prepareTestEnvironment } from './environment.ts';
-import { addCounts, closingEvents, NO_TESTS, type FileReport } from './file-report.ts';
-import { ensureHostTools } from './host-tools.ts';
+import { addCounts, closingEvents, NO_TESTS, type FileReport, type TestCounts } from './file-report.ts';
+import { ensureHostTools } from './install-tools.ts';
 import { precompile } from './precompile.ts';
 import { runPhases } from './run-files.ts';
+import { findNeededPrograms } from './selection.ts';
 import type { TestOutcome } from './summary.ts';
 import type { TestArguments } from './test-arguments.ts';
-import { planTests, type Suite, type TestPhase } from './test-files.ts';
+import { isInNpmTest, planTests, type Suite, type TestPhase } from './test-files.ts';
 
 const TEST_TIMEOUT_MS = 60_000;
 
@@ -18,13 +21,13 @@ export interface TestRun extends TestArguments {
   /** Limits the run to the projects in these directories. */
   readonly projects?: readonly string[] | undefined;
   /** Results of an earlier run. They are part of the outcome, and their files do not run again. */
-  readonly passedEarlier?: readonly FileReport[];
+  readonly earlier?: readonly FileReport[];
   readonly onFile?: (report: FileReport) => void;
 }
 
 /** Runs the selected files of a suite, and reports on stdout. SIGINT and SIGTERM abort the running files. */
 export async function runTests(root: string, suite: Suite, run: TestRun): Promise<TestOutcome> {
-  const { patterns, shard, shuffle, alone, projects, passedEarlier = [] } = run;
+  const { patterns, shard, shuffle, alone, projects } = run;
   const isWanted = (file: string): boolean => projects?.some((project) => file.startsWith(`${project}/`)) ?? true;
   const planned = planTests(root, patterns, availableParallelism(), suite, shard);
   const selected = new Set(planned.flatMap(({ files }) => files.filter(isWanted)));
@@ -32,9 +35,9 @@ export async function runTests(root: string, suite: Suite, run: TestRun): Promis
     const named = patterns.map((pattern) => `"${pattern}"`).join(' or ') || 'this selection';
     return { counts: NO_TESTS, files: [], problem: `No test file matches ${named}.` };
   }
-  const earlier = passedEarlier.filter(({ file }) => selected.has(file));
+  const earlier = (run.earlier ?? []).filter(({ file }) => selected.has(file));
   if (earlier.length > 0)
-    log(`${earlier.length} of ${selected.size} files have already passed on this commit, and do not run again.`);
+    log(`${earlier.length} of ${selected.size} files have a result already, and do not run again.`);
   for (const { file } of earlier) selected.delete(file);
   const phases = planned.map((phase) => ({
     ...phase,
@@ -42,13 +45,18 @@ export async function runTests(root: string, suite: Suite, run: TestRun): Promis
     files: shuffleFiles(phase.files, shuffle).filter((file) => selected.has(file)),
   }));
   await prepareTestEnvironment();
-  const tools = ensureHostTools(process.env['PATH'] ?? '', log);
-  if (tools.kind === 'missing') {
-    if (patterns.length === 0) return { counts: NO_TESTS, files: [], problem: tools.message };
-    log(tools.message);
+  // Only the files of `npm test` name the programs that they need, and skip tests without them.
+  const canSkip = [...selected].every((file) => isInNpmTest(root, file));
+  const programs = [...selected].flatMap((file) => findNeededPrograms(root, file));
+  const needed = HOST_TOOLS.filter((tool) => !canSkip || programs.includes(tool));
+  const missing = ensureHostTools(process.env['PATH'] ?? '', needed, log);
+  if (missing.length > 0) {
+    const problem = formatInstallHint(missing);
+    if (!canSkip && patterns.length === 0) return { counts: sumCounts(earlier), files: earlier, problem };
+    log(problem);
   }
   precompile(root, [...selected]);
-  return report(root, phases, { ...run, passedEarlier: earlier });
+  return report(root, phases, { ...run, earlier });
 }
 
 function shuffleFiles(files: readonly string[], seed: string | undefined): readonly string[] {
@@ -61,8 +69,7 @@ async function report(root: string, phases: readonly TestPhase[], run: TestRun):
   const onSignal = (signal: NodeJS.Signals): void => interrupted.abort(new Error(`Interrupted by ${signal}.`));
   // The handlers are never removed, so that a repeated signal cannot kill the process before it prints the summary.
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
-  const files: FileReport[] = [...(run.passedEarlier ?? [])];
-  const counts = () => files.reduce((sum, file) => addCounts(sum, file.counts), NO_TESTS);
+  const files: FileReport[] = [...(run.earlier ?? [])];
   const startedAt = performance.now();
   const events = async function* () {
     const onFile = (file: FileReport): void => {
@@ -70,14 +77,18 @@ async function report(root: string, phases: readonly TestPhase[], run: TestRun):
       run.onFile?.(file);
     };
     yield* runPhases(phases, { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, onFile });
-    yield* closingEvents(counts(), performance.now() - startedAt);
+    if (run.results === undefined) yield* closingEvents(sumCounts(files), performance.now() - startedAt);
   };
   await pipeline(events, new spec(), process.stdout, { end: false });
   return {
-    counts: counts(),
+    counts: sumCounts(files),
     files,
     problem: interrupted.signal.aborted ? 'The tests were interrupted.' : undefined,
   };
+}
+
+function sumCounts(files: readonly FileReport[]): TestCounts {
+  return files.reduce((sum, file) => addCounts(sum, file.counts), NO_TESTS);
 }
 
 function log(message: string): void {

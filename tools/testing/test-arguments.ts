@@ -11,9 +11,16 @@ export interface TestArguments {
   readonly shuffle?: string | undefined;
   /** Gives every file a process of its own. */
   readonly alone?: boolean | undefined;
+  /** A file that receives the results as JSON, in place of the printed summary. */
+  readonly results?: string | undefined;
 }
 
-const OPTIONS = { shard: { type: 'string' }, shuffle: { type: 'string' }, alone: { type: 'boolean' } } as const;
+const OPTIONS = {
+  shard: { type: 'string' },
+  shuffle: { type: 'string' },
+  alone: { type: 'boolean' },
+  results: { type: 'string' },
+} as const;
 const USAGE = "[-- [--shard <n>/<count>] [--shuffle <seed>] [--alone] [<part of a test file's path>...]]";
 
 /** Prints the usage and exits with status 2 if the arguments are invalid. */

@@ -1,5 +1,7 @@
 import { globSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
+
+import { LISTED_FILES, startsProcessOrService, WINDOWS_PROJECTS } from './selection.ts';
 
 /** A group of test files, which run in `concurrency` processes at a time. */
 export interface TestPhase {
@@ -12,7 +14,7 @@ export interface TestPhase {
   readonly fileDeadlineMs: number;
 }
 
-/** `standard` is `npm test`. `all` adds the long tests and runs on every commit. `extended` runs nightly. */
+/** `standard` is `npm test`. `all` is every file but the extended ones, and runs on every commit. `extended` runs nightly. */
 export type Suite = 'standard' | 'all' | 'extended';
 
 /** One of `count` disjoint parts of a suite. `index` starts at 1. */
@@ -33,6 +35,16 @@ export function tierOf(file: string): 'standard' | 'long' | 'extended' {
   return file.endsWith('.long.test.ts') ? 'long' : 'standard';
 }
 
+export function isEndToEnd(file: string): boolean {
+  return file.includes('/e2e/');
+}
+
+export function isInNpmTest(root: string, file: string, platform = process.platform): boolean {
+  if (platform === 'win32' && !WINDOWS_PROJECTS.test(file)) return false;
+  if (LISTED_FILES.includes(file)) return true;
+  return tierOf(file) === 'standard' && !isEndToEnd(file) && !startsProcessOrService(root, file);
+}
+
 /** Parses text such as `2/6`. Returns undefined if it names no shard. */
 export function parseShard(text: string): Shard | undefined {
   const [, index, count] = /^([1-9]\d*)\/([1-9]\d*)$/.exec(text) ?? [];
@@ -41,7 +53,7 @@ export function parseShard(text: string): Shard | undefined {
 
 /**
  * Selects the test files whose path contains one of `patterns`, or the whole suite if there are none. Patterns are
- * plain substrings, so both `store` and `libs/core/store` work, and they also select long tests.
+ * plain substrings, so both `store` and `libs/core/store` work, and they also select what `npm test` leaves out.
  */
 export function planTests(
   root: string,
@@ -50,28 +62,30 @@ export function planTests(
   suite: Suite,
   shard: Shard = WHOLE_SUITE,
 ): readonly TestPhase[] {
-  const includesLong = suite === 'all' || (suite === 'standard' && patterns.length > 0);
-  const isInSuite = { standard: suite !== 'extended', long: includesLong, extended: suite === 'extended' };
   const select = (globs: readonly string[]): readonly string[] =>
     globSync([...globs], { cwd: root, exclude: ['**/node_modules/**', '**/fixtures/**'] })
-      .filter((file) => isInSuite[tierOf(file)])
+      .map((file) => file.replaceAll(sep, '/'))
+      .filter((file) => (tierOf(file) === 'extended') === (suite === 'extended'))
       .filter((file) => patterns.length === 0 || patterns.some((pattern) => file.includes(pattern)))
       .sort()
       .filter((_, position) => position % shard.count === shard.index - 1);
   if (suite === 'extended')
     return [{ name: 'extended', files: select([...UNIT, ...END_TO_END]), concurrency: 1, fileDeadlineMs: 1_800_000 }];
   // Tests spend more than half their time waiting, so run more files than there are cores. Long tests wait less.
-  const concurrency = cores + (includesLong ? 1 : 2);
-  // On a new machine, some long tests first install their counterpart.
-  const fileDeadlineMs = includesLong ? 600_000 : 300_000;
+  const unit = { name: 'unit', concurrency: cores + 2, shares: 'processes', fileDeadlineMs: 600_000 } as const;
+  if (suite === 'standard' && patterns.length === 0) {
+    // A shard of `npm test` is part of the same shard of `all`. Its few end-to-end files run beside the others.
+    const files = [...select(END_TO_END), ...select(UNIT)].filter((file) => isInNpmTest(root, file));
+    return [{ ...unit, files }];
+  }
   return [
-    { name: 'unit', files: select(UNIT), concurrency: cores + 2, shares: 'processes', fileDeadlineMs },
+    { ...unit, files: select(UNIT) },
     {
       name: 'end to end',
       files: slowestFirst(root, select(END_TO_END)),
-      concurrency,
+      concurrency: cores + 1,
       shares: 'deployments',
-      fileDeadlineMs: 2 * fileDeadlineMs,
+      fileDeadlineMs: 2 * unit.fileDeadlineMs,
     },
   ];
 }

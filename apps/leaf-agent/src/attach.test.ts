@@ -13,7 +13,7 @@ const { Reason } = carry;
 /** Number of timers that belong to the test runner. */
 const OWN_TIMERS = 1;
 
-describe('attaching to a root proxy', { timeout: 30_000 }, () => {
+describe('attaching to a root proxy', { timeout: 120_000 }, () => {
   let identity: TestIdentity;
   let root: ScriptedRoot;
   let running: TestAgent[] = [];

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { tunnel } from '@xylem/wire';
 import { registry as wire } from '@xylem/wire/registry';
+import { withoutPrograms } from '@xylem/testkit/skips';
 import type { ProxyClient } from './testing/proxy-client.ts';
 import { embedded, openTestEtcdStore, createRegistryFixture, STORES } from './testing/world.ts';
 
@@ -16,7 +17,8 @@ function sees(proxy: ProxyClient, key: string, there: boolean): Promise<true> {
 }
 
 for (const store of STORES) {
-  test(`${store.name}: a root proxy registers, claims, releases and leaves`, { timeout: 30_000 }, async (t) => {
+  const options = { timeout: 30_000, skip: store.name === 'etcd' && withoutPrograms('etcd') };
+  test(`${store.name}: a root proxy registers, claims, releases and leaves`, options, async (t) => {
     const registry = await fixture.registry(t, 'r1', await store.open(t));
     await registry.ready();
     const proxy = await fixture.proxy(t, registry, 'p1', 'one');
@@ -66,7 +68,7 @@ for (const store of STORES) {
 
   test(
     `${store.name}: a second instance with the same name is rejected, and the first is unaffected`,
-    { timeout: 30_000 },
+    options,
     async (t) => {
       const records = await store.open(t);
       const r1 = await fixture.registry(t, 'r1', records);
@@ -92,7 +94,7 @@ for (const store of STORES) {
 
   test(
     `${store.name}: a restarted root proxy immediately gets a new incarnation at any replica, without its old claims`,
-    { timeout: 30_000 },
+    options,
     async (t) => {
       const records = await store.open(t);
       const r1 = await fixture.registry(t, 'r1', records);
@@ -120,62 +122,54 @@ for (const store of STORES) {
     },
   );
 
-  test(
-    `${store.name}: an instance can resume at another replica, which closes its old stream`,
-    { timeout: 30_000 },
-    async (t) => {
-      const records = await store.open(t);
-      const r1 = await fixture.registry(t, 'r1', records);
-      await r1.ready();
-      const r2 = await fixture.registry(t, 'r2', records);
-      await r2.ready();
-      const here = await fixture.proxy(t, r1, 'p1', 'one');
-      const { incarnation } = await here.welcome();
-      const { token } = await here.acquire('berlin', 'a1', 'n1');
-      const there = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
-      const welcome = await there.welcome();
-      assert.deepEqual([welcome.registry, welcome.incarnation], ['r2', incarnation]);
-      assert.equal((await there.acquire('berlin', 'a1', 'n1')).token, token, 'the claim is still ours');
-      const end = await here.closed;
-      assert.equal(end.kind === 'failed' && end.code, 10, JSON.stringify(end));
-      assert.equal(
-        here.received.some((kind) => kind.$case === 'evicted' || kind.$case === 'refused'),
-        false,
-      );
-      const back = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
-      assert.equal((await back.welcome()).incarnation, incarnation, 'and again at the same replica');
-      assert.equal((await there.closed).kind, 'failed');
-    },
-  );
+  test(`${store.name}: an instance can resume at another replica, which closes its old stream`, options, async (t) => {
+    const records = await store.open(t);
+    const r1 = await fixture.registry(t, 'r1', records);
+    await r1.ready();
+    const r2 = await fixture.registry(t, 'r2', records);
+    await r2.ready();
+    const here = await fixture.proxy(t, r1, 'p1', 'one');
+    const { incarnation } = await here.welcome();
+    const { token } = await here.acquire('berlin', 'a1', 'n1');
+    const there = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
+    const welcome = await there.welcome();
+    assert.deepEqual([welcome.registry, welcome.incarnation], ['r2', incarnation]);
+    assert.equal((await there.acquire('berlin', 'a1', 'n1')).token, token, 'the claim is still ours');
+    const end = await here.closed;
+    assert.equal(end.kind === 'failed' && end.code, 10, JSON.stringify(end));
+    assert.equal(
+      here.received.some((kind) => kind.$case === 'evicted' || kind.$case === 'refused'),
+      false,
+    );
+    const back = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
+    assert.equal((await back.welcome()).incarnation, incarnation, 'and again at the same replica');
+    assert.equal((await there.closed).kind, 'failed');
+  });
 
-  test(
-    `${store.name}: draining is visible to all members and survives a change of replica`,
-    { timeout: 30_000 },
-    async (t) => {
-      const records = await store.open(t);
-      const r1 = await fixture.registry(t, 'r1', records);
-      await r1.ready();
-      const r2 = await fixture.registry(t, 'r2', records);
-      await r2.ready();
-      const other = await fixture.proxy(t, r2, 'p2', 'two');
-      await other.next('view');
-      const proxy = await fixture.proxy(t, r1, 'p1', 'one');
-      const { incarnation } = await proxy.welcome();
-      proxy.send({ $case: 'drain', value: {} });
-      assert.equal((await proxy.next('drainResult')).recorded, true);
-      const isDraining = (client: ProxyClient): true | undefined =>
-        client.view().members.get('p1')?.proxy?.state === tunnel.ProxyState.PROXY_STATE_DRAINING || undefined;
-      await other.until('the drain', () => isDraining(other));
-      const moved = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
-      assert.equal((await moved.welcome()).incarnation, incarnation);
-      await moved.next('view');
-      assert.ok(isDraining(moved));
-    },
-  );
+  test(`${store.name}: draining is visible to all members and survives a change of replica`, options, async (t) => {
+    const records = await store.open(t);
+    const r1 = await fixture.registry(t, 'r1', records);
+    await r1.ready();
+    const r2 = await fixture.registry(t, 'r2', records);
+    await r2.ready();
+    const other = await fixture.proxy(t, r2, 'p2', 'two');
+    await other.next('view');
+    const proxy = await fixture.proxy(t, r1, 'p1', 'one');
+    const { incarnation } = await proxy.welcome();
+    proxy.send({ $case: 'drain', value: {} });
+    assert.equal((await proxy.next('drainResult')).recorded, true);
+    const isDraining = (client: ProxyClient): true | undefined =>
+      client.view().members.get('p1')?.proxy?.state === tunnel.ProxyState.PROXY_STATE_DRAINING || undefined;
+    await other.until('the drain', () => isDraining(other));
+    const moved = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
+    assert.equal((await moved.welcome()).incarnation, incarnation);
+    await moved.next('view');
+    assert.ok(isDraining(moved));
+  });
 
   test(
     `${store.name}: root proxies fail over from a killed replica without losing a claim`,
-    { timeout: 40_000 },
+    { ...options, timeout: 40_000 },
     async (t) => {
       const records = await store.open(t);
       const keeper = await fixture.registry(t, 'r1', records);
@@ -203,7 +197,7 @@ for (const store of STORES) {
 
 test(
   'a registry that shuts down redirects its root proxies and leaves their leases intact',
-  { timeout: 30_000 },
+  { skip: withoutPrograms('etcd'), timeout: 30_000 },
   async (t) => {
     const records = await openTestEtcdStore(t);
     const r1 = await fixture.registry(t, 'r1', records);

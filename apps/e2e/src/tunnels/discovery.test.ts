@@ -27,9 +27,11 @@ import {
   allClaimed,
 } from '@xylem/harness';
 import type { ProxyInstance, LogLine } from '@xylem/harness';
+import { WITHOUT_PROC, withoutPrograms } from '@xylem/testkit/skips';
 
 const MESH_DEADLINE_MS = 20_000;
 const CLOSE_DEADLINE_MS = 10_000;
+const skip = withoutPrograms('ssh', 'sshd');
 const run = promisify(execFile);
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-discovery-'));
@@ -100,6 +102,9 @@ test('1. a leaf cluster connects out to the load balancer, and clients of the ro
     const body = await fetchText(deployment.balancerAddress, `web.${leaf}:${HTTP_PORT}`, '/');
     assert.match(body, new RegExp(`leaf cluster ${leaf}`));
   }
+});
+
+test('an agent listens only on its metrics port', { skip: WITHOUT_PROC }, () => {
   const agents = deployment.services().filter(({ name }) => LEAVES.some((leaf) => name.startsWith(`${leaf}/a`)));
   assert.equal(agents.length, 3);
   for (const agent of agents) {
@@ -231,7 +236,7 @@ test('7. any root proxy can authenticate a client and connect it to a node, even
   assert.match(await fetchText(getProxy(second).addresses.public, `web.tokyo:${HTTP_PORT}`, '/'), /leaf cluster tokyo/);
 });
 
-test('8. users open SSH sessions to nodes, and connections between the clusters use TLS', async (t) => {
+test('8. users open SSH sessions to nodes, and connections between the clusters use TLS', { skip }, async (t) => {
   const { ssh } = findHostTools();
   assert.ok(
     ssh !== undefined && deployment.sshConfig !== undefined,

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { enrolmentOperation } from '@xylem/operations/operation';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import { withoutAddress } from '@xylem/testkit/skips';
 import * as z from 'zod';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
@@ -10,6 +11,8 @@ import { Dispatcher } from '../api/dispatcher.ts';
 import type { DispatcherHooks } from '../api/dispatcher.ts';
 import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener } from './listener.ts';
+
+const skip = await withoutAddress('127.0.0.2');
 
 interface Bench {
   readonly enrolPort: number;
@@ -41,7 +44,7 @@ async function listen(t: TestContext, change: Partial<DispatcherHooks> = {}): Pr
     domain: 'xylem.internal',
     http: new RegistryHttpServer(dispatcher, onError),
     admin: { accept: () => Promise.resolve(false) },
-    isRootProxy: (address) => address === '127.0.0.3',
+    isRootProxy: (address) => address === '127.0.0.2',
     challengeFor,
     onError,
   });
@@ -66,14 +69,14 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
     assert.deepEqual([bench.served.length, bench.errors], [2, [broken, broken, broken]]);
   });
 
-  it('trusts the PROXY header only from root proxies', async (t) => {
+  it('trusts the PROXY header only from root proxies', { skip }, async (t) => {
     const addresses: string[] = [];
     const bench = await listen(t, { onAnswer: (_path, _code, address) => void addresses.push(address) });
     const line = 'PROXY TCP4 192.0.2.7 192.0.2.7 4711 4711\r\n';
-    for (const from of ['127.0.0.3', '127.0.0.4']) {
+    for (const from of ['127.0.0.2', '127.0.0.1']) {
       assert.equal((await sendRaw(bench, post('/v1/join', '{}'), { from, line })).status, 200);
     }
-    assert.deepEqual(addresses, ['192.0.2.7', '127.0.0.4']);
+    assert.deepEqual(addresses, ['192.0.2.7', '127.0.0.1']);
   });
 
   it('serves only one request per connection, even if more are pipelined', async (t) => {

@@ -10,6 +10,7 @@ import { PreAuthLimiter } from '@xylem/base';
 import { joinTunnel } from '@xylem/http-proxy';
 import { TcpListener } from './tcp-listener.ts';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
+import { WITHOUT_LINUX } from '@xylem/testkit/skips';
 
 interface Fixture {
   readonly port: number;
@@ -94,10 +95,12 @@ for (const [what, bytes] of [
 test('A33: idle connections evict each other, and an active client is still served', async (t) => {
   const { port, refusals, next } = await listening(t, [], 20);
   for (let count = 0; count < 60; count += 1) {
-    await RawClient.connect(port);
+    const idle = await RawClient.connect(port);
+    t.after(() => idle.socket.destroy());
     await next();
   }
   const client = await RawClient.connect(port);
+  t.after(() => client.socket.destroy());
   const { socket } = await next();
   client.say('hello');
   socket.resume();
@@ -107,7 +110,7 @@ test('A33: idle connections evict each other, and an active client is still serv
   assert.deepEqual(new Set(refusals), new Set(['limit']));
 });
 
-test('accepts several connections in one turn of the event loop', { skip: process.platform !== 'linux' }, async (t) => {
+test('accepts several connections in one turn of the event loop', { skip: WITHOUT_LINUX }, async (t) => {
   let arrived = 0;
   const onArrival = ({ socket }: IncomingConnection): void => {
     arrived += 1;

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
 import { ConnectError, readHostPort } from '@xylem/net';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { GrpcChannel } from './channel.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
@@ -14,6 +15,8 @@ import { makeAuthority, createRenewableSource } from './testing/certificates.ts'
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, createGrpcFixture, SERVER_NAME, startServer } from './testing/pair.ts';
+
+const skip = await withoutAddress('::1');
 
 const world = await createGrpcFixture();
 
@@ -107,7 +110,7 @@ test('reports the failed stage: connection refused', async (t) => {
   assert.equal(error.message, `cannot connect to ${closed}: connection refused; is the server running there? (tcp)`);
 });
 
-test('uses the given resolver and tries each address in order', async (t) => {
+test('uses the given resolver and tries each address in order', { skip }, async (t) => {
   const { address, port } = await startServer(t, { tls: world.serverTls, services: [echo] });
   let attempts = 0;
   const closing = createTcpServer((socket) => {

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
 import { ConnectError } from '@xylem/net';
 import type { StreamPeer } from '@xylem/connection';
+import { WITHOUT_PROC } from '@xylem/testkit/skips';
 import { GrpcChannel } from './channel.ts';
 import { GrpcServer } from './server.ts';
 import { handleDuplex, handleStream, handleUnary } from './handlers.ts';
@@ -28,8 +29,6 @@ function whoami(seen: StreamPeer[]): ReturnType<typeof handleUnary> {
   });
 }
 
-const NO_PROC = existsSync('/proc/net/tcp') ? false : 'only Linux shows the timers of its TCP connections';
-
 /** Returns the active TCP timer codes (see proc_net_tcp.txt) of both ends of each established connection on a port. */
 function timersOf(port: number): string[] {
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
@@ -40,7 +39,7 @@ function timersOf(port: number): string[] {
     .map(([, , , , , timer = '']) => timer.slice(0, 2));
 }
 
-test('TCP keepalive is enabled on both ends of a connection', { skip: NO_PROC }, async (t) => {
+test('TCP keepalive is enabled on both ends of a connection', { skip: WITHOUT_PROC }, async (t) => {
   const { port, address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   await connectTo(t, world, { address });
   const keepalive = '02';

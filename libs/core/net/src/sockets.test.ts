@@ -3,9 +3,12 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { ListenOptions, Socket } from 'node:net';
 import { test } from 'node:test';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { bindServer, formatLocalAddress, formatRemoteAddress } from './sockets.ts';
 
-test('[::] accepts both families, and reports IPv4 clients by their IPv4 address', async (t) => {
+const skip = await withoutAddress('::1');
+
+test('[::] accepts both families, and reports IPv4 clients by their IPv4 address', { skip }, async (t) => {
   const server = createServer();
   t.after(() => server.close());
   const port = await bindServer(server, '[::]:0', 'listen', (detail) => assert.fail(detail));

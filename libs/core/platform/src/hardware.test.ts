@@ -5,7 +5,9 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { readHardwareIds } from './hardware.ts';
 
-test('hardware IDs are the serial number and the permanent addresses of physical adapters', (t) => {
+const skip = process.platform !== 'linux' && 'Only Linux has sysfs. Run the test there.';
+
+test('hardware IDs are the serial number and the permanent addresses of physical adapters', { skip }, (t) => {
   const sysfs = mkdtempSync(join(tmpdir(), 'xylem-sysfs-'));
   t.after(() => rmSync(sysfs, { recursive: true }));
   assert.deepEqual(readHardwareIds(sysfs).primary, []);

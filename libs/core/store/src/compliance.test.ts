@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { etcdctl, startEtcd } from '@xylem/testkit';
+import { withoutPrograms } from '@xylem/testkit/skips';
 import fc from 'fast-check';
 import type { LeaseId, StoreOperation, StoreOutcome, TxnStep } from './types.ts';
 import { MvccStore } from './mvcc/store.ts';
@@ -18,6 +19,7 @@ import { expectDone, put, Recorder, expectResult } from './testing/recorder.ts';
 const A = '/xylem/v1/a';
 const ALL = { type: 'range', key: '/xylem/v1/', end: '/xylem/v10', revision: 0n, limit: 100 } as const;
 const KEPT = '/xylem/authority/v1/trust';
+const WITHOUT_ETCD = withoutPrograms('etcd', 'etcdctl');
 const TIMEOUT_MS = 5_000;
 /** Number of revisions of history that the embedded store retains. */
 const KEPT_REVISIONS = 16;
@@ -101,7 +103,7 @@ for (const { name, open } of [
   { name: 'etcd', open: openEtcd },
   { name: 'an etcd that took over from an embedded store', open: openMoved },
 ]) {
-  describe(`a registry at ${name}`, { timeout: 30_000 }, () => {
+  describe(`a registry at ${name}`, { skip: open !== openEmbedded && WITHOUT_ETCD, timeout: 30_000 }, () => {
     it('compares, writes and reads in one revision', async (t) => {
       const { store } = (await open(t)).client;
       const acquire = (value: string): Promise<StoreOutcome> =>
@@ -249,7 +251,7 @@ const operation: fc.Arbitrary<StoreOperation> = fc.oneof(
 
 it(
   'the core of the embedded store gives the same answers as etcd to the same operations',
-  { timeout: 60_000 },
+  { skip: WITHOUT_ETCD, timeout: 60_000 },
   async (t) => {
     const operations = fc.sample(operation, { numRuns: 600, seed: 42 });
     const { store } = (await openEtcd(t)).client;

@@ -19,6 +19,7 @@ import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { eventually } from '@xylem/testkit/eventually';
+import { WITHOUT_SSHD_TERMINALS, withoutPrograms } from '@xylem/testkit/skips';
 
 const DEADLINE_MS = 60_000;
 const HOUR_MS = 3_600_000;
@@ -26,6 +27,9 @@ const HOUR_MS = 3_600_000;
 const SETUP = { timeout: 240_000 };
 /** An sshd that does not run as root accepts only its own user. */
 const ME = userInfo().username;
+const RSYNC = { skip: withoutPrograms('rsync') };
+const SCRIPT = { skip: process.platform !== 'linux' && 'Needs script from util-linux. Run the test on Linux.' };
+const TERMINAL = { skip: WITHOUT_SSHD_TERMINALS };
 const CTRL_C = '\u0003';
 const POLICY = `rules:
   - { name: mine, allow: [alice], leaves: [berlin], nodes: [web, old], logins: [${ME}, zoe] }
@@ -34,7 +38,7 @@ const POLICY = `rules:
   - { name: watched, record: [bob], leaves: [berlin], nodes: [db] }
 `;
 
-describe('with a login and no keys', { timeout: 540_000 }, () => {
+describe('SSH with a login and no keys', { timeout: 540_000, skip: withoutPrograms('ssh', 'sshd') }, () => {
   let deployment: JoinedDeployment;
   let web: SshdProcess;
   /** An SSH server that does not trust the root cluster. */
@@ -141,7 +145,7 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
     assert.match(failed.err, /^xylem: [^\n]*known_hosts[^\n]*\n$/);
   });
 
-  test('xylem scp copies files to and from a node, and rsync works over xylem ssh', async () => {
+  test('xylem scp copies files to and from a node, and rsync works over xylem ssh', RSYNC, async () => {
     const [from, there, back] = ['from', 'scp there', 'back'].map((name) => join(deployment.directory, name));
     writeFileSync(from ?? '', 'a file\n');
     const to = await xylem('scp', '-q', from ?? '', `web.berlin:${there}`);
@@ -156,7 +160,7 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
 
   test(
     'ssh, scp, sftp, rsync, git and Ansible work with the output of xylem ssh-config',
-    { timeout: 360_000 },
+    { skip: withoutPrograms('rsync', 'git', 'ansible'), timeout: 360_000 },
     async () => {
       const [here, there] = [join(deployment.directory, 'here'), join(deployment.directory, 'there')];
       const ssh = `ssh -F ${config}`;
@@ -171,7 +175,10 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
       const batch = join(deployment.directory, 'batch');
       writeFileSync(batch, `put ${here} ${there}/by-sftp\n`);
       // By default, Ansible keeps its connection open for a minute to reuse it.
-      const readRecording = JSON.stringify({ ansible_ssh_args: '-o ControlMaster=auto -o ControlPersist=5' });
+      const variables = JSON.stringify({
+        ansible_ssh_args: '-o ControlMaster=auto -o ControlPersist=5',
+        ansible_ssh_use_tty: !WITHOUT_SSHD_TERMINALS,
+      });
       for (const [program, args, expected] of [
         ['ssh', ['-F', config, 'web.berlin', 'echo by ssh'], /^by ssh$/m],
         ['scp', ['-q', '-F', config, here, `web.berlin:${there}/by-scp`], /^$/],
@@ -184,7 +191,7 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
         ],
         [
           'ansible',
-          ['all', '-i', 'web.berlin,', '-m', 'ping', '-e', readRecording, '--ssh-common-args', `-F ${config}`],
+          ['all', '-i', 'web.berlin,', '-m', 'ping', '-e', variables, '--ssh-common-args', `-F ${config}`],
           /"ping": "pong"/,
         ],
       ] as const) {
@@ -231,21 +238,25 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
     assert.deepEqual([own.status, own.out], [0, 'in\n'], own.err);
   });
 
-  test('on a terminal, xylem ssh is silent after a successful login and explains the prompt if the user cancels it', async () => {
-    const line = [...deployment.program, '--config', join(home, 'client.yaml'), 'ssh'].join(' ');
-    assert.equal(await programOutput('script', ['-qec', `${line} -q web.berlin true`, '/dev/null']), '');
-    const key = join(deployment.directory, 'locked_key');
-    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', 'a passphrase', '-f', key]);
-    writeFileSync(join(old.directory, 'authorized_keys'), readFileSync(`${key}.pub`));
-    const child = spawn('script', ['-qec', `${line} -i ${key} old.berlin`, '/dev/null']);
-    let output = '';
-    child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
-    // Repeat Ctrl-C, because ssh ignores it between printing its prompt and reading the input.
-    const interrupter = setInterval(() => output.endsWith(': ') && child.stdin.write(CTRL_C), 500);
-    await once(child, 'close');
-    clearInterval(interrupter);
-    assert.match(output, /passphrase[^]*\nxylem: old\.berlin rejected the login /);
-  });
+  test(
+    'on a terminal, xylem ssh is silent after a successful login and explains the prompt if the user cancels it',
+    SCRIPT,
+    async () => {
+      const line = [...deployment.program, '--config', join(home, 'client.yaml'), 'ssh'].join(' ');
+      assert.equal(await programOutput('script', ['-qec', `${line} -q web.berlin true`, '/dev/null']), '');
+      const key = join(deployment.directory, 'locked_key');
+      execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', 'a passphrase', '-f', key]);
+      writeFileSync(join(old.directory, 'authorized_keys'), readFileSync(`${key}.pub`));
+      const child = spawn('script', ['-qec', `${line} -i ${key} old.berlin`, '/dev/null']);
+      let output = '';
+      child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+      // Repeat Ctrl-C, because ssh ignores it between printing its prompt and reading the input.
+      const interrupter = setInterval(() => output.endsWith(': ') && child.stdin.write(CTRL_C), 500);
+      await once(child, 'close');
+      clearInterval(interrupter);
+      assert.match(output, /passphrase[^]*\nxylem: old\.berlin rejected the login /);
+    },
+  );
 
   describe('without xylem', { timeout: 180_000 }, () => {
     const TYPES = ['ed25519', 'ecdsa', 'rsa'] as const;
@@ -282,7 +293,7 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
       await deployment.administer('users', 'add', 'bob', '--no-password', ...keys);
     });
 
-    test('ssh, scp, sftp and rsync reach a node with a registered key', async () => {
+    test('ssh, scp, sftp and rsync reach a node with a registered key', RSYNC, async () => {
       const [here, there] = [join(deployment.directory, 'plain'), join(deployment.directory, 'plain-there')];
       writeFileSync(here, randomBytes(20_000_000));
       mkdirSync(there);
@@ -328,18 +339,22 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
       assert.match(ended.stderr, /Sign in at http:\/\/127\.0\.0\.1:\d+\/ssh\/p1/);
     });
 
-    test('where the policy requires recording, only terminal sessions are allowed, and they are recorded', async () => {
-      const silent = await runToCompletion('ssh', [...options(), at('db.berlin'), 'true']);
-      assert.equal(silent.code, 255);
-      assert.match(silent.stderr, /sessions on db\.berlin:22 are recorded, .* channels: \[terminal, command\]/);
-      const ended = await runToCompletion('ssh', [...options(), '-tt', at('db.berlin'), 'echo kept $((6*7))']);
-      assert.equal(ended.stdout, 'kept 42\r\n', ended.stderr);
-      const directory = join(deployment.directory, 'p1', 'recordings');
-      const [file = ''] = readdirSync(directory);
-      const readRecording = (): string => readFileSync(join(directory, file), 'utf8');
-      // The recorder may still be writing the last lines to disk when the client exits.
-      await eventually(readRecording, /"user":"bob"[^]*echo kept[^]*kept 42/);
-    });
+    test(
+      'where the policy requires recording, only terminal sessions are allowed, and they are recorded',
+      TERMINAL,
+      async () => {
+        const silent = await runToCompletion('ssh', [...options(), at('db.berlin'), 'true']);
+        assert.equal(silent.code, 255);
+        assert.match(silent.stderr, /sessions on db\.berlin:22 are recorded, .* channels: \[terminal, command\]/);
+        const ended = await runToCompletion('ssh', [...options(), '-tt', at('db.berlin'), 'echo kept $((6*7))']);
+        assert.equal(ended.stdout, 'kept 42\r\n', ended.stderr);
+        const directory = join(deployment.directory, 'p1', 'recordings');
+        const [file = ''] = readdirSync(directory);
+        const readRecording = (): string => readFileSync(join(directory, file), 'utf8');
+        // The recorder may still be writing the last lines to disk when the client exits.
+        await eventually(readRecording, /"user":"bob"[^]*echo kept[^]*kept 42/);
+      },
+    );
 
     test('a remote command is notified when its client disconnects', async () => {
       const gone = join(deployment.directory, 'gone');
@@ -352,7 +367,7 @@ describe('with a login and no keys', { timeout: 540_000 }, () => {
       await seen.finally(() => watcher.close());
     });
 
-    test('A44: clients that disconnect at any point or send non-SSH data leak nothing', async () => {
+    test('A44: clients that disconnect at any point or send non-SSH data leak nothing', TERMINAL, async () => {
       const clients = Array.from({ length: 12 }, async (_, index) => {
         const client = spawn('ssh', [...options(), '-tt', at('db.berlin'), 'head -c 3000000 /dev/zero; cat']);
         const left = once(client, 'exit');

@@ -5,7 +5,10 @@ import { createServer } from 'node:net';
 import { describe, test } from 'node:test';
 import { readHostPort } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { connectNode, isSpecialAddress, openUdpFlow } from './connect.ts';
+
+const skip = await withoutAddress('::1');
 
 describe('special addresses', () => {
   for (const address of [
@@ -74,7 +77,7 @@ describe('connecting by name', () => {
     await new Promise((done) => server.close(done));
   });
 
-  test('reaches a TCP service on localhost that listens only on ::1', async (t) => {
+  test('reaches a TCP service on localhost that listens only on ::1', { skip }, async (t) => {
     const { port } = readHostPort(await freeAddress());
     const server = createServer((socket) => socket.end()).listen(port, '::1');
     t.after(() => server.close());
@@ -85,7 +88,7 @@ describe('connecting by name', () => {
     result.socket.destroy();
   });
 
-  test('delivers the first datagram to a UDP service on localhost that listens only on ::1', async (t) => {
+  test('delivers the first datagram to a UDP service on localhost that listens only on ::1', { skip }, async (t) => {
     const { port } = readHostPort(await freeAddress());
     const server = createSocket('udp6').bind(port, '::1');
     t.after(() => server.close());

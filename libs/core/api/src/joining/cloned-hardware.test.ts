@@ -7,6 +7,8 @@ import { test } from 'node:test';
 import { isClonedDevice } from '@xylem/pki';
 import { readHardwareHashes } from './fleet-join.ts';
 
+const skip = process.platform !== 'linux' && 'Only Linux has sysfs. Run the test there.';
+
 const pci = (unit: number) => [`02:a6:32:00:00:0${unit}`, 'DRIVER=ena'] as const;
 const usb = (unit: number) => [`00:e0:4c:00:00:0${unit}`, 'DEVTYPE=usb_interface\nDRIVER=r8152'] as const;
 const modem = (unit: number) => [`36:4b:50:00:00:0${unit}`, 'DEVTYPE=usb_interface\nDRIVER=cdc_ether'] as const;
@@ -23,7 +25,7 @@ for (const [name, joined, present, isClone] of [
   ['the machine before its adapter appears', [pci(1), modem(1)], [modem(1)], false],
   ['the machine that joined with only a modem', [modem(1)], [pci(1), modem(1)], false],
 ] as const) {
-  test(`${name} ${isClone ? 'is a clone' : 'keeps its identity'}`, (t) => {
+  test(`${name} ${isClone ? 'is a clone' : 'keeps its identity'}`, { skip }, (t) => {
     const sysfs = mkdtempSync(join(tmpdir(), 'xylem-sysfs-'));
     t.after(() => rmSync(sysfs, { recursive: true }));
     for (const [index, [address, uevent]] of present.entries()) {

@@ -1,3 +1,4 @@
+// @test-starts: a client program
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInForeground } from './foreground.ts';

@@ -71,8 +71,8 @@ describe('key files', () => {
     assert.equal(statSync(directory).mode & 0o777, 0o700);
   });
 
-  const isRoot = process.getuid?.() === 0;
-  it('are not allowed in a directory owned by another user', { skip: !isRoot }, () => {
+  const skip = process.getuid?.() !== 0 && 'Changes the owner of a file. Run the test as root.';
+  it('are not allowed in a directory owned by another user', { skip }, () => {
     const directory = nextDirectory();
     chownSync(directory, STRANGER, STRANGER);
     const expected = /belongs to another user \(uid 12345\)\. Run this as that user, or: chown 0 /;

@@ -4,12 +4,15 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { formatProxyHeader } from '@xylem/net';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { serveOps } from './ops.ts';
+
+const skip = await withoutAddress('::1');
 
 const ADDRESSES = { source: '[2001:db8::7]:4000', destination: '[2001:db8::1]:9101' };
 const REQUEST = 'GET /readyz HTTP/1.1\r\nhost: p1\r\nconnection: close\r\n\r\n';
 
-test('/readyz answers with or without a PROXY header, however the bytes are split', async (t) => {
+test('/readyz answers with or without a PROXY header, however the bytes are split', { skip }, async (t) => {
   const ops = await serveOps({ listen: '[::1]:0', ready: () => [], metrics: () => '' });
   t.after(() => ops.close());
   const headers = (['v1', 'v2'] as const).flatMap((v) => [formatProxyHeader(v), formatProxyHeader(v, ADDRESSES)]);

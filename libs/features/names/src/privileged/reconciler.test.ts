@@ -1,3 +1,4 @@
+// @test-starts: the helper for names, on addresses in 127.88.0.0/16
 /** Runs the helper as on macOS and Windows, where it needs no firewall, with a real client and a local web server. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';

@@ -1,3 +1,4 @@
+// @test-starts: getent
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { once } from 'node:events';

@@ -11,6 +11,7 @@ import type { TestContext } from 'node:test';
 import { sshAccountsSchema } from '@xylem/agent/config-keys/ssh-accounts';
 import { signAccountStates, SshNodeAuthority } from '@xylem/pki';
 import type { AccountState } from '@xylem/pki';
+import { WITHOUT_LINUX } from '@xylem/testkit/skips';
 import { SshAccountGuard } from './guard.ts';
 import { readHelperMessage } from './unix-accounts.ts';
 import { requestAccountUpdate } from './account-requests.ts';
@@ -80,7 +81,7 @@ function openMachine(t: TestContext, comment = CAROL, metered = false) {
   return { machine, watcher, events, logIn };
 }
 
-test("a revocation prompts the lock, and a re-enabled user's login lifts it", async (t) => {
+test("a revocation prompts the lock, and a re-enabled user's login lifts it", { skip: WITHOUT_LINUX }, async (t) => {
   const { machine, watcher, events, logIn } = openMachine(t);
   await watcher.check();
   assert.equal(machine.comment, CAROL);
@@ -97,7 +98,7 @@ test("a revocation prompts the lock, and a re-enabled user's login lifts it", as
   ]);
 });
 
-test('on a closed or locked site, only an admitted dial unlocks an account', async (t) => {
+test('on a closed or locked site, only an admitted dial unlocks an account', { skip: WITHOUT_LINUX }, async (t) => {
   const { machine, watcher, logIn } = openMachine(t, `${CAROL} state=locked at=2000`);
   machine.isRestricted = true;
   await watcher.check();
@@ -121,19 +122,23 @@ test('a metered agent checks every six hours, and at once after a revocation', a
   assert.equal(mock.callCount(), 2);
 });
 
-test("A197: a machine that missed every revocation locks the account, and the name's next user does not get it", async (t) => {
-  const { machine, events, logIn } = openMachine(t);
-  Object.assign(machine, { isReachable: false, state: { userId: SECOND } });
-  events.emit('policy');
-  assert.match((await once(events, 'problem'))[0], /cannot look up .* at a registry/);
-  assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
-  assert.equal(machine.comment, CAROL);
-  machine.isReachable = true;
-  events.emit('policy');
-  await once(events, 'audited');
-  assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
-  assert.deepEqual(machine.audited, ['account.locked carol@web.berlin carol user-removed']);
-});
+test(
+  "A197: a machine that missed every revocation locks the account, and the name's next user does not get it",
+  { skip: WITHOUT_LINUX },
+  async (t) => {
+    const { machine, events, logIn } = openMachine(t);
+    Object.assign(machine, { isReachable: false, state: { userId: SECOND } });
+    events.emit('policy');
+    assert.match((await once(events, 'problem'))[0], /cannot look up .* at a registry/);
+    assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
+    assert.equal(machine.comment, CAROL);
+    machine.isReachable = true;
+    events.emit('policy');
+    await once(events, 'audited');
+    assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
+    assert.deepEqual(machine.audited, ['account.locked carol@web.berlin carol user-removed']);
+  },
+);
 
 test('A198: a forged, altered or earlier statement changes nothing', () => {
   const untrustedAuthority = new SshNodeAuthority(randomBytes(32), 'web.berlin');
@@ -170,20 +175,24 @@ test("A199: accounts that Xylem did not create, and another deployment's, are ne
   assert.equal(plan(CAROL, sign({ status: 'removed', userId: '' }), { authorities })?.action, 'lock');
 });
 
-test('a restore that loses the user locks nothing, until a user of that name is disabled or removed', async (t) => {
-  const { machine, watcher, logIn } = openMachine(t);
-  for (const state of [
-    { status: 'unknown', userId: '' },
-    { userId: SECOND, isFirstHolder: true },
-  ]) {
-    machine.state = state;
-    await watcher.check();
-    assert.deepEqual([machine.comment, machine.audited], [CAROL, []]);
-  }
-  assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
-  for (const status of ['disabled', 'removed'] as const)
-    assert.equal(plan(CAROL, sign({ ...machine.state, status }))?.action, 'lock');
-});
+test(
+  'a restore that loses the user locks nothing, until a user of that name is disabled or removed',
+  { skip: WITHOUT_LINUX },
+  async (t) => {
+    const { machine, watcher, logIn } = openMachine(t);
+    for (const state of [
+      { status: 'unknown', userId: '' },
+      { userId: SECOND, isFirstHolder: true },
+    ]) {
+      machine.state = state;
+      await watcher.check();
+      assert.deepEqual([machine.comment, machine.audited], [CAROL, []]);
+    }
+    assert.match(await logIn(SECOND), /belongs to an earlier user named carol/);
+    for (const status of ['disabled', 'removed'] as const)
+      assert.equal(plan(CAROL, sign({ ...machine.state, status }))?.action, 'lock');
+  },
+);
 
 test('an account of release 0.3 goes to its user only if it is not older than that user', () => {
   const decide = (state: Partial<AccountState>, createdAtMs: number): string => {

@@ -1,3 +1,4 @@
+// @test-starts: systemctl and service
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { test } from 'node:test';
 
-import { HOST_TOOLS, missingTools, withServerPaths, formatInstallHint } from './host-tools.ts';
+import { missingTools, withServerPaths, formatInstallHint } from './host-tools.ts';
 
-const etcd = HOST_TOOLS.filter(({ command }) => command === 'etcd');
+const etcd = ['etcd'];
 
 test('finds a tool in the search path only if it is executable', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-tools-'));
@@ -28,9 +28,11 @@ test("searches the system directories after the user's PATH", () => {
   assert.equal(directories.filter((entry) => entry === '/usr/bin').length, 1);
 });
 
-test('names the missing tools and the command that installs them', { skip: process.platform !== 'linux' }, () => {
-  assert.equal(
-    formatInstallHint(HOST_TOOLS.filter(({ command }) => ['etcd', 'git'].includes(command))),
-    'The tests need etcd, git. Run `sudo apt-get install --no-install-recommends etcd-server git` and try again.',
-  );
+test('names the missing tools and the command that installs them', () => {
+  for (const [tools, platform, remedy] of [
+    [['etcd', 'git'], 'linux', 'run: sudo apt-get install --no-install-recommends etcd-server git'],
+    [['etcd', 'etcdctl'], 'darwin', 'run: brew install etcd'],
+    [['etcd', 'chromium'], 'darwin', 'run the tests on Debian'],
+  ] as const)
+    assert.equal(formatInstallHint(tools, platform), `Cannot find ${tools.join(', ')}. Add them to PATH, or ${remedy}`);
 });

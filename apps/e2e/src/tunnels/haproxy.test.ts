@@ -1,15 +1,16 @@
 /**
- * Tests discovery behind a real HAProxy, including balancing algorithms that always pick the same backend. It covers a
- * cold start, an added root proxy, a killed relay and a full rotation. Measurements are printed as diagnostics.
+ * Tests discovery and claims on a real etcd behind a real HAProxy, including balancing algorithms that always pick the
+ * same backend. It covers a cold start, an added root proxy, a killed relay and a full rotation.
  */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { EVENT } from '@xylem/service';
-import { startHaproxy } from '@xylem/testkit';
-import type { HaproxyMode, HaproxyProcess } from '@xylem/testkit';
+import { startEtcd, startHaproxy } from '@xylem/testkit';
+import type { EtcdProcess, HaproxyMode, HaproxyProcess } from '@xylem/testkit';
 import { EchoConnection, DOMAIN, ECHO_PORT, StatusPoller, allClaimed, Rig } from '@xylem/harness';
 import type { ProxyInstance } from '@xylem/harness';
+import { withoutPrograms } from '@xylem/testkit/skips';
 
 const PROXIES = 5;
 /** Extra dials are allowed to replace a relayed tunnel with a direct one, or when a change races with a dial. */
@@ -28,18 +29,24 @@ const CASES: readonly Case[] = [
   { leaf: 'oslo', mode: 'sni' },
 ];
 
+const skip = withoutPrograms('etcd', 'haproxy');
+let etcd: EtcdProcess;
 let rig: Rig;
 const live = new Map<string, ProxyInstance>();
 const balancers = new Map<string, HaproxyProcess>();
 
 before(async () => {
-  rig = await Rig.create({ leaseTtlMs: 6_000, heartbeatIntervalMs: 1_500 });
+  if (skip) return;
+  etcd = await startEtcd();
+  rig = await Rig.create({ etcd: [etcd.endpoint], leaseTtlMs: 6_000, heartbeatIntervalMs: 1_500 });
   await rig.startRegistry();
   await addProxies(1, PROXIES);
 });
 
 after(async () => {
+  if (skip) return;
   await rig.close();
+  await etcd.dispose();
   await Promise.all([...balancers.values()].map((balancer) => balancer.dispose()));
 });
 
@@ -124,7 +131,7 @@ async function assertAllRoutesWork(): Promise<void> {
 }
 
 for (const { leaf, mode } of CASES) {
-  test(`after a cold start behind ${mode}, the agent claims all ${PROXIES} root proxies`, async (context) => {
+  test(`after a cold start behind ${mode}, the agent claims all ${PROXIES} root proxies`, { skip }, async (context) => {
     const balancer = await startHaproxy({ mode, domain: DOMAIN, servers: servers() });
     balancers.set(leaf, balancer);
     await rig.startAgent(leaf, 'a1', { root: balancer.address });
@@ -144,9 +151,9 @@ for (const { leaf, mode } of CASES) {
   });
 }
 
-test('every leaf cluster is reached through every root proxy', assertAllRoutesWork);
+test('every leaf cluster is reached through every root proxy', { skip }, assertAllRoutesWork);
 
-test('every agent claims a newly added root proxy', async (context) => {
+test('every agent claims a newly added root proxy', { skip }, async (context) => {
   const since = performance.now();
   await addProxies(PROXIES + 1, 1);
   const ready = performance.now();
@@ -157,7 +164,7 @@ test('every agent claims a newly added root proxy', async (context) => {
   }
 });
 
-test('agents claim the remaining root proxies again after their relay is killed', async (context) => {
+test('agents claim the remaining root proxies again after their relay is killed', { skip }, async (context) => {
   const relays = rig.recorder.events(EVENT.dialSucceeded, 'tokyo/a1').map(({ fields }) => fields['via']);
   const victim = [...live.values()].find(({ id }) => relays.includes(id));
   assert.ok(victim, 'behind a source hash one root proxy relays for the others');
@@ -170,38 +177,42 @@ test('agents claim the remaining root proxies again after their relay is killed'
   await Promise.all([...balancers.values()].map((balancer) => balancer.setServers(servers())));
 });
 
-test('in a full rotation, agents claim the new root proxies while the old ones still serve, and the old ones then exit', async (context) => {
-  const since = performance.now();
-  const old = [...live.values()];
-  await addProxies(2 * PROXIES, PROXIES);
-  const ready = performance.now();
-  context.diagnostic(`${PROXIES} more processes up after ${(ready - since).toFixed(0)} ms`);
-  await Promise.all([...balancers.values()].map((balancer) => balancer.setServers(servers())));
-  report(context, await waitForFullMesh(ready), since);
-  const heldAt = performance.now();
-  const existing = await EchoConnection.open(old[0]?.addresses.public ?? '', `echo.tokyo:${ECHO_PORT}`);
-  await existing.exchange();
+test(
+  'in a full rotation, agents claim the new root proxies while the old ones still serve, and the old ones then exit',
+  { skip },
+  async (context) => {
+    const since = performance.now();
+    const old = [...live.values()];
+    await addProxies(2 * PROXIES, PROXIES);
+    const ready = performance.now();
+    context.diagnostic(`${PROXIES} more processes up after ${(ready - since).toFixed(0)} ms`);
+    await Promise.all([...balancers.values()].map((balancer) => balancer.setServers(servers())));
+    report(context, await waitForFullMesh(ready), since);
+    const heldAt = performance.now();
+    const existing = await EchoConnection.open(old[0]?.addresses.public ?? '', `echo.tokyo:${ECHO_PORT}`);
+    await existing.exchange();
 
-  const drainedAt = performance.now();
-  for (const { id } of old) live.delete(id);
-  await Promise.all([...balancers.values()].map((balancer) => balancer.setServers(servers())));
-  for (const { service } of old) service.kill('SIGTERM');
-  await waitForFullMesh(drainedAt);
-  const fullMeshAt = performance.now();
-  await existing.exchange();
-  await existing.end();
-  const endedAt = performance.now();
-  await assertAllRoutesWork();
-  const servedAt = performance.now();
-  const exits = await Promise.all(old.map(({ service }) => service.exited));
-  assert.deepEqual(
-    exits.map(({ code }) => code),
-    old.map(() => 0),
-    'drained root proxies exit on their own',
-  );
-  const ms = (at: number): string => `${(at - drainedAt).toFixed(0)} ms`;
-  context.diagnostic(
-    `drain after ${(drainedAt - heldAt).toFixed(0)} ms: full mesh ${ms(fullMeshAt)} later, the last connection ended after ${ms(endedAt)}, ` +
-      `every route tested after ${ms(servedAt)}, all ${old.length} old ones exited after ${ms(performance.now())}`,
-  );
-});
+    const drainedAt = performance.now();
+    for (const { id } of old) live.delete(id);
+    await Promise.all([...balancers.values()].map((balancer) => balancer.setServers(servers())));
+    for (const { service } of old) service.kill('SIGTERM');
+    await waitForFullMesh(drainedAt);
+    const fullMeshAt = performance.now();
+    await existing.exchange();
+    await existing.end();
+    const endedAt = performance.now();
+    await assertAllRoutesWork();
+    const servedAt = performance.now();
+    const exits = await Promise.all(old.map(({ service }) => service.exited));
+    assert.deepEqual(
+      exits.map(({ code }) => code),
+      old.map(() => 0),
+      'drained root proxies exit on their own',
+    );
+    const ms = (at: number): string => `${(at - drainedAt).toFixed(0)} ms`;
+    context.diagnostic(
+      `drain after ${(drainedAt - heldAt).toFixed(0)} ms: full mesh ${ms(fullMeshAt)} later, the last connection ended after ${ms(endedAt)}, ` +
+        `every route tested after ${ms(servedAt)}, all ${old.length} old ones exited after ${ms(performance.now())}`,
+    );
+  },
+);
