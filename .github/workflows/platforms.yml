@@ -1,4 +1,5 @@
 # Builds the release on Linux, as maintainers do, then installs and runs it on macOS and Windows.
+# Also runs `npm test` there.
 name: macOS and Windows
 
 on:
@@ -121,3 +122,25 @@ jobs:
           npm install --global "./releases/$env:VERSION/xylem-$env:VERSION.tgz"
           xylem.cmd --help
           xylem.cmd leaf-agent --help
+
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 24
+          check-latest: true
+      - if: runner.os == 'macOS'
+        run: |
+          brew install ansible etcd haproxy rsync
+          sudo ifconfig lo0 alias 127.0.0.2
+          npm test
+      # The scripts in package.json need a POSIX shell. tools/testing/selection.ts lists what runs on Windows.
+      - if: runner.os == 'Windows'
+        run: npm ci && node tools/test.ts
