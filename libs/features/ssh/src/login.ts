@@ -66,6 +66,8 @@ export async function logInToNode(
 ): Promise<NodeConnection> {
   const { default: ssh2 } = await import('ssh2');
   if (stream.destroyed) throw new Error(NODE_CLOSED);
+  // ssh2 leaves a half-closed stream open, so a server that has died would go unnoticed.
+  stream.once('end', () => stream.end());
   const client = new ssh2.Client();
   const ready = Promise.withResolvers<void>();
   const refusal = describeRefusal(username, own !== undefined);

@@ -40,6 +40,7 @@ const SESSIONS: readonly (readonly [name: string, script: string, expected: RegE
     `for s in BUS TERM; do ssh -v $NODE "kill -$s \\$$" 2>&1 | grep -o 'rtype exit-[a-z]*'; done`,
     /^0\|(rtype exit-signal\n){2}/,
   ],
+  ['a server that dies during the session', `timeout 45 ssh -n $NODE 'sleep 1; kill -9 $PPID' 2>&-`, /^255\|/],
   ['a command that is not UTF-8', `ssh $NODE $'printf caf\\xe9'`, /^0\|caf\xe9\|/],
   ['variables that are refused or not UTF-8', `ssh -o SetEnv=$'NO=1 V=\\xff' $NODE 'echo $NO$V'`, /^0\|\xff\n/],
   [
