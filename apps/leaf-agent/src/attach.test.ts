@@ -176,7 +176,7 @@ describe('attaching to a root proxy', { timeout: 120_000 }, () => {
   }
 
   test('abandons a dial at its deadline if no welcome arrives', async () => {
-    const { log } = await startAgent({ overrides: { discovery: { dialTimeoutMs: 200 } } });
+    const { log } = await startAgent({ overrides: { discovery: { dialTimeoutMs: 2_000 } } });
     await root.attached();
     await withinTestTimeout(log.has({ event: 'discovery.dial_failed', reason: 'timeout' }), 'the deadline');
   });
