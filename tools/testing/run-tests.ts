@@ -70,14 +70,13 @@ async function report(root: string, phases: readonly TestPhase[], run: TestRun):
   // The handlers are never removed, so that a repeated signal cannot kill the process before it prints the summary.
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
   const files: FileReport[] = [...(run.earlier ?? [])];
-  const startedAt = performance.now();
   const events = async function* () {
     const onFile = (file: FileReport): void => {
       files.push(file);
       run.onFile?.(file);
     };
     yield* runPhases(phases, { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, onFile });
-    if (run.results === undefined) yield* closingEvents(sumCounts(files), performance.now() - startedAt);
+    if (run.results === undefined) yield* closingEvents(sumCounts(files), performance.now());
   };
   await pipeline(events, new spec(), process.stdout, { end: false });
   return {
