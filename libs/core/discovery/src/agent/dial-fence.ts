@@ -52,7 +52,7 @@ export class DialFence {
   check(proxy: string, mark: FenceMark, admission: FenceSequence): string | undefined {
     const known = this.#greatest.get(proxy);
     const stale = known === undefined ? undefined : whyStale(mark, known, admission);
-    if (stale !== undefined)
+    if (known !== undefined && stale !== undefined)
       return `${stale} of root proxy ${proxy} is stale; it was superseded by ${seen(mark, known)}`;
     this.raise(proxy, mark);
     return undefined;
@@ -74,7 +74,6 @@ function whyStale(mark: FenceMark, known: Known, admission: FenceSequence): stri
   return `fencing token ${mark.token}`;
 }
 
-function seen(mark: FenceMark, known: Known | undefined): string {
-  if (known === undefined) return 'none';
+function seen(mark: FenceMark, known: Known): string {
   return String(mark.incarnation === known.mark.incarnation ? known.mark.token : known.mark.incarnation);
 }
