@@ -38,6 +38,7 @@ function createFinder(t: TestContext, answering: readonly string[]) {
     fail: () => finder.dialled('a:1', false),
     work: () => finder.dialled('a:1', true),
     move: () => finder.learn(MOVED),
+    restore: () => addresses.learn(MOVED),
     close: () => finder.close(),
     '.': () => {
       state.second += 1;
@@ -49,7 +50,8 @@ function createFinder(t: TestContext, answering: readonly string[]) {
 
 // A dot is one second. Probes are answered at each space.
 for (const [name, answering, script, events] of [
-  ['probes nothing while its address works', [], 'work . . .', ''],
+  ['probes nothing while its address works', [], '. work . .', ''],
+  ['resumes a move that it learned before a restart', ['a:1'], 'restore work .', '1s b:1'],
   ['backs off while no address works', [], 'fail . fail . . . . . .', '1s b:1, 3s b:1, 7s b:1'],
   ['starts its backoff again for a new failure', [], 'fail . work fail . . .', '1s b:1, 2s b:1, 4s b:1'],
   ['stays with a server that has only restarted', ['a:1', 'b:1'], 'fail . . . .', '1s b:1, 1s a:1'],

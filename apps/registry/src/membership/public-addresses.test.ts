@@ -22,6 +22,7 @@ test('an address goes from current to earlier to retired, and only a change rais
     [() => admin.recordRoot(), '||', 0],
     [() => registry('a:1').recordRoot(), 'a:1||', 100],
     [() => registry('a:1').recordRoot(), 'a:1||', 100],
+    [() => admin.recordRoot(), 'a:1||', 100],
     [() => admin.add('b:1', false), 'a:1,b:1||', 101, 'address.added'],
     [() => admin.add('b:1', false), 'a:1,b:1||', 101],
     [() => admin.add('c:1', false), 'a:1,b:1,c:1||', 102, 'address.added'],

@@ -49,7 +49,7 @@ async function load(t: TestContext, records: object[], options = {}) {
   notify(undefined);
   await settle();
   return {
-    ...{ detector, dataDir, writes, error },
+    ...{ detector, dataDir, writes, error, notify },
     state: () => (observe.mock.calls[0].arguments[1]() === 0 ? 'healthy' : detector.refusal ? 'stopped' : 'alarm'),
     checkpoint: () => readCheckpointFile(dataDir)?.atMs,
     change: (record: object) => {
@@ -104,7 +104,8 @@ test('the checkpoint is kept as evidence until the rollback is stored, and while
 });
 
 test('a running registry follows new stamps, and adopts the rollback that another has stored', async (t) => {
-  const { change, checkpoint, state } = await load(t, [stamp(10)]);
+  const records = [stamp(10)];
+  const { change, checkpoint, state, detector, notify, writes } = await load(t, records);
   for (const [record, expected] of [
     [stamp(20, 'b'), ['healthy', 20]],
     [{ ...stamp(21), key: 'users/ada' }, ['healthy', 20]],
@@ -115,6 +116,11 @@ test('a running registry follows new stamps, and adopts the rollback that anothe
     change(record);
     assert.deepEqual([state(), checkpoint()], expected, record.value);
   }
+  assert.match(detector.signCheckpoint(), /"atMs":20/);
+  records.length = 0;
+  notify(undefined);
+  await settle();
+  assert.deepEqual(writes, [], 'a stopped registry does not write while the store is being restored');
   assert.equal((await load(t, [stamp(10), rollback({ repeatsRevisions: true })])).checkpoint(), undefined);
 });
 

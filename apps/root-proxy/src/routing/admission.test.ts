@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { publicationLoginId } from '@xylem/api';
 import { MemoryCharge, RESUME_HEADROOM, memoryBudgetBytes } from '@xylem/connection';
+import { descriptorLimit } from '@xylem/net';
 import { DialAdmission } from './admission.ts';
 import { DialQuotas } from './quotas.ts';
 
@@ -73,6 +74,7 @@ test('each limit admits its number of dials, and some more that resume a connect
     [{ maxOpen: 5 }, 1, { resume: {} }, 5 + RESUME_HEADROOM],
     [{ perUser: { connections: 5 } }, 0, { resume: {} }, 5 + RESUME_HEADROOM],
     [{}, 1, VISITOR, 0],
+    [{ maxOpen: Infinity, pending: descriptorLimit() }, 0, {}, 0],
   ]) {
     const { fill, useMemory } = createProxy(t, options);
     useMemory(memory);

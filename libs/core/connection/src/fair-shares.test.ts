@@ -55,6 +55,7 @@ test('load is shed from the largest crowd, and never from a slot that was releas
     return share;
   });
   slots[2].release();
+  assert.equal(shares.evictFor(publication('a')), false, 'the two publications would only change places');
   slots[0].shedLoad();
   assert.deepEqual(closed, ['b3']);
 });

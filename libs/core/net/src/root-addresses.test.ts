@@ -70,6 +70,15 @@ test('a restart keeps the address in use, unless the owner has configured anothe
   assert.equal(new RootAddresses(directory, 'c:1').inUse, 'c:1');
 });
 
+test('a restart keeps the revision, and an unchanged list is not written again', (t) => {
+  const { addresses, directory } = open(t);
+  addresses.learn({ revision: 3, current: ['b:1'], earlier: [] });
+  addresses.save();
+  const restarted = new RootAddresses(directory);
+  rmSync(directory, { recursive: true });
+  assert.deepEqual([restarted.learn({ revision: 2, current: [], earlier: [] }), restarted.save()], [false, true]);
+});
+
 test('a damaged file leaves the configured address', (t) => {
   const { directory } = open(t);
   for (const text of ['', 'null', '[]', '{"configured":"a:1","inUse":"?","current":7,"earlier":[null]}']) {

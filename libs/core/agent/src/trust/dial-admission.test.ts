@@ -103,6 +103,16 @@ test('a replay is refused, and a refusal names the user only if the user made th
   assert.deepEqual([first.requester.user, second.cause, second.requester], ['alice', 'replay', undefined]);
 });
 
+test("a full replay cache refuses dials, and a publication's visitors do not use its owner's share", async (t) => {
+  const { mock } = t.mock.method(DialReplayCache.prototype, 'take', () => 'full');
+  for (const only of [undefined, 'db.berlin:22'])
+    assert.equal(outcome(await createAgent()(bySession({ only }))), 'full');
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[2]),
+    ['alice ', 'alice db.berlin:22'],
+  );
+});
+
 test('a cached session ends when it expires, and within a minute of the removal of its CA', async (t) => {
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
   t.mock.method(performance, 'now', () => Date.now());

@@ -34,3 +34,13 @@ test('a grant counts unless its root proxy is draining, or has been replaced by 
     assert.deepEqual(agent.membership.records(0), /\d/.test(script) ? ['p'] : [], script);
   }
 });
+
+test('a grant ends the backoff of probes, and on a relayed tunnel schedules one direct attempt', (t) => {
+  const agent = createAgentContext({ p: { kind: 'claiming', tunnel: 't' } });
+  const answered = t.mock.method(agent.planner, 'answered');
+  const [first, second] = [0, 1_000].map((now) => {
+    new ClaimResponseHandler(agent, agent.planner).granted({ ...agent.pool.tunnels.get('t'), via: 'q' }, now);
+    return agent.pool.get('p').directAttempt.at;
+  });
+  assert.deepEqual([second, answered.mock.callCount()], [first, 2]);
+});

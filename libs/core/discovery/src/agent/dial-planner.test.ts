@@ -147,6 +147,13 @@ test('the end of an outage cancels the probe, and every backoff that no root pro
   );
 });
 
+test('a shutdown clears the timers of all dials', () => {
+  const { planner, deadlines } = createAgent({});
+  for (const timer of ['probe', 'optional', 'relays']) deadlines.set(timer, 1);
+  planner.abandonAll();
+  assert.equal(deadlines.size, 0);
+});
+
 test('a dial is cancelled once, and holds its permit until it finishes or is overdue', () => {
   const { pump, planner, pool, takeEffects, deadlines } = createAgent({ a: CLAIMED, b: SEEKING, c: SEEKING });
   pump(0);
@@ -159,4 +166,13 @@ test('a dial is cancelled once, and holds its permit until it finishes or is ove
   for (const dial of [1, 2]) assert.equal(planner.finish(dial), undefined);
   assert.deepEqual([planner.dials.cancel(1), planner.dials.inFlight, deadlines.size], [false, 0, 0]);
   for (const dial of [0, 3]) assert.throws(() => planner.finish(dial), /never started/);
+});
+
+test('the end of another dial starts no second probe', () => {
+  const { pump, planner, pool } = createAgent({ a: CLAIMED, b: SEEKING });
+  pump(0);
+  planner.tunnelLost(pool.get('a'), 0);
+  assert.equal(pump(50), 'probe any');
+  planner.finish(1);
+  assert.equal(pump(50), '');
 });

@@ -14,8 +14,8 @@ function createAgent(kinds: Record<string, string>, config = {}) {
     { kind, ...(/claim|standby|retiring/.test(kind) && { tunnel: id }) },
   ]);
   const agent = createAgentContext(Object.fromEntries(phases), config);
-  const gossip = (revision: bigint, proxies: typeof MEMBERS) =>
-    agent.membership.receive({ revision, proxies, placement: { tunnels: 1, zones: proxies.map(() => 0) } }, 0);
+  const gossip = (revision: bigint, proxies: typeof MEMBERS, tunnels = 1) =>
+    agent.membership.receive({ revision, proxies, placement: { tunnels, zones: proxies.map(() => 0) } }, 0);
   gossip(1n, MEMBERS);
   const selector = new ProxySelector(agent, agent.planner);
   const update = (now: number) => {
@@ -54,6 +54,8 @@ test('the selection follows the membership, and dials to other root proxies stop
     MEMBERS.filter(({ id }) => id === THIRD),
   );
   assert.deepEqual([update(0), effects.at(-1).type], [[THIRD, 'stranger'], 'cancelDial']);
+  gossip(3n, MEMBERS, 2);
+  assert.deepEqual(update(0), [FIRST, SECOND, 'stranger']);
   assert.deepEqual(createAgent({}, { singleTunnel: true }).update(0), []);
   assert.deepEqual(createAgent({}).update(1e6), [], 'expired membership adds nothing');
   assert.deepEqual(createAgent({ [FIRST]: 'seeking' }).update(1e6), [FIRST], 'expired membership removes nothing');

@@ -46,7 +46,7 @@ function createRecorder(random = fixedRandom(0)) {
 const WRITING = 'want a > record a';
 const RECORDED = `${WRITING}; recorded 7 > confirmed a`;
 for (const [name, script] of Object.entries({
-  'has a token only while it is recorded': `token a 0; ${WRITING}; token a 0; unrecorded 1; recorded 7 > confirmed a; token a 7; token b 0; idle`,
+  'has a token only while it is recorded': `token a 0; ${WRITING}; token a 0; unrecorded 1; recorded 7 > confirmed a; want a; token a 7; token b 0; idle`,
   'is released once': `want; ${RECORDED}; want > release 7; token a 0; unrecorded 1; released; released; idle`,
   'is released before its successor is written': `${RECORDED}; want b > release 7; token b 0; released > record b`,
   'that ends during its write is released afterwards': `${WRITING}; want; recorded 7 > release 7`,

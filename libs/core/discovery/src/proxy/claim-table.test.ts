@@ -46,4 +46,6 @@ test('a second holder, and phases that contradict the table, are detected', () =
   assert.throws(() => table.check([b, c]), /held by a closed tunnel/);
   table.vacate(a);
   table.check([b, c]);
+  table.occupy(b);
+  assert.equal(table.nextStandby('berlin'), c);
 });

@@ -40,7 +40,7 @@ function handle(
   const handler = new MemberRequestHandler(reactor, { claimsOf: () => ofLeaf, claimCount }, sessions);
   const member = { hello: { proxy: 'p1' }, incarnation: 5n, lease: { id: 1n } };
   handler[method]({ pending }, member, { leaf: 'berlin', agent: 'a1', nonce: 'n', token: 7n, ...request });
-  return { events: events.flat().join(' '), operations };
+  return { events: events.flat().join(' '), operations, member };
 }
 
 test('a request succeeds only if the store says so', () => {
@@ -91,4 +91,9 @@ test('a malformed request, or one over a limit, does not reach the store', () =>
     const { events, operations } = handle(method, txn(true), request);
     assert.equal(operations.length > 0 ? 'written' : events, expected, JSON.stringify(request));
   }
+});
+
+test('a member is marked as draining or leaving', () => {
+  assert.equal(JSON.parse(handle('drain', txn(true)).member.record.value).draining, true);
+  assert.equal(handle('leave', UNKNOWN).member.leaving, true);
 });

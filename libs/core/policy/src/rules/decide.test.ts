@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ALICE_AT_WEB, buildPolicy } from '../testing/rules.ts';
+import { KUBERNETES_NODE } from './kubernetes.ts';
 import {
   allowedDatabaseRoles,
   allowedSshLogins,
@@ -148,4 +149,16 @@ test('only an unrestricted target is published, where a rule says so, and only a
   assert.equal(may('wiki.test', {}, { apps: undefined }), true);
   for (const changes of [{ admins: [] }, { apps: undefined }]) assert.equal(may('wiki.test/alice', {}, changes), false);
   for (const at of ['53/udp', 'a/b/c', 'a/']) assert.equal(findSharedAppHost(at), undefined, at);
+});
+
+test('a database or cluster always needs a sealed lane, and the reason names what is granted there', () => {
+  const cluster = { node: KUBERNETES_NODE, port: 443 };
+  for (const [rules, target, reason] of [
+    [[{}], {}, /^[^;]*$/],
+    [[READER], { isDatabase: true }, /sealed lane; database roles: read$/],
+    [[{ ...READER, untilMs: 1 }], { isDatabase: true }, /database roles: read \(until/],
+    [[on(KUBERNETES_NODE)], cluster, /sealed lane; Kubernetes groups: none$/],
+    [[{ ...on(KUBERNETES_NODE), kubernetesGroups: ['b', 'a'] }], cluster, /Kubernetes groups: a, b$/],
+  ] as const)
+    assert.match(evaluatePolicy(buildPolicy(rules), { ...ALICE_AT_WEB, ...target }).reason, reason);
 });

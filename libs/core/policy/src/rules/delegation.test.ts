@@ -9,6 +9,7 @@ test('an HTTP target is shown without SSH accounts', () => {
   const show = (node: string, port: number) =>
     summarizeDelegatedTarget({ leaf: 'berlin', node, port, privileges: ['ops'] });
   assert.equal(show('web', 80), 'web.berlin:80');
+  assert.equal(summarizeDelegatedTarget({ leaf: 'berlin', node: 'web', port: 22, privileges: [] }), 'web.berlin:22');
   assert.equal(show('web', 2222), 'web.berlin:2222 as ops');
   assert.equal(show(KUBERNETES_NODE, 443), `${KUBERNETES_NODE}.berlin:443 as ops`);
 });
