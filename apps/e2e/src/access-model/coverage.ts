@@ -73,6 +73,7 @@ export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> =
   leaves: 'leaves',
   nodes: 'nodes',
   networks: 'networks',
+  apps: 'apps',
   labels: 'labels',
   logins: 'logins',
   kubernetesGroups: 'kubernetesGroups',

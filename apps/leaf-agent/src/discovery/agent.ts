@@ -175,7 +175,7 @@ export class DiscoveryAgent implements AgentHost {
     return {
       nodes: nodes.offered,
       networks: networks.offered,
-      addresses: { ...report, offersNetworks: networks.offered !== undefined },
+      addresses: { ...report, offersNetworks: networks.offered !== undefined, enforcesAppRules: true },
       root: finder?.report ?? { configured: root, inUse: root, known: [root], learns: false, acceptedPort: 0 },
     };
   }

@@ -108,6 +108,8 @@ const requestSchema = z.object({
   isRecorded: z.boolean(),
   isRecordedByAgent: z.boolean().optional(),
   isSealed: z.boolean(),
+  // An older build ignores this field, and so keeps the connection only if the user may reach the port.
+  app: z.string().optional(),
   // An older build can safely ignore this field, because it refuses the delegated login that would resume the
   // connection.
   delegation: delegationSchema.optional(),

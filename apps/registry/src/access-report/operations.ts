@@ -1,6 +1,8 @@
 import { operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import type { Operation } from '../api/services.ts';
+import { formatTarget, parseTarget } from '@xylem/base';
+import { findMeantApp } from '../policy/listed-nodes.ts';
 
 /**
  * Reports who can reach which nodes. The report reveals the policy and the users, so it needs the same permission as
@@ -10,5 +12,10 @@ export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessRepo
   route: 'GET /v1/access-report',
   caller: 'auditor',
   viaRootProxy: 'any-login',
-  handle: (request, { accessReports }) => accessReports.getPage(request),
+  handle: (request, { accessReports, access, store }) => {
+    const [{ policy }, parsed] = [access.activePolicy.rules, parseTarget(request.target, 'optional')];
+    // An app's host name selects its upstream, because every way to that port also leads to the app.
+    const app = parsed.ok ? policy.apps?.get(findMeantApp(store.mirror, policy, parsed.target) ?? '') : undefined;
+    return accessReports.getPage(app === undefined ? request : { ...request, target: formatTarget(app) });
+  },
 });

@@ -150,7 +150,7 @@ function toPublishedRows(
   { at, leaf, node, port, keys }: PublicationRecord,
   period: Period,
 ): readonly ReportRow[] {
-  const query = { user: name, groups, leaf, node, port, nowMs: period.fromMs };
+  const query = { user: name, groups, leaf, node, port, app: findSharedAppHost(at), nowMs: period.fromMs };
   const deciding = mayPublish(policy, query, parsePort(at) ?? at) ? evaluatePolicy(policy, query).rule : undefined;
   const rule = policy.rules.find((each) => each.name === deciding);
   if (rule === undefined) return [];

@@ -111,6 +111,7 @@ function encodeRow({ row, isSample, ...part }: RowPart, whole: Period): admin.Ac
     maxDuration: rule.requestable === undefined ? '' : formatAccessDuration(rule.requestable.maxDurationMs),
     publishedAt: row.publishedAt ?? '',
     publishedKey: row.publishedKey ?? '',
+    ...(row.app !== undefined && { app: row.app }),
   };
 }
 

@@ -9,6 +9,8 @@ import {
   evaluatePolicyForAnyPort,
   formatAccessDuration,
   inferHostKind,
+  listRuleApps,
+  toAppHost,
 } from '@xylem/policy';
 import type { OfferedPorts, Policy, PolicyDecision, PolicyQuery, RequestableRule, Rule } from '@xylem/policy';
 import type { RequestContext } from '../policy/temporary-rules.ts';
@@ -41,7 +43,7 @@ export function listOfferedNodes(listAgents: ListAgents): readonly OfferedNode[]
 }
 
 /**
- * Returns the rules under which a named node can be requested. A node that no agent offers is checked both as a
+ * Returns the rules under which a named app or node can be requested. A node that no agent offers is checked both as a
  * database and as an ordinary node.
  */
 export function findRulesForNamedNode(
@@ -49,12 +51,20 @@ export function findRulesForNamedNode(
   query: PolicyQuery,
   offered: readonly OfferedNode[],
 ): readonly RequestableRule[] {
+  const forApp = findRequestableRules(policy, toAppQuery(policy, query)).filter(({ apps }) => apps !== undefined);
+  if (forApp.length > 0) return forApp;
   const kinds = offered.flatMap(({ leaf, node, isDatabase }) =>
     leaf === query.leaf && node === query.node ? isDatabase : [],
   );
   return (kinds.length > 0 ? kinds : [false, true]).flatMap((isDatabase) =>
     findRequestableRules(policy, inferHostKind(policy, { ...query, isDatabase })),
   );
+}
+
+/** Returns the query for the app whose host name was parsed as the query's target. */
+function toAppQuery({ apps }: Policy, query: PolicyQuery): PolicyQuery {
+  const app = toAppHost(query);
+  return { ...query, ...apps?.get(app ?? ''), app };
 }
 
 /**
@@ -67,7 +77,9 @@ export function listNamedQueries(
   requester: Pick<PolicyQuery, 'user' | 'groups' | 'nowMs'>,
 ): readonly PolicyQuery[] {
   return listRequestParts(request).flatMap(({ rule: name, targets = [] }) => {
-    const isDatabase = policy.rules.some((rule) => rule.name === name && isDatabaseRule(rule));
+    const rule = policy.rules.find((each) => each.name === name);
+    if (rule?.apps !== undefined) return targets.map((target) => toAppQuery(policy, { ...requester, ...target }));
+    const isDatabase = rule !== undefined && isDatabaseRule(rule);
     return targets.map((target) => inferHostKind(policy, { ...requester, ...target, isDatabase }));
   });
 }
@@ -86,14 +98,17 @@ export function describeCoverage(
 ): RequestCoverage {
   const { user } = request;
   const requester = { user, groups: groups.get(user) ?? [], nowMs };
-  const named = listNamedQueries(policy, request, requester);
+  const apps = approved
+    .flatMap(listRuleApps)
+    .map(({ host, ...upstream }) => ({ ...requester, ...upstream, app: host }));
+  const named = [...listNamedQueries(policy, request, requester), ...apps];
   const queries: readonly PolicyQuery[] =
     named.length > 0
       ? named
       : listOfferedNodes(listAgents).map((target) => ({ ...requester, ...target, isListedNode: true }));
   const decide = decideIfApproved(policy, approved);
   const covered = queries.filter((query) => decide(query).allowed);
-  const names = listDistinct(covered.map(({ node, leaf }) => `${node}.${leaf}`));
+  const names = listDistinct(covered.map(({ node, leaf, app }) => app ?? `${node}.${leaf}`));
   const logins = approved.flatMap((rule) =>
     (rule.kubernetesGroups ?? rule.databaseRoles) === undefined ? (rule.logins ?? '{user}') : [],
   );

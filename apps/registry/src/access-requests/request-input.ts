@@ -235,6 +235,9 @@ function checkNotDenied(record: AccessRequestRecord, requester: Requester, conte
     const { allowed, rule } = decide(target);
     if (allowed) continue;
     const denier = rule === undefined ? 'a deny rule' : `rule ${rule}`;
-    throw new RegistryRequestError('denied', `${denier} denies ${formatRequestTarget(target)}, even with an approval`);
+    throw new RegistryRequestError(
+      'denied',
+      `${denier} denies ${target.app ?? formatRequestTarget(target)}, even with an approval`,
+    );
   }
 }

@@ -107,7 +107,13 @@ export function describeRequest(
     status: status === 'approved' && approved.length === 0 ? 'suspended' : status,
     user: request.user,
     target: formatRequestScope(request),
-    grants: [...new Set(approved.flatMap((rule) => rule.targets.map(formatTargetPattern)))],
+    grants: [
+      ...new Set(
+        approved.flatMap(
+          ({ apps, targets: own }) => apps?.map(({ host }) => `app ${host}`) ?? own.map(formatTargetPattern),
+        ),
+      ),
+    ],
     rule: listRuleNames(request).join(', '),
     approvers: [...new Set(approvers)].slice(0, MAX_LISTED),
     duration: formatAccessDuration(request.durationMs),

@@ -11,7 +11,10 @@ export function findAppKey(policy: YamlText, host: string): string | undefined {
 }
 
 /** Throws a RegistryRequestError if the request is invalid. */
-export function putApp(policy: YamlText, { host, upstream, options, allow, disallow }: admin.PutAppRequest): YamlText {
+export function putApp(
+  policy: YamlText,
+  { host, upstream, options, allow, openTo, disallow }: admin.PutAppRequest,
+): YamlText {
   const key = findAppKey(policy, host) ?? host;
   const path = ['apps', key];
   const unknown = options.find(({ name }) => !APP_KEYS.includes(name));
@@ -40,23 +43,31 @@ export function putApp(policy: YamlText, { host, upstream, options, allow, disal
       : policy.merge(path, value);
   for (const name of changed.keys()) if (!(name in wanted)) edited = edited.delete(name, path);
 
-  const index = findRule(edited, host);
-  const earlier = index === -1 ? [] : [edited.get(['rules', index, 'allow'])].flat();
-  const absent = disallow.find((subject) => !earlier.includes(subject));
+  const [portRule, appRule] = nameRules(host);
+  const [withPort, withApp] = [listSubjects(edited, portRule), listSubjects(edited, appRule)];
+  const absent = disallow.find((subject) => ![...withPort, ...withApp].includes(subject));
   if (absent !== undefined)
     throw new RegistryRequestError(
       'invalid',
       `the app's own rule does not list ${JSON.stringify(absent)}; to change another rule, edit the output of xylem policy get, and run: xylem policy set FILE`,
     );
-  const subjects = [...new Set([...earlier, ...allow])].filter((subject) => !disallow.some((each) => each === subject));
-  if (subjects.length === 0) return removeRule(edited, host);
+  const isKept = (subject: unknown): boolean => !disallow.some((each) => each === subject);
   const target = { sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
-  if (index === -1) return edited.append(['rules'], { name: nameRule(host), allow: subjects, ...target });
-  return setList(
-    upstream === '' ? edited : edited.merge(['rules', index], target),
-    ['rules', index, 'allow'],
-    subjects,
-  );
+  if (upstream !== '' && withPort.length > 0) edited = edited.merge(['rules', findRule(edited, portRule)], target);
+  edited = putRule(edited, portRule, [...withPort, ...allow].filter(isKept), target);
+  return putRule(edited, appRule, [...withApp.filter(isKept), ...openTo], { apps: [host] });
+}
+
+function listSubjects(policy: YamlText, name: string): readonly unknown[] {
+  const index = findRule(policy, name);
+  return index === -1 ? [] : [policy.get(['rules', index, 'allow'])].flat();
+}
+
+/** Sets the subjects of an allow rule. Creates the rule with `keys` if it is missing, and removes it if it has none. */
+function putRule(policy: YamlText, name: string, subjects: readonly unknown[], keys?: object): YamlText {
+  const [index, allow] = [findRule(policy, name), [...new Set(subjects)]];
+  if (index === -1) return allow.length === 0 ? policy : policy.append(['rules'], { name, allow, ...keys });
+  return allow.length === 0 ? policy.remove(['rules'], index) : setList(policy, ['rules', index, 'allow'], allow);
 }
 
 /** Edits a list item by item, which preserves the YAML comments of unchanged items. */
@@ -71,21 +82,16 @@ function setList(policy: YamlText, path: readonly (string | number)[], items: re
 }
 
 export function removeApp(policy: YamlText, host: string): YamlText {
-  return removeRule(policy.delete(findAppKey(policy, host) ?? host, ['apps']), host);
+  const edited = policy.delete(findAppKey(policy, host) ?? host, ['apps']);
+  return nameRules(host).reduce((text, name) => putRule(text, name, []), edited);
 }
 
-/** Returns the name of an app's own rule. The hash avoids collisions with other apps' rules and hand-written rules. */
-function nameRule(host: string): string {
-  return `app-${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
+/** Returns the names of an app's own rules. The hash avoids collisions with other apps' rules and hand-written rules. */
+function nameRules(host: string): readonly [portRule: string, appRule: string] {
+  const stem = `${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
+  return [`app-${stem}`, `open-${stem}`];
 }
 
-function findRule(policy: YamlText, host: string): number {
-  return Object.keys(policy.get(['rules']) ?? []).findIndex(
-    (index) => policy.get(['rules', index, 'name']) === nameRule(host),
-  );
-}
-
-function removeRule(policy: YamlText, host: string): YamlText {
-  const index = findRule(policy, host);
-  return index === -1 ? policy : policy.remove(['rules'], index);
+function findRule(policy: YamlText, name: string): number {
+  return Object.keys(policy.get(['rules']) ?? []).findIndex((index) => policy.get(['rules', index, 'name']) === name);
 }

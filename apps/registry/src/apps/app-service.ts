@@ -1,8 +1,8 @@
-import { isNetworkHost, lineDiff, formatPort, formatTarget } from '@xylem/base';
+import { isNetworkHost, lineDiff, formatPort, formatTarget, listFirst } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { formatExpiry, parseHostName } from '@xylem/policy';
+import { formatExpiry, parseHostName, isExclusiveApp, listRuleApps } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import type { access } from '@xylem/wire/access';
@@ -19,6 +19,7 @@ import { getResourceId } from '../resources/resource.ts';
 import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { findAppKey, putApp, removeApp } from './app-edits.ts';
+import { listAgentsWithoutAppRules } from '../policy/listed-nodes.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -29,6 +30,7 @@ interface AppServiceDeps {
 }
 
 const MAX_LISTED_USERS = 100;
+const MAX_NAMED = 10;
 
 /** Describes and changes the web apps of the policy. Every method rejects with a RegistryRequestError or a StoreDownError. */
 export class AppService {
@@ -55,9 +57,10 @@ export class AppService {
     const app = activePolicy.rules.policy.apps?.get(host);
     if (app === undefined) throw missingAppError(host);
     const { leaf, node, port } = app;
-    const allowed = activePolicy.users
-      .filter(({ disabled }) => !disabled)
-      .map(({ name: user }) => ({ user, ...activePolicy.decide({ user, leaf, node, port }) }))
+    const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
+    const portUsers = names.filter((user) => activePolicy.decide({ user, leaf, node, port }).allowed);
+    const allowed = names
+      .map((user) => ({ user, ...activePolicy.decide({ user, leaf, node, port, app: host }) }))
       .filter((decision) => decision.allowed);
     const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
       (recordedBy ?? sealedBy) === undefined ? user : [],
@@ -69,18 +72,25 @@ export class AppService {
       app: rule === undefined ? described : { ...described, upstreamProblem: restricted },
       users: users.sort().slice(0, MAX_LISTED_USERS),
       userCount: users.length,
+      portUsers: portUsers.sort().slice(0, MAX_LISTED_USERS),
+      portUserCount: portUsers.length,
       root: settings.root ?? '',
     };
   }
 
-  put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
+  async put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
     const host = readHost(request.host);
-    return this.#edit(host, actor, (policy) => {
+    const change = await this.#edit(host, actor, (policy) => {
       const exists = findAppKey(policy, host) !== undefined;
       if (request.isUpdate && !exists) throw missingAppError(host);
       if (!request.isUpdate) this.#assertFree(host, exists);
       return putApp(policy, { ...request, host });
     });
+    const { apps = new Map<string, WebApp>() } = this.#deps.access.activePolicy.rules.policy;
+    return {
+      ...change,
+      warnings: [...change.warnings, ...(request.allow.length > 0 ? warnOfPortRule(apps, host) : [])],
+    };
   }
 
   remove(text: string, actor: string): Promise<admin.AppChange> {
@@ -160,6 +170,19 @@ export class AppService {
       .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
   }
 
+  #findOldAgents(host: string, app: WebApp, agents: readonly access.KnownAgent[]): string {
+    const { rules } = this.#deps.access.activePolicy.rules.policy;
+    if (!rules.some((rule) => listRuleApps(rule).some((each) => each.host === host))) return '';
+    const old = listAgentsWithoutAppRules(this.#deps.store.mirror, app)
+      .filter((name) => agents.some(({ leaf, agent }) => leaf === app.leaf && agent === name))
+      .map((name) => `${app.leaf}/${name}`);
+    if (old.length === 0) return '';
+    const effect = isExclusiveApp(app)
+      ? 'nobody can open the app'
+      : 'only users who may reach its port can open the app';
+    return `the agent of ${listFirst(old, MAX_NAMED)} or its root proxy is older than 0.7, so ${effect} there; upgrade it`;
+  }
+
   #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[]): admin.App {
     const {
       settings,
@@ -180,9 +203,27 @@ export class AppService {
         }),
       ),
       upstreamProblem: findUpstreamProblem(app, agents),
+      rulesProblem: this.#findOldAgents(host, app, agents),
       ...describeCertificate(host, acme),
     };
   }
+}
+
+/** Names everything that a rule for an app's port grants besides the app. */
+function warnOfPortRule(apps: ReadonlyMap<string, WebApp>, host: string): readonly string[] {
+  const app = apps.get(host);
+  if (app === undefined) return [];
+  const sharing = [...apps].filter(([, each]) => formatTarget(each) === formatTarget(app));
+  const others = sharing.flatMap(([name]) => (name === host ? [] : name));
+  const opened = [
+    others.length === 0 ? 'any app that is added there' : `the other apps there (${listFirst(others, MAX_NAMED)})`,
+    ...(sharing.some(([, each]) => isExclusiveApp(each))
+      ? []
+      : ['direct connections, which can send any Host or Xylem-User header']),
+  ];
+  return [
+    `--allow grants the port ${formatTarget(app)}, including ${opened.join(' and ')}; to grant only the app, use --open-to`,
+  ];
 }
 
 function describeCertificate(

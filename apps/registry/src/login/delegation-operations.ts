@@ -33,7 +33,7 @@ import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 import { runAudited } from '../store/audited-change.ts';
-import { findIsCluster, findReportedPorts, isOfferedByOlderAgent } from '../policy/listed-nodes.ts';
+import { findIsCluster, findReportedPorts, isOfferedByOlderAgent, findMeantApp } from '../policy/listed-nodes.ts';
 
 /** Chosen so that a user's delegated logins fit in one response, even if all have the largest scope. */
 const MAX_DELEGATIONS_PER_USER = 40;
@@ -320,6 +320,13 @@ function resolveTarget(
   const { access, store } = context;
   const policy = access.activePolicy;
   const { leaf, node, databases } = wanted;
+  const app = findMeantApp(store.mirror, policy.rules.policy, wanted);
+  if (app !== undefined)
+    throw new RegistryRequestError(
+      'denied',
+      `${app} is an app, which a delegated login cannot open`,
+      `an administrator can create a key instead: xylem apps share ${app}`,
+    );
   const [only, ...others] = new Set(findReportedPorts(store.mirror, wanted)?.ports);
   const port = wanted.port || (policy.findDatabasePort(wanted) ?? (others.length === 0 ? only : undefined) ?? SSH_PORT);
   const name = formatTarget({ leaf, node, port });

@@ -19,7 +19,12 @@ const host = z
 
 /** An invalid report becomes an empty one, in which the addresses of all nodes are unknown. */
 export const addressReportSchema = z
-  .object({ hosts: z.array(host).max(MAX_HOSTS), machineAddresses: addresses, offersNetworks: z.boolean().optional() })
+  .object({
+    hosts: z.array(host).max(MAX_HOSTS),
+    machineAddresses: addresses,
+    offersNetworks: z.boolean().optional(),
+    enforcesAppRules: z.boolean().optional(),
+  })
   .catch({ hosts: [], machineAddresses: [] })
   .optional();
 

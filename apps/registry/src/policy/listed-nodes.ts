@@ -2,10 +2,10 @@
  * Looks up what agents have reported about a node: its ports, host and kind, and whether a name such as `10-1-0-5` is a
  * node or an address.
  */
-import { matchesNetworkPattern, parseAddressLabel } from '@xylem/base';
+import { matchesNetworkPattern, parseAddressLabel, isNetworkHost } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { INVENTORY_PREFIX } from '@xylem/pki';
-import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
+import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, toAppHost } from '@xylem/policy';
 import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema, rootReportSchema } from '../membership/address-record.ts';
@@ -22,6 +22,7 @@ const reportedNode = z.object({
 });
 const inventoryEntry = z.object({
   leaf: z.string(),
+  agent: z.string().default(''),
   nodes: z.array(reportedNode),
   addresses: addressReportSchema,
   root: rootReportSchema,
@@ -67,6 +68,22 @@ export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }
     ],
     hasOnlyOlderAgents: serving.length > 0 && serving.every(({ addresses }) => addresses === undefined),
   };
+}
+
+/** Returns the agents that may serve a node or address, and that have not reported support for app rules. */
+export function listAgentsWithoutAppRules(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): readonly string[] {
+  return listEntries(mirror, leaf)
+    .filter(
+      ({ nodes, addresses }) =>
+        nodes.some(({ name }) => name === node) || (isNetworkHost(node) && addresses?.offersNetworks !== false),
+    )
+    .flatMap(({ agent, addresses }) => (addresses?.enforcesAppRules === true ? [] : agent));
+}
+
+/** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */
+export function findMeantApp(mirror: Pick<StoreMirror, 'under'>, { apps }: Policy, name: Target): string | undefined {
+  const host = toAppHost(name);
+  return apps?.has(host ?? '') === true && listEntries(mirror, name.leaf).length === 0 ? host : undefined;
 }
 
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */

@@ -1,5 +1,5 @@
 import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
@@ -15,6 +15,7 @@ import { listRestrictedNodes } from '../membership/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import type { Operation } from '../api/services.ts';
 import { MIB } from '../api/request-limits.ts';
+import { findMeantApp } from './listed-nodes.ts';
 
 export const POLICY_OPERATIONS: readonly Operation[] = [
   operation(AdminService.getPolicy, {
@@ -61,8 +62,14 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/policy/check',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (request, { access, store }) => {
-      const answer = checkPolicy(access.activePolicy, request);
+    handle: (asked, { access, store }) => {
+      const { policy } = access.activePolicy.rules;
+      const app =
+        asked.app ?? (asked.isDefaultPort ? findMeantApp(store.mirror, policy, { ...asked, port: 0 }) : undefined);
+      if (app !== undefined && access.activePolicy.known && policy.apps?.has(app) !== true)
+        throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
+      const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
+      const answer = { ...checkPolicy(access.activePolicy, request), app };
       return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
     },
   }),
@@ -71,7 +78,7 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
 /** Evaluates a hypothetical dial against this replica's active policy. Throws a RegistryRequestError for invalid input. */
 function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
-  const { leaf, node } = request;
+  const { leaf, node, app } = request;
   const databasePort = activePolicy.findDatabasePort(request);
   const port = (request.isDefaultPort === true ? databasePort : undefined) ?? request.port;
   const user = normalizeUserName(request.user);
@@ -88,7 +95,7 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   const record = activePolicy.user(user);
   if (record?.disabled === true)
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
-  const question = { user, leaf, node, port, isListedNode: activePolicy.isAddressListedAsNode(request) };
+  const question = { user, leaf, node, port, app, isListedNode: activePolicy.isAddressListedAsNode(request) };
   const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decide(question, groups);
   const logins = [...activePolicy.loginsFor(question, groups)];
   const unknown = record === undefined ? `; user ${user} does not exist yet` : '';

@@ -1,12 +1,5 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
-import {
-  applyTextEdits,
-  toPortablePolicy,
-  withoutDatabaseKeys,
-  withoutExtendedNameRules,
-  withoutPostQuantumRecipients,
-  withoutDatabaseAndDelegateKeys,
-} from '@xylem/policy';
+import { applyTextEdits, listPortableForms, UNDO_FIELDS } from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
 
@@ -32,15 +25,12 @@ const edits = z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.s
  * The stored `yaml` is rewritten to syntax that every release can read. Applying the undo edits in order restores the
  * original text.
  */
-const storedRecord = policyRecord
-  .extend({ undo: edits, databaseUndo: edits, namesUndo: edits, recipientsUndo: edits, rolesUndo: edits })
-  .transform(({ undo, databaseUndo, namesUndo, recipientsUndo, rolesUndo, ...record }) => ({
-    ...record,
-    yaml: [undo, databaseUndo, namesUndo, recipientsUndo, rolesUndo].reduce(
-      (text, each) => applyTextEdits(text, each),
-      record.yaml,
-    ),
-  }));
+const storedRecord = policyRecord.loose().transform((stored, context) => {
+  const undos = z.array(edits).safeParse(UNDO_FIELDS.map((field) => stored[field])).data;
+  if (undos !== undefined) return { ...policyRecord.parse(stored), yaml: undos.reduce(applyTextEdits, stored.yaml) };
+  context.addIssue({ code: 'custom', message: 'invalid undo edits' });
+  return z.NEVER;
+});
 
 /** One version of the policy, without its text. */
 export type PolicyVersion = z.output<typeof entry>;
@@ -58,20 +48,9 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const { yaml: withoutRoles, undo: rolesUndo } = withoutDatabaseAndDelegateKeys(record.yaml);
-  const { yaml: withoutRecipients, undo: recipientsUndo } = withoutPostQuantumRecipients(withoutRoles);
-  const { yaml: withoutNames, undo: namesUndo } = withoutExtendedNameRules(withoutRecipients);
-  const { yaml: withoutDatabases, undo: databaseUndo } = withoutDatabaseKeys(withoutNames);
-  const { yaml, undo } = toPortablePolicy(withoutDatabases);
-  return JSON.stringify({
-    ...record,
-    yaml,
-    ...(undo.length > 0 && { undo }),
-    ...(databaseUndo.length > 0 && { databaseUndo }),
-    ...(namesUndo.length > 0 && { namesUndo }),
-    ...(recipientsUndo.length > 0 && { recipientsUndo }),
-    ...(rolesUndo.length > 0 && { rolesUndo }),
-  });
+  const forms = listPortableForms(record.yaml);
+  const undos = forms.filter(({ undo }) => undo.length > 0).map(({ field, undo }) => [field, undo] as const);
+  return JSON.stringify({ ...record, yaml: forms.at(-1)?.yaml, ...Object.fromEntries(undos) });
 }
 
 export const decodePolicyRecord = jsonDecoder<PolicyRecord>(storedRecord);

@@ -35,8 +35,9 @@ function restrictedGroups({ effect, subjects, mfaMs, requestable }: Rule): reado
  * Returns a deny rule for the targets of an allow rule. It needs a distinct name, because rules with labels are matched
  * to their fallbacks by name.
  */
-function denyTargets({ name, leaves, targets, labels, databaseRoles, untilMs }: Rule, subject: Subject): Rule {
+function denyTargets({ name, leaves, targets, apps, labels, databaseRoles, untilMs }: Rule, subject: Subject): Rule {
   const optional = {
+    ...(apps && { apps }),
     ...(labels && { labels }),
     ...(databaseRoles && { databaseRoles }),
     ...(untilMs !== undefined && { untilMs }),

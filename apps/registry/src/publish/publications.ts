@@ -132,8 +132,7 @@ export class PublicationService {
         'invalid',
         `cannot share ${host}, because its name is too long; use a host name of at most 82 characters`,
       );
-    const query = this.#buildQuery(user, app);
-    this.#assertAdmitsVisitors(query);
+    this.#assertAdmitsVisitors({ ...this.#buildQuery(user, app), app: host });
     const keys = this.listAppKeys(host).flatMap((one) => one.keys ?? []);
     if (keys.some(({ name, expiresAtMs }) => name === key.name && expiresAtMs > Date.now()))
       throw new RegistryRequestError(

@@ -10,6 +10,7 @@ import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
+import { findSharedAppHost } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
   readonly proxy: string;
@@ -96,7 +97,7 @@ export class TokenSessions {
       const [session = '', assertion = '', , userId, createdAtMs] = cached.split(' ');
       const account = { user, userId: userId || undefined, userCreatedAtMs: Number(createdAtMs) };
       const ask: AuthenticatedUser['ask'] = (target) => ({
-        ...this.#signDial(session, target),
+        ...this.#signDial(session, target, app || undefined),
         mfaProof: this.#mfaProofs.get(token)?.text,
       });
       const lastMfaAt = (maxAgeMs: number): Promise<number> => this.#lastMfaAt(token, maxAgeMs);
@@ -153,7 +154,7 @@ export class TokenSessions {
     // The cache key includes the target, because what is published at an address can change at any time.
     const key = `  ${at} ${user} ${formatTarget(dial)}`;
     const sign = async (target: Omit<SignedDialFields, 'user'>): Promise<carry.UserRequest> =>
-      this.#signDial(await this.#obtainPublished(key, user), target);
+      this.#signDial(await this.#obtainPublished(key, user), target, findSharedAppHost(at));
     const reauthorize: ReauthorizeDial = (target) =>
       sign(target).catch((error: unknown) => refused('unavailable', String(error)));
     return { ...dial, login: publicationLoginId(at), userRequest: await sign(dial), reauthorize };
@@ -171,8 +172,8 @@ export class TokenSessions {
     return (await this.#statements.obtain(key, SESSION_IDLE_MS)).split(' ')[0] ?? '';
   }
 
-  #signDial(session: string, { port }: Pick<SignedDialFields, 'port'>): carry.UserRequest {
-    return { who: { $case: 'session', value: session }, signature: unsignedDial(this.#deps.proxy, port) };
+  #signDial(session: string, { port }: Pick<SignedDialFields, 'port'>, app: string | undefined): carry.UserRequest {
+    return { who: { $case: 'session', value: session }, signature: unsignedDial(this.#deps.proxy, port), app };
   }
 
   /**

@@ -1,7 +1,7 @@
 import { outcomeFromWire } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { toPrintableAscii } from '@xylem/base';
-import { AGENT_RECORDING, readDenialReason } from '@xylem/policy';
+import { AGENT_RECORDING, readDenialReason, APP_RULES } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { DialAccessRequest } from '@xylem/proxy/auth/authorizer';
@@ -42,6 +42,13 @@ export class NextHopDialler {
     const dial = describeDialThrough(tunnel, pending.request, port);
     const denial = this.#deps.authorizer.refusal(dial);
     if (denial !== undefined) return { outcome: 'denied', ...denial };
+    const { app, ...forPort } = pending.request.userRequest;
+    // An older agent decides by the port, and its own denial would hide the cause.
+    if (app !== undefined && tunnel.hello.capabilities?.names.includes(APP_RULES) !== true) {
+      const detail = `the agent of ${leaf}/${tunnel.hello.agent} is too old for the rules of ${app}; ask an administrator to upgrade it`;
+      if (this.#deps.authorizer.refusal({ ...dial, userRequest: forPort }))
+        return { outcome: 'denied', reason: 'other', detail };
+    }
     const fence = this.#deps.runner.markOf(tunnel.id);
     const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
     const open = { target: { leaf, node, port }, hops: 0, user: '', claim };

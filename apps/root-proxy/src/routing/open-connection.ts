@@ -120,7 +120,7 @@ export class OpenConnection {
     const path: ResumePath = {
       connection,
       route: `${request.user} ${request.login ?? ''} ${request.leaf}/${agent}`,
-      group: `${formatTarget({ ...request, port })} ${request.path} ${request.isRecorded === true}`,
+      group: `${formatTarget({ ...request, port })} ${request.path} ${request.userRequest.app} ${request.isRecorded === true}`,
       resume: (from) => this.#resume(connection, from),
       openStandby: (channel) => this.#openStandby(channel),
     };

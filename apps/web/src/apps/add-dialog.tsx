@@ -15,11 +15,19 @@ export function assertStored({ change }: admin.PutAppResponse): void {
 export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
   const submit = async (valueOf: (name: string) => string): Promise<void> => {
     const [host, upstream] = [valueOf('host').trim(), valueOf('upstream').trim()];
-    const allow = valueOf('allow')
+    const openTo = valueOf('openTo')
       .split(',')
       .flatMap((subject) => subject.trim() || []);
     assertStored(
-      await call(AdminService.putApp, { host, upstream, allow, disallow: [], options: [], isUpdate: false }),
+      await call(AdminService.putApp, {
+        host,
+        upstream,
+        openTo,
+        allow: [],
+        disallow: [],
+        options: [],
+        isUpdate: false,
+      }),
     );
     onClose();
   };
@@ -27,12 +35,13 @@ export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
     <Dialog title="Add an app" onClose={onClose}>
       <AccountForm verb="Add" onSubmit={submit}>
         <p class="dim">
-          First point the host name to {location.hostname} in DNS. Everyone whom the policy allows on the node and port
-          can then open the app. To test its name and upstream, run <code>xylem apps show</code>.
+          First point the host name to {location.hostname} in DNS. Those whom you name here get this app and nothing
+          else. Everyone whom the policy allows on the node and port can open it too. To test its name and upstream, run{' '}
+          <code>xylem apps show</code>.
         </p>
         <Field label="Host name" name="host" placeholder="e.g. photos.example.com" required autofocus />
         <Field label="Node and port" name="upstream" placeholder="e.g. photos.home:2283" required />
-        <Field label="Also allow (optional)" name="allow" placeholder="e.g. carol, group:family" />
+        <Field label="Open to (optional)" name="openTo" placeholder="e.g. carol, group:family" />
       </AccountForm>
     </Dialog>
   );

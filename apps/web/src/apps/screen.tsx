@@ -97,7 +97,7 @@ function Row({
     .filter(({ isValid }) => isValid)
     .map(({ name }) => name)
     .join(', ');
-  const problems = [details?.upstreamProblem, details?.certificateProblem].filter(Boolean);
+  const problems = [details?.upstreamProblem, details?.certificateProblem, details?.rulesProblem].filter(Boolean);
   const confirmation = {
     title: `Remove ${host}?`,
     consequences: ['Nobody can open it under this name any more.', ...(keys ? [`Its keys are revoked: ${keys}.`] : [])],

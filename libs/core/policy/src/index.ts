@@ -17,15 +17,9 @@ export {
 } from './file/grammar.ts';
 export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
-export { POLICY_LIMITS } from './file/schema.ts';
-export {
-  applyTextEdits,
-  toPortablePolicy,
-  withoutDatabaseKeys,
-  withoutExtendedNameRules,
-  withoutPostQuantumRecipients,
-  withoutDatabaseAndDelegateKeys,
-} from './compat/portable-text.ts';
+export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
+export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';
+export { findDialledApp, isExclusiveApp, listRuleApps, toAppHost } from './rules/apps.ts';
 export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
 export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
@@ -36,6 +30,7 @@ export { resolveRequest } from './rules/approvals.ts';
 export type { Approval, RequestPart } from './rules/approvals.ts';
 export {
   AGENT_RECORDING,
+  APP_RULES,
   CAPABILITIES,
   STATEMENT_UPDATES,
   EXTENDED_NAMES,

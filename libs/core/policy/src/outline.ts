@@ -10,7 +10,7 @@ import type { Rule, Subject } from './rules/types.ts';
 export interface RuleOutline {
   readonly name: string;
   readonly sites: readonly string[];
-  /** Node and network patterns, with their ports. */
+  /** Node and network patterns with their ports, or apps. */
   readonly targets: readonly string[];
   /** The rule's label selector as text, or an empty string if it has none. */
   readonly labels: string;
@@ -46,7 +46,7 @@ function outlineRule(rule: Rule): RuleOutline {
   return {
     name,
     sites: leaves,
-    targets: targets.map(formatTargetPattern),
+    targets: rule.apps?.map(({ host }) => `app ${host}`) ?? targets.map(formatTargetPattern),
     labels: selector,
     logins,
     databaseRoles: describeDatabaseRoles([rule]),

@@ -95,7 +95,7 @@ function addRequestCommands(group: Command, terminal: Terminal): void {
   const request = addClientCommand(
     group,
     'request [node.site[:port]...]',
-    'request access by node, label or rule, and wait for the decision; exits with 77 if denied',
+    'request access by node, app, label or rule, and wait for the decision; exits with 77 if denied',
   )
     .requiredOption('--for <duration>', 'how long you need access after approval, such as 30m or 2h')
     .requiredOption('--reason <text>', 'why you need access; shown to approvers and audited')

@@ -12,7 +12,7 @@ export interface CheckPolicyOptions {
   readonly user: string;
   /**
    * The target, as `[account@]node[.site][:port]`. The port defaults to 22, or to the database's port if the node is a
-   * database.
+   * database. It may also be an app's host name or URL.
    */
   readonly target: string;
   readonly groups: readonly string[];
@@ -28,7 +28,8 @@ export interface PolicyCheckResult {
 const DEFAULT_PORT = 22;
 
 export async function checkPolicy(registry: Registry, options: CheckPolicyOptions): Promise<PolicyCheckResult> {
-  const [, account, host = '', rest = ''] = /^(?:(.+)@)?([^:]*)(.*)$/s.exec(options.target) ?? [];
+  const app = /^https?:\/\/([^/:]+)/i.exec(options.target)?.[1]?.toLowerCase();
+  const [, account, host = '', rest = ''] = /^(?:(.+)@)?([^:]*)(.*)$/s.exec(app ?? options.target) ?? [];
   const parsed = parseTarget((await completeHost(registry, host)) + rest, 'optional');
   if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
   const { node, leaf } = parsed.target;
@@ -37,9 +38,11 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
   const request = { user, leaf, node, port, groups: [...groups], isDefaultPort: parsed.target.port === 0 };
   const answer = await registry.channel.unary(
     AdminService.checkPolicy,
-    { ...request, login: account },
+    { ...request, login: account, app },
     registry.deadlineMs,
   );
+  if (app !== undefined && answer.app === undefined)
+    throw new CommandError(STATUS.protocol, "the registry is too old to check an app; check the app's node and port");
   if (account !== undefined && answer.database !== undefined)
     throw new CommandError(STATUS.usage, `${node}.${leaf} is a database; omit the account to list the user's roles`);
   const { rule, logins, mfaMaxAgeSeconds, expiresAt } = answer;
@@ -54,9 +57,9 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
       text: formatJsonOutput({
         user,
         login: account,
-        node,
-        leaf,
-        port: formatPort(answer.database?.port ?? port),
+        ...(answer.app === undefined
+          ? { node, leaf, port: formatPort(answer.database?.port ?? port) }
+          : { app: answer.app }),
         allowed,
         rule,
         reason,

@@ -146,7 +146,9 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
       });
     });
   withAdminOptions(policy.command('check <user> <[account@]node[.site][:port]>'))
-    .description('explain whether a user may connect to a node, even if the node is offline; exits with 77 if denied')
+    .description(
+      'explain whether a user may reach a node or open an app (give its host name), even if it is offline; exits with 77 if denied',
+    )
     .option('--group <name>', 'assume that single sign-on provides this group (repeatable)', append)
     .option('--json', 'print as JSON')
     .action(async (user: string, target: string, options: CheckFlags, self: Command) => {

@@ -54,8 +54,12 @@ async function checkNewSite(
   const { policy, isUnreadable } = await fetchAccessState(registry);
   const labelsOf = (leaf: string): SiteLabels => policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
   const { updates, conflicts } = compareLabels(labelsOf(from), labelsOf(to));
-  const problems = policy.rules.flatMap(({ name, effect, leaves }) => {
+  const problems = policy.rules.flatMap(({ name, effect, leaves, apps, reservedFor }) => {
+    // An app rule follows its app.
+    if (apps !== undefined) return [];
     const covered = [from, to].filter((leaf) => leaves.some((pattern) => matchesPattern(pattern, leaf)));
+    if (reservedFor !== undefined && covered.length === 1)
+      return `the exclusive app ${reservedFor[0]?.host} closes its port only in ${covered.join()}; change its upstream too`;
     return covered.length === 1
       ? `the ${effect} rule ${name} covers only ${covered.join()}; list both sites in it`
       : [];

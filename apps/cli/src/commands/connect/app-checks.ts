@@ -33,6 +33,7 @@ export async function checkApp(
     dns: checkDns(app.host, root),
     certificate: checkCertificate(app, root),
     upstream: checkUpstream(app, login),
+    ...(app.rulesProblem && { rules: Promise.resolve(warn(app.rulesProblem)) }),
   };
   return Promise.all(
     Object.entries(checks).map(async ([what, check]) => {

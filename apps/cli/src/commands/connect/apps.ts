@@ -49,7 +49,7 @@ const APP_OPTIONS = {
 const EXAMPLES = `
 Examples:
   xylem apps add photos.example.com photos.home:2283            add an app that requires sign-in
-  xylem apps set photos.example.com --allow group:family        let a group open it
+  xylem apps set photos.example.com --open-to group:family      let a group open it
   xylem apps share photos.example.com --for 7d                  print a link for a guest
   xylem apps share git.example.com --name ci --path /api/hooks  print a key for a webhook`;
 
@@ -79,7 +79,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
   withAppOptions(
     add('set <host> [node.site:port]', "change an app; changing its node or port revokes the app's keys", put),
   )
-    .option('--disallow <user|group:name>', 'undo an --allow (repeatable)', append)
+    .option('--disallow <user|group:name>', 'undo an --open-to or --allow (repeatable)', append)
     .option('--unset <option>', 'remove an option, named as in the output of xylem apps show (repeatable)', append);
   add('rm <host>', 'remove an app and revoke its keys', async ({ channel, deadlineMs }, self) => {
     const host = readHost(self);
@@ -114,11 +114,14 @@ function explainOldRegistry(error: unknown): never {
 }
 
 function withAppOptions(command: Command): Command {
-  command.option(
-    '--allow <user|group:name>',
-    'add a policy rule that lets this user or group open the app (repeatable)',
-    append,
-  );
+  command
+    .option('--open-to <user|group:name>', 'let this user or group open the app, and nothing else (repeatable)', append)
+    .option(
+      '--allow <user|group:name>',
+      "let this user or group reach the app's whole port, also with xylem forward (repeatable)",
+      append,
+    )
+    .option('--exclusive', "close the app's port to direct connections, so that the app can trust Xylem-User");
   for (const [flags, description] of Object.values(APP_OPTIONS)) command.option(flags, description, append);
   return command;
 }
@@ -129,21 +132,29 @@ function readHost({ args: [text = ''] }: Command): string {
 }
 
 async function putApp(registry: Registry, self: Command, terminal: Terminal): Promise<string> {
-  const { allow = [], disallow = [], unset = [], ...flags } = self.opts<Partial<Record<string, string[]>>>();
+  const {
+    allow = [],
+    openTo = [],
+    disallow = [],
+    unset = [],
+    ...flags
+  } = self.opts<Partial<Record<string, string[]>>>();
   const given = Object.entries(APP_OPTIONS).flatMap(([name, [usage]]) => {
     const values = flags[new Option(usage).attributeName()];
     return values === undefined ? [] : { name, values };
   });
   const options = [...unset.map((name) => ({ name, values: [] })), ...given];
+  if ('exclusive' in flags) options.push({ name: 'exclusive', values: ['true'] });
   const request = {
     host: readHost(self),
     upstream: self.args[1] ?? '',
     options,
     allow,
+    openTo,
     disallow,
     isUpdate: self.name() === 'set',
   };
-  if (request.upstream === '' && options.length + allow.length + disallow.length === 0)
+  if (request.upstream === '' && options.length + allow.length + openTo.length + disallow.length === 0)
     throw new CommandError(STATUS.usage, 'nothing to change; see: xylem apps set --help');
   reportChange((await registry.channel.unary(AdminService.putApp, request, registry.deadlineMs)).change, terminal);
   return showApp(registry, self, CERTIFICATE_WAIT_MS);
@@ -165,11 +176,11 @@ async function listApps({ channel, deadlineMs }: Registry, self: Command): Promi
   const apps = pages.flatMap((page) => page.apps);
   if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ apps });
   if (apps.length === 0) return 'there are no apps; add one: xylem apps add HOST NODE.SITE:PORT\n';
-  const rows = apps.map(({ host, url, upstream, keys, upstreamProblem, certificateProblem }) => [
+  const rows = apps.map(({ host, url, upstream, keys, upstreamProblem, certificateProblem, rulesProblem }) => [
     url,
     upstream,
     String(keys.filter(({ isValid }) => isValid).length),
-    upstreamProblem + certificateProblem === '' ? '' : `has a problem; see: xylem apps show ${host}`,
+    upstreamProblem + certificateProblem + rulesProblem === '' ? '' : `has a problem; see: xylem apps show ${host}`,
   ]);
   return `${formatColumns([['URL', 'UPSTREAM', 'KEYS', ''], ...rows.map((row) => row.map(escapeUnprintable))]).join('\n')}\n`;
 }
@@ -182,16 +193,28 @@ async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs:
     const isPending = response.app?.certificateState === 'pending' && performance.now() < deadline;
     return isPending ? sleep(POLL_MS).then(fetchSettled) : response;
   };
-  const { app, root, users, userCount } = await withProgress('waiting for the certificate', fetchSettled());
+  const { app, root, users, userCount, portUsers, portUserCount } = await withProgress(
+    'waiting for the certificate',
+    fetchSettled(),
+  );
   if (app === undefined) throw new CommandError(STATUS.protocol, 'the registry did not describe the app');
+  if (portUserCount === undefined && 'openTo' in self.opts())
+    throw new CommandError(
+      STATUS.failed,
+      'the app is stored, but the registry is too old for --open-to, so nobody was given access; upgrade the registry',
+    );
   const login =
     selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
   const findings = await checkApp(app, root, login);
-  if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ ...app, users, userCount, findings });
-  const nobody = `nobody; to add someone: xylem apps set ${app.host} --allow USER`;
+  if (self.opts<JsonFlag>().json === true)
+    return formatJsonOutput({ ...app, users, userCount, portUsers, portUserCount, findings });
+  const nobody = `nobody; to add someone: xylem apps set ${app.host} --open-to USER`;
   const lines = [
     `${app.url} leads to ${app.upstream}`,
     `may sign in: ${userCount === 0 ? nobody : listFirst(users, MAX_NAMED_USERS, userCount)}`,
+    ...(portUserCount === undefined
+      ? []
+      : [`may reach the port directly: ${listFirst(portUsers, MAX_NAMED_USERS, portUserCount) || 'nobody'}`]),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeKey),
   ];

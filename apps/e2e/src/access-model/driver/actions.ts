@@ -22,7 +22,7 @@ import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { endLogin, removeOwnSshKey, removeTotp } from './own-account.ts';
 import { forgetCertificates } from './paths/cli.ts';
-import { APP_HOST, KEEPER, formatPolicy } from './policy-text.ts';
+import { APP_HOSTS, KEEPER, formatPolicy } from './policy-text.ts';
 import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
 
 /** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
@@ -110,7 +110,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   setPolicy: (deployment, { policy }) => deployment.setPolicy(policy),
   async setApp(deployment, { isPresent }, { policy: { apps: _apps, ...others } }) {
     const { registry, nodes } = deployment;
-    const request = admin.PutAppRequest.fromPartial({ host: APP_HOST, upstream: nodes.locate('web:http').text });
+    const request = admin.PutAppRequest.fromPartial({ host: APP_HOSTS.first, upstream: nodes.locate('web:http').text });
     const { change } = await (isPresent
       ? registry.call(AdminService.putApp, request)
       : registry.call(AdminService.removeApp, request));

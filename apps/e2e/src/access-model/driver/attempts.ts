@@ -18,7 +18,7 @@ import { callKubernetes, execInPod } from './paths/kubectl.ts';
 import { openStandby } from './paths/standby.ts';
 import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
 import { openFlow } from './paths/udp.ts';
-import { APP_HOST } from './policy-text.ts';
+import { APP_HOSTS } from './policy-text.ts';
 import { PATH_KEY } from '../oracle/world.ts';
 
 /** `userId` is the oracle's ID of the user, with which a shell marks its recording. */
@@ -87,8 +87,12 @@ async function createClientHello(servername: string): Promise<Buffer> {
 }
 
 function openWebAppWith(header: string): Opener {
-  return (deployment, { as = '', keep }) => {
+  return (deployment, { as = '', keep, isSecondApp }) => {
     const authorization = `${header}: Bearer ${deployment.people.session(as).token}`;
-    return greetOverHttp(deployment.connectToRoot(), { host: APP_HOST, authorization, isKept: keep !== undefined });
+    return greetOverHttp(deployment.connectToRoot(), {
+      host: APP_HOSTS[isSecondApp ? 'second' : 'first'],
+      authorization,
+      isKept: keep !== undefined,
+    });
   };
 }

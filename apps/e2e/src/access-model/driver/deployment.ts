@@ -22,7 +22,7 @@ import type { Channel, Observation } from './channel.ts';
 import { DB_ADDRESS, LOOPBACK, Nodes, SUBNET, WEB_ADDRESS, freePort } from './nodes.ts';
 import { SiteOwner } from './owner.ts';
 import { People } from './people.ts';
-import { APP_HOST, CANARY_PORTS, KEEPER, formatPolicy } from './policy-text.ts';
+import { APP_HOSTS, CANARY_PORTS, KEEPER, formatPolicy } from './policy-text.ts';
 import { Programs } from './programs.ts';
 import { Recordings } from './recordings.ts';
 import { Registry, kill, launch, toEnrolmentAddresses } from './registry.ts';
@@ -112,8 +112,8 @@ export class ModelDeployment {
       places: {
         'published-tcp': String(await freePort()),
         'published-udp': `${await freePort()}/udp`,
-        'published-host': 'published.apps.test',
-        'published-app': APP_HOST,
+        'published-host': APP_HOSTS.second,
+        'published-app': APP_HOSTS.first,
         'published-passthrough': 'passthrough.apps.test',
       },
       provider: await LocalOidcProvider.start(signOnGroups),

@@ -9,7 +9,7 @@ import type { Nodes } from './nodes.ts';
 export const KEEPER = 'keeper';
 /** The ports of the node `canary`. The group `canary-<port>` may reach each. */
 export const CANARY_PORTS = [1, 2] as const;
-export const APP_HOST = 'app.apps.test';
+export const APP_HOSTS = { first: 'app.apps.test', second: 'published.apps.test' } as const;
 const NAMES: Readonly<Record<string, string>> = {
   kubernetes: 'xylem-kubernetes',
   subnet: SUBNET,
@@ -28,7 +28,7 @@ export interface PolicyContext {
 
 /** @param expiring Overrides the `until` of one rule. */
 export function formatPolicy(
-  { rules, apps, recordings, admins = [], ...rest }: Policy,
+  { rules, apps, secondApp, recordings, admins = [], ...rest }: Policy,
   context: PolicyContext,
   expiring?: { readonly rule: string; readonly at: Date },
 ): string {
@@ -42,11 +42,15 @@ export function formatPolicy(
     ...formatRule(rule, context),
     ...(rule.name === expiring?.rule && { until: expiring.at.toISOString() }),
   }));
+  const upstream = context.nodes.locate('web:http').text;
   const document = {
     ...rest,
     // An administrator can revoke an approval even after its rule has been removed.
     admins: [...admins, KEEPER],
-    apps: apps && { [APP_HOST]: context.nodes.locate('web:http').text },
+    apps: (apps ?? secondApp) && {
+      [APP_HOSTS.first]: apps && upstream,
+      [APP_HOSTS.second]: secondApp && { upstream, exclusive: secondApp === 'exclusive' },
+    },
     recordings: recordings && { recipients: [context.recordings.recipient] },
     rules: [...written, ...canaries],
   };
@@ -62,6 +66,7 @@ function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {
     [effect === 'allow' ? 'sites' : 'leaves']: leaves,
     nodes: rule.nodes?.map((entry) => formatEntry(entry, (service) => nodes.nodePort(service))),
     networks: rule.networks?.map((entry) => formatEntry(entry, (service) => nodes.realPort(service))),
+    apps: rule.apps?.map((app) => APP_HOSTS[app]),
     publish: publish && Object.values(places),
     until: until && TIMES[until],
     mfa: mfa && MFA_AGES[mfa],

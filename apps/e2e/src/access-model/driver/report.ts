@@ -7,12 +7,12 @@ import type { ReportedAccess } from '../oracle/report.ts';
 import { labelsOf } from '../oracle/rules.ts';
 import type { State } from '../oracle/state.ts';
 import type { Checks } from '../oracle/steps.ts';
-import { isCluster, isSsh, serviceOf } from '../oracle/world.ts';
+import { isCluster, isSsh, serviceOf, keysOf } from '../oracle/world.ts';
 import type { Target } from '../oracle/world.ts';
 import { DEADLINE_MS } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
 import type { Nodes } from './nodes.ts';
-import { KEEPER } from './policy-text.ts';
+import { KEEPER, APP_HOSTS } from './policy-text.ts';
 
 const sessionList = z.array(z.object({ user: z.string(), node: z.string() }));
 
@@ -89,6 +89,7 @@ function spellOut(row: admin.AccessReportRow, target: Target, nodes: Nodes): rea
     return {
       user,
       target,
+      app: keysOf(APP_HOSTS).find((app) => APP_HOSTS[app] === row.app),
       kind: row.kind,
       rule: row.rule,
       entitlements,

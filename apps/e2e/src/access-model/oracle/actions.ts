@@ -4,7 +4,14 @@ import type { Effect, Effects } from './effect.ts';
 import { MACHINE_EFFECTS } from './machine.ts';
 import { REQUEST_EFFECTS } from './requests.ts';
 import { listGainers, restore, takeBackup } from './restore.ts';
-import { isAdministrator, grantingRules, mayDial, mustPresentFactor, entitlementsOfRule } from './rules.ts';
+import {
+  isAdministrator,
+  grantingRules,
+  mayDial,
+  mustPresentFactor,
+  entitlementsOfRule,
+  viewFromApp,
+} from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
@@ -57,10 +64,11 @@ function giveInvitation(state: State, user: User): void {
   state.issued.invitations.add(user.name);
 }
 
-/** The keys of an app end with it. */
+/** The keys of an app end with it, and an app ends the publication at its name. */
 function setPolicy(state: State, policy: State['policy']): void {
   state.policy = policy;
   if (policy.apps === undefined) state.published.delete('published-app');
+  if (policy.secondApp !== undefined) state.published.delete('published-host');
 }
 
 /** Ends the user's logins and removes what they have published. */
@@ -350,11 +358,13 @@ const LOGIN_EFFECTS = {
       if (['distrusted', 'retired'].includes(state.logins.get(login)?.issuedIn ?? '')) return undefined;
       if (user === undefined) return isLoginValid(state, login);
       if (user.signOn?.age === 'brief') return undefined;
+      if (place === 'published-host' && state.policy.secondApp !== undefined) return false;
       if (place === 'published-app') {
         if (key === undefined || state.policy.apps === undefined || isAdministrator(state, user) !== true) return false;
       } else if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
+      const view = viewFromApp(state, place === 'published-app' ? 'first' : undefined);
       // A registry knows no addresses, so it may accept a publication that the agent will refuse to serve.
-      return when(mayDial(state, user, target, { isSealed: false, isRecorded: false, factor: 'none' }) === true);
+      return when(mayDial(view, user, target, { isSealed: false, isRecorded: false, factor: 'none' }) === true);
     },
     apply(state, { login, place, target, key }) {
       const keys = key !== undefined && { keys: [...(state.published.get(place)?.keys ?? []), key] };
@@ -367,9 +377,10 @@ const LOGIN_EFFECTS = {
     apply: ({ published }, { except }) => void Object.assign(published.get('published-host') ?? {}, { keys: [except] }),
   }),
   applyOldFiles: {
-    succeeds: ({ published, lastHost, users }) =>
+    succeeds: ({ published, lastHost, users, policy }) =>
       when(
         !published.has('published-host') &&
+          policy.secondApp === undefined &&
           lastHost?.keys !== undefined &&
           users.get(lastHost.user)?.isDisabled === false,
       ),
@@ -409,7 +420,8 @@ const DEPLOYMENT_EFFECTS = {
   },
   setPolicy: withdrawal({ succeeds: always, apply: (state, { policy }) => setPolicy(state, policy) }),
   setApp: withdrawal({
-    succeeds: ({ policy }, { isPresent }) => when(isPresent !== (policy.apps === true)),
+    succeeds: ({ policy }, { isPresent }) =>
+      when(isPresent !== (policy.apps === true) && policy.rules.every(({ apps }) => !apps)),
     apply(state, { isPresent }) {
       const { apps: _apps, ...others } = state.policy;
       setPolicy(state, isPresent ? { ...others, apps: true } : others);

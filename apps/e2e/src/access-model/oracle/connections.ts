@@ -14,6 +14,8 @@ import {
   passesRestrictions,
   recordsParameters,
   sessionRoleOf,
+  hasApp,
+  viewFromApp,
 } from './rules.ts';
 import type { Dial } from './rules.ts';
 import { all, findHolder, holderOf, isLoginValid, isOffered, lacksActiveRoot, userNameOf } from './state.ts';
@@ -34,7 +36,7 @@ import {
   otherSshPort,
   serviceOf,
 } from './world.ts';
-import type { Path } from './world.ts';
+import type { App, Path } from './world.ts';
 
 function findPublication(state: State, path: Path, key = '') {
   const place = PLACES.find((each) => each === path);
@@ -88,6 +90,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
       : isRelayedShell && isRestrictedByName(state, user, dialled, 'record');
   const signedWith = isSealed ? state.logins.get(as ?? '')?.signedWith : undefined;
   return {
+    app: appOf(attempt),
     signedWith,
     path: path === 'terminal-reattach' ? 'terminal' : path,
     target,
@@ -130,7 +133,8 @@ function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection)
 }
 
 /** Whether the policy and the site's owner allow the connection. */
-function permits(state: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
+function permits(whole: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
+  const state = viewFromApp(whole, connection.app);
   const { path, target, needs, database, channel, isRecorded, isSealed } = connection;
   const dialled = dialledFor(target, channel);
   const granted = entitlements(state, user, dialled, database);
@@ -171,7 +175,6 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
     return permits(state, user, connection, 'checked') === false ? false : undefined;
   // Under a record rule, the agent lets only the requests that it knows switch protocols.
   if (path === 'kubectl' && attempt.keep !== undefined && connection.isRecorded) return false;
-  if (isWebApp(path)) return state.policy.apps && verdict;
   if (path === 'gateway-local') {
     // If the forward is refused, the gateway may still reach the port through the agent.
     const direct = mayDial(state, user, target, { isSealed: false, isRecorded: false, factor });
@@ -217,8 +220,10 @@ function expectDetail(state: State, user: User, attempt: Attempt): string | unde
 
 export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const { open: path } = attempt;
+  // Anyone may visit the name of the second app while it is published.
+  if (attempt.isSecondApp && state.published.has('published-host')) return { isAllowed: undefined };
   // Without the entry in `apps`, the host name leads to the web UI.
-  if (isWebApp(path) && state.policy.apps === undefined)
+  if (isWebApp(path) && !hasApp(state, attempt.isSecondApp ? 'second' : 'first'))
     return { isAllowed: state.logins.has(attempt.as ?? '') ? false : undefined };
   const isShared = path === 'terminal-reattach' || path === 'terminal-watch';
   if (isShared && state.connections.get(attempt.terminal ?? '')?.path !== 'terminal') return { isAllowed: undefined };
@@ -256,7 +261,8 @@ export function applyAttempt(state: State, attempt: Attempt): readonly string[] 
 function noteTemporaryAccess(state: State, connection: Connection): void {
   const user = state.users.get(connection.holder.user);
   const target = dialledFor(connection.target, connection.channel);
-  connection.wasTemporary ||= user !== undefined && grantingRules(state, user, target).some(({ until }) => until);
+  connection.wasTemporary ||=
+    user !== undefined && grantingRules(viewFromApp(state, connection.app), user, target).some(({ until }) => until);
 }
 
 /** Returns the user for as long as the login, SSH key or publication behind a connection is valid. */
@@ -298,7 +304,7 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   if (connection.issuedIn === 'distrusted') return 'closed';
   if (user === undefined || !isOffered(after, target) || !isAdmittedByOwner(after, connection)) return 'closed';
   if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
-  if (isWebApp(path) && after.policy.apps === undefined) return 'unknown';
+  if (connection.app !== undefined && !hasApp(after, connection.app)) return 'unknown';
   const verdict = permits(after, user, connection, 'checked');
   // Root proxies stop serving a publication once it needs a second factor.
   if (verdict === true && PATHS[path].by === 'anyone' && permits(after, user, connection, 'none') !== true)
@@ -336,4 +342,9 @@ export function reviewConnections(before: State, after: State, action: Action): 
 
 function isWebApp(path: Path): boolean {
   return path === 'web-app' || path === 'web-app-ingress';
+}
+
+function appOf({ open: path, isSecondApp }: Attempt): App | undefined {
+  if (isSecondApp) return 'second';
+  return isWebApp(path) || path === 'published-app' ? 'first' : undefined;
 }

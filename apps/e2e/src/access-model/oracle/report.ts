@@ -7,16 +7,20 @@ import {
   matchesByName,
   mayDial,
   requestableRules,
+  hasApp,
+  viewFromApp,
 } from './rules.ts';
 import { isOffered } from './state.ts';
 import type { Connection, LabelledSession, Rule, State, User } from './state.ts';
 import { NODE_TARGETS, TARGETS, dialledFor, hostOf, isDatabase, serviceOf } from './world.ts';
-import type { Path, Target } from './world.ts';
+import type { App, Path, Target } from './world.ts';
 
 /** What one rule gives one user on one service. */
 export interface ReportedAccess {
   readonly user: string;
   readonly target: Target;
+  /** Set if the rule gives only this app. */
+  readonly app?: App | undefined;
   readonly kind: string;
   readonly rule: string;
   /** Unix accounts, Kubernetes groups, or database roles and the patterns of their databases. */
@@ -37,14 +41,16 @@ export function comparedTargets(state: State): readonly Target[] {
 
 /** Returns a text that is equal for equal access. */
 export function formatReport(entries: readonly ReportedAccess[]): string {
-  const lines = entries.map(({ user, target, kind, rule, entitlements, isRecorded, isSealed, needsFactor }) => {
+  const lines = entries.map(({ user, target, app, kind, rule, entitlements, isRecorded, isSealed, needsFactor }) => {
     // Only an agent learns that another port than 22 is an SSH server.
     const conditions = [
       isRecorded && serviceOf(target) !== 'ssh2' && 'recorded',
       isSealed && 'sealed',
       needsFactor && 'mfa',
     ];
-    return [user, target, kind, rule, ...new Set(entitlements.toSorted()), ...conditions].filter(Boolean).join(' ');
+    return [user, target, app, kind, rule, ...new Set(entitlements.toSorted()), ...conditions]
+      .filter(Boolean)
+      .join(' ');
   });
   return [...new Set(lines)].sort().join('; ');
 }
@@ -66,9 +72,22 @@ function listAccess(state: State, user: User, target: Target): readonly Reported
   ];
 }
 
+/** An app has a line for each rule that opens it, except where the rule's line for the port says so already. */
+function listAppAccess(state: State, user: User, app: App): readonly ReportedAccess[] {
+  if (!hasApp(state, app) || !isOffered(state, 'web:http')) return [];
+  const portRules = listAccess(state, user, 'web:http').map(({ rule }) => rule);
+  return listAccess(viewFromApp(state, app), user, 'web:http')
+    .filter(({ rule }) => !portRules.includes(rule))
+    .map((access) => ({ ...access, app }));
+}
+
 export function expectReport(state: State): string {
   return formatReport(
-    comparedUsers(state).flatMap((user) => comparedTargets(state).flatMap((target) => listAccess(state, user, target))),
+    comparedUsers(state).flatMap((user) => [
+      ...comparedTargets(state).flatMap((target) => listAccess(state, user, target)),
+      ...listAppAccess(state, user, 'first'),
+      ...listAppAccess(state, user, 'second'),
+    ]),
   );
 }
 

@@ -2,7 +2,7 @@
 import { all, isOffered } from './state.ts';
 import type { Labels, RequestScope, Rule, State, User, Verdict } from './state.ts';
 import { HOSTS, hostOf, isDatabase, isSsh, serviceOf } from './world.ts';
-import type { Database, Host, Service, SshChannel, Target } from './world.ts';
+import type { App, Database, Host, Service, SshChannel, Target } from './world.ts';
 
 /** How a connection reaches its node. */
 export interface Dial {
@@ -14,6 +14,22 @@ export interface Dial {
 
 /** `other-ssh` is an SSH server on a port that the rule's node does not list. */
 type Port = Service | 'other-ssh';
+
+const APP_PORT = { leaves: ['berlin'], nodes: ['web:http'] } as const;
+const RESERVATION: Rule = { name: 'exclusive', effect: 'deny', subjects: ['everyone'], ...APP_PORT };
+
+export function hasApp({ policy }: State, app: App): boolean {
+  return (app === 'first' ? policy.apps : policy.secondApp) !== undefined;
+}
+
+/** For the requests to an app, its rules count like rules for its port, and `exclusive` does not close that port. */
+export function viewFromApp(state: State, app: App | undefined): State {
+  if (app === undefined) return state;
+  const rules = state.policy.rules.flatMap(({ apps, ...rule }) =>
+    apps === undefined ? rule : apps.includes(app) ? { ...rule, ...APP_PORT } : [],
+  );
+  return { ...state, policy: { ...state.policy, rules, secondApp: state.policy.secondApp && 'shared' } };
+}
 
 function groupsOf({ policy }: State, user: User): readonly string[] {
   const listed = Object.entries(policy.groups ?? {}).filter(([, members]) => members.includes(user.name));
@@ -68,6 +84,7 @@ function selects(state: State, rule: Rule, host: Host): boolean {
 }
 
 function nodesOf(rule: Rule): readonly string[] {
+  if (rule.apps !== undefined) return [];
   return rule.nodes ?? (rule.networks === undefined && rule.kubernetesGroups === undefined ? ['*'] : []);
 }
 
@@ -164,7 +181,7 @@ function withRecordedPorts(rule: Rule): Rule {
 }
 
 function restrictions(state: State, user: User, effect: Rule['effect']): readonly Rule[] {
-  const rules = state.policy.rules.filter(
+  const rules = [...state.policy.rules, ...(state.policy.secondApp === 'exclusive' ? [RESERVATION] : [])].filter(
     (rule) => rule.effect === effect && rule.until !== 'passed' && restricts(state, rule.subjects, user),
   );
   return effect === 'record' ? rules.map(withRecordedPorts) : rules;

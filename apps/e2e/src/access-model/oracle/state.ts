@@ -2,6 +2,7 @@
 import { HOSTS, hostOf } from './world.ts';
 import type {
   Account,
+  App,
   CREATED_ACCOUNT,
   Database,
   Host,
@@ -27,6 +28,8 @@ export interface Rule {
   readonly nodes?: readonly string[];
   /** `subnet` and `address` contain `web`, and `elsewhere` contains no host. Services are written as in `nodes`. */
   readonly networks?: readonly string[];
+  /** Replaces sites, nodes and networks. */
+  readonly apps?: readonly App[];
   readonly labels?: Labels;
   /** The labels of an approved request, which narrow its rule. A policy does not have this key. */
   readonly requested?: Labels;
@@ -53,8 +56,10 @@ export interface Policy {
   readonly admins?: readonly string[];
   readonly auditors?: readonly string[];
   readonly requireMfa?: readonly string[];
-  /** Serves `web:http` as a web app. */
+  /** Serves `web:http` as the first web app. */
   readonly apps?: true;
+  /** Serves the same port as the second app, under the host name of `published-host`. */
+  readonly secondApp?: 'shared' | 'exclusive' | undefined;
   readonly cutOpenConnections?: false;
   /** Lists a key under `recordings.recipients`. */
   readonly recordings?: 'encrypted';
@@ -150,6 +155,7 @@ export interface Publication {
 }
 
 export interface Connection {
+  readonly app: App | undefined;
   /** The key of a published host. */
   readonly key: string | undefined;
   readonly path: Path;

@@ -175,6 +175,7 @@ export interface Attempt {
   readonly target: Target;
   /** Whether a client with a key asks for a path outside that of `PATH_KEY`. */
   readonly isOutsidePrefix?: true;
+  readonly isSecondApp?: true;
   /** A login. For `gateway-key` it is a user name, and for `published-host` the name of a key, if any. */
   readonly as?: string;
   readonly account?: Account;

@@ -172,6 +172,8 @@ export const PLACES: readonly Place[] = [
   'published-app',
   'published-passthrough',
 ];
+/** The web apps, which share the port `web:http`. */
+export type App = 'first' | 'second';
 /** The key of this name is limited to the path of the same name. */
 export const PATH_KEY = 'hook';
 

@@ -15,6 +15,7 @@ import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-opening
 import { LONG_REQUEST_OPENINGS, REQUEST_OPENINGS } from './request-openings.ts';
 import { DELEGATION_OPENINGS, LONG_DELEGATION_OPENINGS } from './delegation-openings.ts';
 import { KEY_OPENINGS } from './key-openings.ts';
+import { APP_OPENINGS, LONG_APP_OPENINGS } from './app-openings.ts';
 
 /** Tries each path that needs no other connection. Standby, `ssh-local` and databases have their own openings. */
 function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
@@ -571,6 +572,7 @@ export const OPENINGS = {
     ...DATABASE_OPENINGS,
     ...DELEGATION_OPENINGS,
     ...KEY_OPENINGS,
+    ...APP_OPENINGS,
     ...LASTING_OPENINGS,
     ...WAITING_OPENINGS,
   }),
@@ -590,6 +592,7 @@ export const OPENINGS = {
     ...LONG_DATABASE_OPENINGS,
     ...LONG_DELEGATION_OPENINGS,
     ...LONG_LASTING_OPENINGS,
+    ...LONG_APP_OPENINGS,
     'withdrawn-node-on-every-path': [
       policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
       { do: 'label', on: 'berlin', key: 'env', value: 'test' },

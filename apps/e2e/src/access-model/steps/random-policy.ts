@@ -100,6 +100,19 @@ export function editDatabaseRules(random: Random, policy: Policy): Policy {
   return { ...policy, rules: [...policy.rules.filter(({ name }) => name !== added.name), added] };
 }
 
+/** Changes the second app, or adds or replaces one of two rules for apps. */
+export function editApps(random: Random, policy: Policy): Policy {
+  if (random.chance(0.4)) return toggle(policy, 'secondApp', random.pick(['shared', 'exclusive'] as const));
+  const added: Rule = {
+    name: random.pick(['app-0', 'app-1']),
+    effect: 'allow',
+    subjects: random.some(SUBJECTS, 0.5),
+    apps: random.some(['first', 'second']),
+    ...random.pick([{}, {}, { effect: 'deny' }, { until: 'later' }, { mfa: 'long' }]),
+  };
+  return { ...policy, rules: [...policy.rules.filter(({ name }) => name !== added.name), added] };
+}
+
 /** Sets a key to a value, or removes the key if it is set. */
 function toggle<Holder extends object, Key extends keyof Holder>(holder: Holder, key: Key, value: Holder[Key]): Holder {
   const toggled = { ...holder, [key]: value };
@@ -109,7 +122,7 @@ function toggle<Holder extends object, Key extends keyof Holder>(holder: Holder,
 
 function editRule(random: Random, rule: Rule): Rule {
   if (rule.effect === 'record' && random.chance(0.8)) return { ...rule, channels: random.some(CHANNELS) };
-  if (rule.effect !== 'allow') return toggle(rule, 'until', 'later');
+  if (rule.effect !== 'allow' || rule.apps !== undefined) return toggle(rule, 'until', 'later');
   if (rule.databaseRoles !== undefined) return randomDatabaseRule(random, rule.name);
   const isForEveryone = rule.subjects.includes('everyone');
   return random.pick<() => Rule>([
@@ -135,7 +148,10 @@ function editRules(random: Random, { rules }: Policy): readonly Rule[] {
 }
 
 const EDITS: Readonly<
-  Record<keyof Policy, readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]>
+  Record<
+    Exclude<keyof Policy, 'secondApp'>,
+    readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]
+  >
 > = {
   rules: [16, (random, policy) => ({ ...policy, rules: editRules(random, policy) })],
   groups: [1, (random, policy) => toggle(policy, 'groups', { [random.pick(GROUPS)]: random.some(NAMES) })],

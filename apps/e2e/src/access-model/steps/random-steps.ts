@@ -6,7 +6,7 @@ import { FILE_ACTIONS } from '../oracle/steps.ts';
 import type { Action, Actions, Attempt, Check, Checks, Step } from '../oracle/steps.ts';
 import { ACCOUNTS, DATABASES, PATHS, PLACES, SIGNING_KEYS, WITHDRAWABLE, isDatabase, keysOf } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
-import { CAST, GROUPS, LABELS, NAMES, OTHER_GROUPS, editDatabaseRules, editPolicy } from './random-policy.ts';
+import { CAST, GROUPS, LABELS, NAMES, OTHER_GROUPS, editDatabaseRules, editPolicy, editApps } from './random-policy.ts';
 import { Random } from './random.ts';
 
 interface Source {
@@ -47,7 +47,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   setPolicy: [
     30,
     ({ random, state, index }) => {
-      const edit = index >= FIRST_SLOW_STEP && random.chance(0.2) ? editDatabaseRules : editPolicy;
+      const edit =
+        index >= FIRST_SLOW_STEP && random.chance(0.35) ? random.pick([editDatabaseRules, editApps]) : editPolicy;
       return { policy: edit(random, state.policy) };
     },
   ],
@@ -276,6 +277,7 @@ function proposeTry(source: Source): Attempt | Check {
     target: random.pick(targets),
     ...((open === 'published-host' || open === 'published-app') && { as: random.pick(['', ...KEYS]) }),
     ...(by !== 'anyone' && { as: random.pick(by === 'login' ? LOGINS : NAMES) }),
+    ...(open === 'web-app' && state.policy.secondApp && random.chance(0.5) && { isSecondApp: true as const }),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),
     ...(channels.length > 1 && { channel: random.pick(channels) }),

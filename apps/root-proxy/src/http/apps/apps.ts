@@ -44,6 +44,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     | 'mayDial'
     | 'mfaRequirement'
     | 'hasMfaRule'
+    | 'hasOwnRules'
     | 'epoch'
     | 'cutsOpenConnections'
     | 'published'
@@ -80,7 +81,7 @@ interface AppClient extends ForwardedIdentity {
 /** How long a connection to an app may outlive the user's login. */
 const GRACE_MS = 30_000;
 /** Protocols that carry further HTTP requests, in which a client could set any header, such as `Xylem-User`. */
-const HTTP_UPGRADE = /(?:^|,)\s*(?:h2c?|http|tls)\s*(?:[,/-]|$)/i;
+const HTTP_UPGRADE = /(?<![\w.-])(?:h2c?|http|tls)(?![\w.])/i;
 /** The scheme and authority of an absolute-form request target. */
 const ABSOLUTE_FORM = /^https?:\/\/[^/?#]*/i;
 
@@ -127,7 +128,7 @@ export class WebAppProxy {
       ([at, { keys }]) => parsePort(at) === undefined && keys === undefined,
     );
     return [...authorizer.apps, ...published]
-      .filter(([, app]) => authorizer.mayDial({ ...app, user }))
+      .filter(([host, app]) => authorizer.mayDial({ ...app, user, app: authorizer.apps.has(host) ? host : undefined }))
       .map(([host, app]) => ({ host, address: formatTarget(app) }));
   }
 
@@ -136,10 +137,10 @@ export class WebAppProxy {
     const { browsers, authorizer } = this.#deps;
     const [app, { seal }] = [authorizer.apps.get(host), browsers];
     if (seal === undefined || app === undefined) throw new HttpStatusError(404, 'App not found.');
-    const question = { target: app, principal, path: 'web-app', isRecorded: false } as const;
+    const question = { target: app, app: host, principal, path: 'web-app', isRecorded: false } as const;
     const denial =
-      (await checkSecondFactor(authorizer, principal, app)) ??
-      (authorizer.hasMfaRule({ ...app, user: principal.user })
+      (await checkSecondFactor(authorizer, principal, app, host)) ??
+      (authorizer.hasMfaRule({ ...app, user: principal.user, app: host })
         ? await findSecondFactorDenial(this.#deps.dials, question)
         : undefined);
     if (denial !== undefined) throw new SecondFactorRequiredError(denial);
@@ -181,9 +182,19 @@ export class WebAppProxy {
     return parsePort(host) === undefined && !host.includes('/') ? this.#deps.authorizer.published.get(host) : undefined;
   }
 
+  /**
+   * Returns the `Host` for the upstream. A reverse proxy there may send a host with a final dot or an unknown port to
+   * its default site, so the client chooses the port only if the policy grants the whole upstream anyway.
+   */
+  #chooseAuthority(host: string, sent: string): string {
+    const { authorizer, browsers } = this.#deps;
+    const withPort = authorizer.hasOwnRules(host) ? browsers.page.replace(/:443$/, '') : sent;
+    return `${host}${/:\d+$/.exec(withPort)?.[0] ?? ''}`;
+  }
+
   #resolve(exchange: HttpExchange, source: string, isTls: boolean): AppRequest {
-    const authority = exchange.headers.host ?? '';
-    const host = normalizeHost(authority);
+    const host = normalizeHost(exchange.headers.host ?? '');
+    const authority = this.#chooseAuthority(host, exchange.headers.host ?? '');
     const published = this.#publishedAt(host);
     const app = this.#deps.authorizer.apps.get(host) ?? published;
     if (this.#deps.authorizer.version === undefined)
@@ -235,7 +246,7 @@ export class WebAppProxy {
     const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
       Promise.resolve({ ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize });
     const id = `${user} ${login}`;
-    const grant = this.#grants.find(`${host} ${id}`, { ...target, user });
+    const grant = this.#grants.find(`${host} ${id}`, { ...target, user, app: host });
     const denial = await grant?.findSecondFactorDenial(target, session);
     if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
     return { user, assertion, id, notAfterMs, grant, authorizeDial };

@@ -41,9 +41,13 @@ export function buildAppRequestHeaders(
   { user, assertion }: ForwardedIdentity,
 ): HeaderList {
   const { hostHeader, requestHeaders } = request.app.options ?? {};
-  let headers = limitPageEncodings(removeProxyFields(fields), request);
+  let headers = withHeader(
+    limitPageEncodings(removeProxyFields(fields), request),
+    'Host',
+    hostHeader ?? request.authority,
+  );
   if (hostHeader !== undefined) {
-    headers = withHeader(headers, 'Host', hostHeader).map(([name, value]) => [
+    headers = headers.map(([name, value]) => [
       name,
       URL_HEADER.test(name) ? toUpstreamUrl(value, request, hostHeader) : value,
     ]);

@@ -57,7 +57,10 @@ export class PoolGrants {
    *
    * @param pool Identifies the client and the app.
    */
-  find(pool: string, dial: Target & { readonly user: string }): PoolGrant | undefined {
+  find(
+    pool: string,
+    dial: Target & { readonly user: string; readonly app?: string | undefined },
+  ): PoolGrant | undefined {
     const authorizer = this.#authorizer;
     if (authorizer.cutsOpenConnections && !authorizer.hasMfaRule(dial)) return undefined;
     const key = `${authorizer.epoch} ${pool}`;

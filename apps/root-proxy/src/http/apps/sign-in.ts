@@ -44,7 +44,7 @@ export async function authenticateAppRequest(request: AppRequest, deps: AppSignI
   if (session.kind === 'entered') {
     // The agent checks the second factor only when dialling. Requests reuse connections, so each request is checked
     // here.
-    const denial = await checkSecondFactor(deps.authorizer, session, request.app);
+    const denial = await checkSecondFactor(deps.authorizer, session, request.app, host);
     if (denial === undefined) return session;
     throw secondFactorRequired(request, deps, denial);
   }

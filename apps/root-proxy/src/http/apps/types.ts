@@ -13,7 +13,7 @@ export interface AppRequest {
   readonly publications: readonly PublishedDial[];
   /** The app's host name, normalized and without a port. */
   readonly host: string;
-  /** The client's Host header. */
+  /** `host`, with the public port if that is not the default. */
   readonly authority: string;
   /** The scheme that the client used. */
   readonly scheme: 'http' | 'https';

@@ -23,7 +23,15 @@ export function AccessCheck() {
     }
     const { node, leaf, port } = parsed.target;
     const name = normalizeUserName(user.value) ?? user.value;
-    const request = { user: name, node, leaf, port: port === 0 ? SSH_PORT : port, groups: [], login };
+    const request = {
+      user: name,
+      node,
+      leaf,
+      port: port === 0 ? SSH_PORT : port,
+      isDefaultPort: port === 0,
+      groups: [],
+      login,
+    };
     verdict.value = await call(AdminService.checkPolicy, request).then(
       // An older registry ignores `login`, so check here that this account is among the allowed accounts.
       (answer) => ({ ...answer, allowed: answer.allowed && (login === undefined || answer.logins.includes(login)) }),
@@ -41,7 +49,7 @@ export function AccessCheck() {
       <h2>Test the active policy</h2>
       <Field label="User" value={user.value} onType={(typed) => (user.value = typed)} required />
       <Field
-        label="Node"
+        label="Node or app"
         value={target.value}
         onType={(typed) => (target.value = typed)}
         placeholder="e.g. web.berlin:22"

@@ -1,7 +1,7 @@
 /** Makes the final access decision for each dial, and returns it as a grant. */
 import { deriveSessionId } from '@xylem/audit';
 import { formatTarget, isUdp } from '@xylem/base';
-import { evaluateGrant, findMfaDenial, listPrivileges } from '@xylem/policy';
+import { evaluateGrant, findMfaDenial, listPrivileges, findDialledApp } from '@xylem/policy';
 import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialRequest } from '../dials/request.ts';
@@ -135,12 +135,14 @@ export class GrantIssuer {
     const { open, purpose, node, target, isOnSealedLane, resumed } = dial;
     const { userRequest, recorded: isRecorded = false } = open;
     const { port } = target;
+    const app = findDialledApp(userRequest);
     // A metered agent gets its policy along with a dial. The policy travels on the tunnel, so it may arrive after the
     // dial.
     if (policy.current() === undefined) await policy.waitForUpdate(POLICY_WAIT_MS);
     const request: GrantRequest = {
       ...{ user: requester.user, leaf, node, port, aliases: [], isRecorded },
       ...(requester.delegation && { delegation: requester.delegation }),
+      ...(app !== undefined && { app }),
       isListedNode: target.networks === undefined,
       ...target.hostKind,
       isSealed: isOnSealedLane || purpose.kind === 'sealed-lane',

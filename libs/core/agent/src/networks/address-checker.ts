@@ -59,6 +59,12 @@ export interface AliasQuery {
   readonly isOpen?: boolean;
 }
 
+/** The upstream of an exclusive app: its name in the policy, and the address to which that name leads. */
+export interface ReservedUpstream {
+  readonly alias: TargetAlias;
+  readonly address: NodeAddress;
+}
+
 const SPECIAL_ADDRESS = nodeDialFailure(
   'denied',
   "its address is a loopback, link-local or other special address; to allow it, list that address or range under subnets in the agent's configuration",
@@ -145,6 +151,30 @@ export class AddressChecker {
     const named = candidates.find(({ host }) => 'host' in address && foldCase(host) === foldCase(address.host));
     const [database = named] = await this.findDatabases(resolved, candidates);
     return database === undefined ? { ...address, resolved } : refuse(database);
+  }
+
+  /**
+   * Adds the names of those `upstreams` that are the dialled server, and pins the addresses that were compared. A failed
+   * lookup refuses a new dial, but does not close an open connection.
+   *
+   * @param upstreams Those with the dialled TCP port, or all Unix sockets if a socket was dialled.
+   */
+  async addReservedNames(
+    { address, aliases }: ResolvedHost,
+    upstreams: readonly ReservedUpstream[],
+    isOpen: boolean,
+    signal: AbortSignal,
+  ): Promise<ResolvedHost | NodeDialFailure> {
+    const resolved = 'path' in address ? ['127.0.0.1'] : await resolveChecked(address, this.#resolve, signal);
+    if ('kind' in resolved) return resolved;
+    const isSame = async ({ address: other }: ReservedUpstream): Promise<boolean> => {
+      if ('path' in other) return 'path' in address && isSameSocket(other.path, address.path);
+      if ('host' in address && foldCase(other.host) === foldCase(address.host)) return true;
+      return this.#aliases.mayBeHost(other.host, [...resolved, ...(address.undialled ?? [])], !isOpen);
+    };
+    const matches = await Promise.all(upstreams.map(isSame));
+    const names = upstreams.flatMap(({ alias }, index) => (matches[index] === true ? alias : []));
+    return { kind: 'resolved', address: { ...address, resolved }, aliases: [...aliases, ...names] };
   }
 
   /** Resolves a host, or returns the reason to refuse it. Never rejects. */

@@ -112,10 +112,10 @@ export class AliasFinder {
     return { aliases, unresolved, hasIpv6Name };
   }
 
-  /** Reports whether a host resolves to one of the addresses. Also returns true if the agent cannot tell. */
-  async mayBeHost(host: string, addresses: readonly string[]): Promise<boolean> {
+  /** Reports whether a host resolves to one of the addresses. Returns `ifUnknown` if the agent cannot tell. */
+  async mayBeHost(host: string, addresses: readonly string[], ifUnknown = true): Promise<boolean> {
     const found = await this.#lookUp(host, addresses).catch(() => undefined);
-    return found === undefined || this.isSameHost(found, addresses) !== false;
+    return (found && this.isSameHost(found, addresses)) ?? ifUnknown;
   }
 
   /** Reports whether the policy restricts an IPv6 address or subnet, directly or as the address of a node. */
@@ -142,7 +142,7 @@ export class AliasFinder {
       .filter((pattern) => pattern.includes('.') && !/[*/]/.test(pattern))
       .map((host) => ({ host, alias: { node: host, port, isListedNode: false } }));
     // Skip other nodes if a listed node was dialled, because nodes may share an address on purpose. Only `record` rules
-    // carry over between nodes, and `NetworkGate` handles those.
+    // and exclusive apps carry over between nodes, and `NetworkGate` handles those.
     const nodes = query.isListedNode === true ? [] : this.#listNodeNames(port);
     return [...names, ...nodes].filter(({ alias, host }) => {
       // Include every node that needs no DNS lookup, restricted or not, because a root proxy also checks these aliases

@@ -20,7 +20,14 @@ import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeLookup } from '../nodes/list.ts';
 import { systemResolver } from '../dns/resolve.ts';
-import type { AddressChecker, AddressCheckerDeps, AliasQuery, DialledHost, ResolvedHost } from './address-checker.ts';
+import type {
+  AddressChecker,
+  AddressCheckerDeps,
+  AliasQuery,
+  DialledHost,
+  ReservedUpstream,
+  ResolvedHost,
+} from './address-checker.ts';
 import type { DatabasePort } from './database-ports.ts';
 import { listOfferedSubnets } from './schema.ts';
 import type { OfferedNetwork } from './schema.ts';
@@ -114,13 +121,15 @@ export class NetworkGate {
     const needsAliases = this.#needsLookup(host, policy);
     const mayBypassDatabase =
       this.#deps.nodes.databases.size > 0 && request.isDatabase !== true && !isOpen && !isUdp(request.port);
-    if (!needsAliases && !mayBypassDatabase) return unchanged;
+    const reserved = this.#listReservedUpstreams(host, query);
+    if (!needsAliases && !mayBypassDatabase && reserved.length === 0) return unchanged;
     const checker = await this.#loadChecker();
     const deadline = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
     const checked = needsAliases ? await checker.check(host, query, deadline) : { ...unchanged, aliases: [] };
     if (checked.kind === 'failed') return checked;
-    const found = { ...checked, aliases: [...recorded, ...checked.aliases] };
-    if (!mayBypassDatabase) return found;
+    const named = { ...checked, aliases: [...recorded, ...checked.aliases] };
+    const found = reserved.length === 0 ? named : await checker.addReservedNames(named, reserved, isOpen, deadline);
+    if (found.kind === 'failed' || !mayBypassDatabase) return found;
     const address = await checker.excludeDatabases(found.address, request.leaf, deadline);
     return 'kind' in address ? address : { ...found, address };
   }
@@ -151,7 +160,22 @@ export class NetworkGate {
 
   /** Whether a rule may restrict the host under another name. */
   needsAliases(host: DialledHost, policy: Policy): boolean {
-    return this.#needsLookup(host, policy) || hasRecordRule(policy);
+    return (
+      this.#needsLookup(host, policy) || hasRecordRule(policy) || policy.rules.some(({ reservedFor }) => reservedFor)
+    );
+  }
+
+  /** Returns the upstreams of exclusive apps that the dial would reach if they were on the dialled host. */
+  #listReservedUpstreams({ address }: DialledHost, { policy, request }: AliasQuery): readonly ReservedUpstream[] {
+    if (request.app !== undefined || isUdp(request.port)) return [];
+    const portOf = (each: NodeAddress): number | undefined => ('port' in each ? each.port : undefined);
+    return policy.rules
+      .flatMap(({ reservedFor }) => reservedFor?.[0] ?? [])
+      .flatMap(({ node, port }) => {
+        const upstream = this.find(node, port);
+        if (upstream.kind !== 'listed' || portOf(upstream.address) !== portOf(address)) return [];
+        return { alias: { node, port, isListedNode: true, isRecordOnly: true }, address: upstream.address };
+      });
   }
 
   /**

@@ -32,6 +32,7 @@ export interface TestPolicy {
   readonly rules: readonly object[];
   readonly cutOpenConnections?: boolean;
   readonly recordings?: object;
+  readonly apps?: object;
   /** The further accounts in alice's record. */
   readonly userLogins?: readonly string[];
   readonly revoked?: ReadonlyMap<string, number>;
@@ -110,6 +111,7 @@ export class GrantBench {
     rules,
     cutOpenConnections = true,
     recordings,
+    apps,
     userLogins = [],
     revoked = new Map(),
     form,
@@ -118,9 +120,14 @@ export class GrantBench {
   }: TestPolicy): Promise<void> {
     const named = rules.map((rule, index) => {
       const hasEffect = ['deny', 'record', 'seal'].some((effect) => effect in rule);
-      return { name: `r${index}`, leaves: ['berlin'], ...(!hasEffect && { allow: ['alice'] }), ...rule };
+      return {
+        name: `r${index}`,
+        ...(!('apps' in rule) && { leaves: ['berlin'] }),
+        ...(!hasEffect && { allow: ['alice'] }),
+        ...rule,
+      };
     });
-    const read = readPolicy(JSON.stringify({ rules: named, cutOpenConnections, recordings }));
+    const read = readPolicy(JSON.stringify({ rules: named, cutOpenConnections, recordings, apps }));
     assert.ok(read.ok, JSON.stringify(read));
     const policy = { ...slicePolicyForLeaf(read.policy, 'berlin'), userLogins: new Map([['alice', userLogins]]) };
     const content = { leaf: 'berlin', revision, policyVersion: 1, policy, revoked };

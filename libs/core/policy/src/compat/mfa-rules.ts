@@ -11,11 +11,12 @@ const FORMAT_2_LOGIN = /^(?:\{user\}|[A-Za-z0-9_][A-Za-z0-9._@-]{0,127})$/;
  * the extra leaf cluster pattern `xylem-mfa-<seconds>-<until>-*`. An older component denies exactly the dials that need a
  * second factor, and a current component decodes the original rule. The encoding omits `publish`, which has no effect
  * in such a rule, and `logins`; see `addMfaLoginRules`. A deny rule of 0.2 never ends, so a lapsed rule is left out.
+ * So is an app rule, which these components cannot enforce.
  */
 export function encodeMfaRules(source: Policy): Policy {
   const policy = { ...source };
   delete policy.requireMfa;
-  const inForce = policy.rules.filter(({ isLapsed }) => isLapsed !== true);
+  const inForce = policy.rules.filter(({ isLapsed, apps }) => isLapsed !== true && apps === undefined);
   const rules = inForce.map(({ mfaMs, ...rule }): Rule => {
     // A user-written pattern that looks like the marker must not be decoded as one, so replace it with a broader
     // pattern.

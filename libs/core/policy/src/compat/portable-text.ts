@@ -1,17 +1,20 @@
 /**
  * Registries of releases 0.2 and 0.3 deny all access if they cannot parse the stored policy text. The text is therefore
  * stored in the syntax that they support, together with the edits that restore the original text.
+ *
+ * A new key needs a rewrite here. policy-record.long.test.ts in the registry gives every key to each earlier release.
  */
 import { isNetworkPattern } from '@xylem/base';
 import * as z from 'zod';
 import { toExtendedNamesFallback, usesExtendedNames } from './extended-names.ts';
 import { PolicyDocument } from '../file/document.ts';
 import type { ScalarSource, YamlPath } from '../file/document.ts';
-import { formatSubject, formatTargetPattern } from '../file/grammar.ts';
+import { formatAppTarget, formatSubject, formatTargetPattern } from '../file/grammar.ts';
 import { isPostQuantumRecipient } from '../file/recordings.ts';
 import { toUnrecordableFallback } from './record-rules.ts';
-import { ruleSchema } from '../file/schema.ts';
+import { policySchema, ruleSchema } from '../file/schema.ts';
 import { expandPlainDate } from '../file/temporary.ts';
+import { resolveApps } from '../rules/apps.ts';
 
 /** Replaces `length` UTF-16 code units at `offset` with `text`. */
 export type TextEdit = readonly [offset: number, length: number, text: string];
@@ -26,7 +29,39 @@ const ENCRYPTING_POLICY = z.object({
   recordings: z.object({ recipients: z.array(z.string()) }),
   rules: z.array(z.looseObject({})).default([]),
 });
+const POLICY_WITH_APPS = z.object({
+  apps: z.record(z.string(), z.unknown()).catch({}),
+  rules: z.array(z.looseObject({})).default([]),
+});
+/** No certificate has this fingerprint, so a root proxy sends no request to an app with these options. */
+const UNSERVABLE_APP = { serverName: 'needs-xylem-0.7', pin: `sha256:${'0'.repeat(64)}` };
 const INERT_RULE = 'deny: [xylem-nobody], leaves: [xylem-database-rule], nodes: [xylem-database-rule]';
+
+/**
+ * The rewrites in the order in which they are applied, each under the name of the stored field that undoes it. A
+ * release undoes those whose field it knows, so the rewrite for the newest keys comes first.
+ */
+const REWRITES = {
+  appsUndo: withoutAppRules,
+  rolesUndo: withoutOptionalKeys,
+  recipientsUndo: withoutPostQuantumRecipients,
+  namesUndo: withoutExtendedNameRules,
+  databaseUndo: withoutDatabaseKeys,
+  undo: toPortablePolicy,
+};
+
+/** The stored fields whose edits restore the original text, in the order in which to apply them. */
+export const UNDO_FIELDS: readonly string[] = Object.keys(REWRITES).toReversed();
+
+/** Returns the text after each rewrite. The last one is stored. */
+export function listPortableForms(text: string, parsed?: PolicyDocument): (PortablePolicy & { field: string })[] {
+  let yaml = text;
+  return Object.entries(REWRITES).map(([field, rewrite]) => {
+    const form = rewrite(yaml, yaml === text ? parsed : undefined);
+    yaml = form.yaml;
+    return { ...form, field };
+  });
+}
 
 /**
  * Rewrites `sites` as `leaves` and a plain date in `until` as a time, and removes `auditors`, `channels` and
@@ -40,7 +75,6 @@ export function toPortablePolicy(text: string, parsed?: PolicyDocument): Portabl
 
 /**
  * Replaces each rule that has `databaseRoles` with a deny rule that matches nothing real, and removes `parameters`.
- * Apply this before `toPortablePolicy`, because some older registries undo that function's edits but reject these keys.
  */
 export function withoutDatabaseKeys(text: string, parsed?: PolicyDocument): PortablePolicy {
   if (!/databaseRoles|parameters|\\/.test(text)) return { yaml: text, undo: [] };
@@ -50,7 +84,7 @@ export function withoutDatabaseKeys(text: string, parsed?: PolicyDocument): Port
     const path = ['rules', index];
     if (document.has([...path, 'databaseRoles'])) {
       const name = JSON.stringify(document.findEntry(path, 'name').value?.text);
-      edits.push(replaceRule(text, document, path, `{ name: ${name}, ${INERT_RULE} }`));
+      edits.push(replaceValue(text, document, path, `{ name: ${name}, ${INERT_RULE} }`));
     } else edits.push(...removeEntry(text, document, path, 'parameters'));
   }
   return editReversibly(text, edits);
@@ -58,8 +92,7 @@ export function withoutDatabaseKeys(text: string, parsed?: PolicyDocument): Port
 
 /**
  * Replaces each rule that requires `extended-names` with its fallback, and removes the final dot from the targets of
- * apps. Apply this before `withoutDatabaseKeys`, because some older registries undo that function's edits but reject
- * extended names.
+ * apps.
  */
 export function withoutExtendedNameRules(text: string, parsed?: PolicyDocument): PortablePolicy {
   if (!/labels|networks|apps|\\/.test(text)) return { yaml: text, undo: [] };
@@ -76,20 +109,14 @@ export function withoutExtendedNameRules(text: string, parsed?: PolicyDocument):
       nodes === undefined
         ? `{ name: "${name}", ${INERT_RULE} }`
         : JSON.stringify({ name, deny: subjects.map(formatSubject), leaves, nodes });
-    return [replaceRule(text, document, ['rules', index], replacement)];
+    return [replaceValue(text, document, ['rules', index], replacement)];
   });
   const [start = 0, end = 0] = document.findEntryRange([], 'apps') ?? [];
   for (const { index } of text.slice(start, end).matchAll(/\.:\d/g)) edits.push([start + index, 1, '']);
-  return editReversibly(
-    text,
-    edits.sort(([a], [b]) => a - b),
-  );
+  return editReversibly(text, edits);
 }
 
-/**
- * Removes post-quantum recipients, and replaces each record rule with its fallback. Apply this before
- * `withoutExtendedNameRules`, because some older registries undo that function's edits but reject these recipients.
- */
+/** Removes post-quantum recipients, and replaces each record rule with its fallback. */
 export function withoutPostQuantumRecipients(text: string, parsed?: PolicyDocument): PortablePolicy {
   if (!/age1pq1|\\/i.test(text)) return { yaml: text, undo: [] };
   const document = parsed ?? new PolicyDocument(text);
@@ -101,39 +128,73 @@ export function withoutPostQuantumRecipients(text: string, parsed?: PolicyDocume
     const { record: deny, channels: _channels, parameters: _parameters, ...keys } = written;
     const targets = toUnrecordableFallback(rule).targets.map(formatTargetPattern);
     const { nodes, networks } = Object.groupBy(targets, (each) => (isNetworkPattern(each) ? 'networks' : 'nodes'));
-    return [replaceRule(text, document, ['rules', index], JSON.stringify({ ...keys, deny, nodes, networks }))];
+    return [replaceValue(text, document, ['rules', index], JSON.stringify({ ...keys, deny, nodes, networks }))];
   });
-  return editReversibly(
-    text,
-    [...edits, ...removeEntry(text, document, [], 'recordings')].sort(([a], [b]) => a - b),
-  );
+  return editReversibly(text, [...edits, ...removeEntry(text, document, [], 'recordings')]);
 }
 
 /**
- * Removes `databaseSessionRole` and `delegate`, which release 0.4 rejects. Apply this before
- * `withoutPostQuantumRecipients`.
+ * Removes the keys that release 0.4 rejects, and without which it grants no more. Release 0.5 rejects the keys for form
+ * posts too, but it undoes every rewrite that 0.6 does, and 0.6 must keep them.
  */
-export function withoutDatabaseAndDelegateKeys(text: string): PortablePolicy {
-  if (!/databaseSessionRole|delegate|\\/.test(text)) return { yaml: text, undo: [] };
-  const document = new PolicyDocument(text);
-  const edits: TextEdit[] = [];
-  for (let index = 0; document.has(['rules', index]); index++)
-    edits.push(
-      ...['databaseSessionRole', 'delegate'].flatMap((key) => removeEntry(text, document, ['rules', index], key)),
-    );
-  return editReversibly(
-    text,
-    edits.sort(([a], [b]) => a - b),
-  );
+export function withoutOptionalKeys(text: string, parsed?: PolicyDocument): PortablePolicy {
+  if (!/databaseSessionRole|delegate|formPost|\\/.test(text)) return { yaml: text, undo: [] };
+  const document = parsed ?? new PolicyDocument(text);
+  const { apps = {}, rules = [] } = POLICY_WITH_APPS.safeParse(document.plain()).data ?? {};
+  const remove = (path: YamlPath, ...keys: string[]): TextEdit[] =>
+    keys.flatMap((key) => removeEntry(text, document, path, key));
+  return editReversibly(text, [
+    ...rules.flatMap((_, index) => remove(['rules', index], 'databaseSessionRole', 'delegate')),
+    ...Object.keys(apps).flatMap((host) => remove(['apps', host], 'formPostOrigins', 'formPostPaths')),
+  ]);
 }
 
-function replaceRule(text: string, document: PolicyDocument, path: YamlPath, replacement: string): TextEdit {
+/**
+ * Replaces each app rule with a rule that matches nothing real, and `exclusive` with a rule that denies the upstream.
+ * An app that a rule restricts is made unservable. Removing it would make release 0.6 revoke its keys.
+ */
+function withoutAppRules(text: string, parsed?: PolicyDocument): PortablePolicy {
+  if (!/apps|\\/.test(text)) return { yaml: text, undo: [] };
+  const document = parsed ?? new PolicyDocument(text);
+  const { apps = {}, rules = [] } = POLICY_WITH_APPS.safeParse(document.plain()).data ?? {};
+  const edits = rules.flatMap((rule, index) =>
+    'apps' in rule
+      ? [replaceValue(text, document, ['rules', index], `{ name: ${JSON.stringify(rule['name'])}, ${INERT_RULE} }`)]
+      : [],
+  );
+  const isAffected = edits.length > 0 || /exclusive|\\/.test(text);
+  const written = isAffected ? policySchema.safeParse({ rules, apps: Object.entries(apps) }).data : undefined;
+  if (written === undefined) return { yaml: text, undo: [] };
+  const policy = resolveApps(written);
+  for (const host of Object.keys(apps)) {
+    const app = policy.apps?.get(host.toLowerCase());
+    if (app?.isRestricted === true) {
+      const unservable = JSON.stringify({ upstream: `https://${formatAppTarget(app)}`, ...UNSERVABLE_APP });
+      edits.push(replaceValue(text, document, ['apps', host], unservable));
+    } else edits.push(...removeEntry(text, document, ['apps', host], 'exclusive'));
+  }
+  const denials = policy.rules.flatMap(({ name, leaves, targets, reservedFor }) =>
+    reservedFor ? JSON.stringify({ name, deny: ['everyone'], leaves, nodes: targets.map(formatTargetPattern) }) : [],
+  );
+  return editReversibly(text, [...prependRules(text, document, denials), ...edits]);
+}
+
+/** Adds nothing to a policy without `rules`, which denies everything anyway. */
+function prependRules(text: string, document: PolicyDocument, rules: readonly string[]): readonly TextEdit[] {
+  const [start] = document.findRange(['rules']) ?? [];
+  if (start === undefined) return [];
+  const indent = ' '.repeat(start - text.lastIndexOf('\n', start) - 1);
+  return rules.map((rule) => (text[start] === '[' ? [start + 1, 0, `${rule}, `] : [start, 0, `- ${rule}\n${indent}`]));
+}
+
+function replaceValue(text: string, document: PolicyDocument, path: YamlPath, replacement: string): TextEdit {
   const [start = 0, end = 0] = document.findRange(path) ?? [];
   const lineBreak = /\n *$/.exec(text.slice(start, end))?.[0] ?? '';
   return [start, end - start, `${replacement}${lineBreak}`];
 }
 
-function editReversibly(text: string, edits: readonly TextEdit[]): PortablePolicy {
+function editReversibly(text: string, unordered: readonly TextEdit[]): PortablePolicy {
+  const edits = unordered.toSorted(([a], [b]) => a - b);
   let shift = 0;
   const undo = edits.map(([offset, length, replacement]): TextEdit => {
     const start = offset + shift;
@@ -167,7 +228,7 @@ function listEdits(text: string, document: PolicyDocument): readonly TextEdit[] 
     edits.push(...removeEntry(text, document, ['rules', index], 'channels'));
   }
   edits.push(...['auditors', 'recordings'].flatMap((key) => removeEntry(text, document, [], key)));
-  return edits.sort(([a], [b]) => a - b);
+  return edits;
 }
 
 function removeEntry(text: string, document: PolicyDocument, path: YamlPath, key: string): readonly TextEdit[] {

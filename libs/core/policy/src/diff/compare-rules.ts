@@ -6,7 +6,7 @@ import { isDatabaseRule } from '../rules/databases.ts';
 import { coversTargetPattern } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { includesPort } from '../rules/ports.ts';
-import type { Rule, TargetPattern } from '../rules/types.ts';
+import type { NamedApp, Rule, TargetPattern } from '../rules/types.ts';
 import {
   CONDITIONS,
   CONNECTION_GRANT,
@@ -19,6 +19,7 @@ import type { AccessGrant } from './grants.ts';
 import { containsRegion, findChangedRegions, formatRegion } from './regions.ts';
 import type { DiffBudget, NodeRegion } from './regions.ts';
 import type { AccessRisk } from './risk.ts';
+import { listRuleApps, projectOntoApp } from '../rules/apps.ts';
 
 export interface AccessDifference {
   /** `changes` means that the subject keeps the access, but under different conditions. */
@@ -68,10 +69,34 @@ export function compareRuleSets(
   changed: readonly Rule[],
   budget: DiffBudget,
 ): readonly AccessDifference[] {
-  if (![...before, ...after].some(isDatabaseRule)) return compareForNodeKind([before, after], changed, budget);
-  return [selectForOtherNodes, selectForDatabases].flatMap((select) =>
-    compareForNodeKind([select(before), select(after)], select(changed), budget),
-  );
+  const all = [...before, ...after];
+  const compare = (select: (rules: readonly Rule[]) => readonly Rule[]): readonly AccessDifference[] => {
+    const selected = select(changed);
+    return selected.length === 0 ? [] : compareForNodeKind([select(before), select(after)], selected, budget);
+  };
+  const apps = new Map(all.flatMap(listRuleApps).map((app) => [JSON.stringify(app), app]));
+  return [
+    ...compare(selectForOtherNodes),
+    ...(all.some(isDatabaseRule) ? compare(selectForDatabases) : []),
+    ...[...apps.values()].flatMap((app) =>
+      compare((rules) => selectForApp(rules, app, budget)).map((each) => ({
+        ...each,
+        access: `app ${app.host} on ${each.access}`,
+      })),
+    ),
+  ];
+}
+
+/** Selects the rules that apply to an app's requests, each narrowed to the app's upstream. */
+function selectForApp(rules: readonly Rule[], app: NamedApp, budget: DiffBudget): readonly Rule[] {
+  const { leaf, node, port } = app;
+  budget.spend(rules.length);
+  return selectForOtherNodes(rules.flatMap((rule) => projectOntoApp(rule, app) ?? []))
+    .filter((rule) => rule.leaves.some((pattern) => matchesPattern(pattern, leaf)))
+    .filter((rule) =>
+      rule.targets.some((each) => coversTargetPattern(rule, each.node, node) && includesPort(each, port)),
+    )
+    .map((rule) => ({ ...rule, leaves: [leaf], targets: [{ node, ports: [port] }], logins: [], publish: [] }));
 }
 
 function selectForOtherNodes(rules: readonly Rule[]): readonly Rule[] {

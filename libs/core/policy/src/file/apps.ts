@@ -4,6 +4,7 @@ import { quoteAscii } from '@xylem/base';
 import * as z from 'zod';
 import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
 import { formatAppTarget, parseApp } from './grammar.ts';
+import { APP_RULES } from '../rules/capabilities.ts';
 
 const MAX_ENTRIES = 64;
 const MAX_HEADER_VALUE_LENGTH = 8_192;
@@ -95,6 +96,11 @@ const appShape = {
     ),
   ).optional(),
   rewriteHosts: listOf(authority('entry in rewriteHosts')).optional(),
+  exclusive: z
+    .string()
+    .toLowerCase()
+    .pipe(z.enum(['true', 'false']))
+    .optional(),
 };
 
 /** The keys of an app that is written as a mapping. */
@@ -103,7 +109,8 @@ export const APP_KEYS: readonly string[] = Object.keys(appShape);
 /** An app, written as its upstream alone or as a mapping with options. */
 export const appSchema = z
   .preprocess((value) => (typeof value === 'string' ? { upstream: value } : value), z.strictObject(appShape))
-  .transform(({ upstream: { target, isHttps }, ca: caText, pin: pins, ...rest }, context): WebApp => {
+  .transform(({ upstream: { target, isHttps }, ca: caText, pin: pins, exclusive, ...others }, context): WebApp => {
+    const rest = { ...others, ...(exclusive === 'true' && { exclusive }) };
     const name = formatAppTarget(target);
     if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
       const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}`;
@@ -162,6 +169,7 @@ export function encodeAppsWithOptions(apps: ReadonlyMap<string, WebApp> | undefi
       upstream: `${trust === undefined ? 'http' : 'https'}://${formatAppTarget(app)}`,
       ...(trust?.kind === 'ca' ? { ca: trust.pem ?? 'system' } : {}),
       ...(trust?.kind === 'pin' ? { pin: trust.fingerprints } : {}),
+      ...(app.isRestricted && { requires: APP_RULES }),
     };
     return [[host, { ...written, ...rest }]];
   });
@@ -175,8 +183,9 @@ export function decodeAppsWithOptions(text: string): {
 } {
   const [apps, unreadable] = [new Map<string, WebApp>(), [] as string[]];
   try {
-    for (const [host, written] of z.array(z.tuple([z.string(), z.unknown()])).parse(JSON.parse(text || '[]'))) {
-      const app = appSchema.safeParse(written).data;
+    const entries = z.array(z.tuple([z.string(), z.looseObject({})])).parse(JSON.parse(text || '[]'));
+    for (const [host, { requires = APP_RULES, ...written }] of entries) {
+      const app = requires === APP_RULES ? appSchema.safeParse(written).data : undefined;
       if (app === undefined) unreadable.push(host);
       else apps.set(host, app);
     }

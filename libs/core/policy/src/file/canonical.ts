@@ -17,11 +17,11 @@ import { formatTemporaryKeys } from './temporary.ts';
  * `readCanonicalPolicy` reverses these encodings. The result omits:
  * - apps with options; see `encodeAppsWithOptions`
  * - auditors, because older components reject the key
- * - database rules, because older components would treat them as granting ordinary access to the nodes
+ * - database and app rules, because older components would treat them as granting ordinary access to the nodes
  */
 export function canonicalPolicy(policy: Policy): string {
   const rules = policy.rules
-    .filter((rule) => !isDatabaseRule(rule))
+    .filter((rule) => !isDatabaseRule(rule) && rule.apps === undefined)
     .map(encodeSealRule)
     .map(encodeKubernetesGroups)
     .sort((a, b) => compareText(a.name, b.name));

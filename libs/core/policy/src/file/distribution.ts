@@ -6,8 +6,15 @@
  * therefore add a key without an older reader granting too much or rejecting the whole policy.
  */
 import { escapeUserName, isNetworkPattern, parseJson } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import { CAPABILITIES, listRequiredCapabilities, RECORDING_RECIPIENTS, EXTENDED_NAMES } from '../rules/capabilities.ts';
+import {
+  CAPABILITIES,
+  listRequiredCapabilities,
+  RECORDING_RECIPIENTS,
+  EXTENDED_NAMES,
+  APP_RULES,
+} from '../rules/capabilities.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
 import { isRestrictingRule } from '../rules/networks.ts';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
@@ -18,6 +25,7 @@ import { toUnrecordableFallback } from '../compat/record-rules.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { canonicalSchema, policySchema, ruleSchema } from './schema.ts';
 import { formatTemporaryKeys } from './temporary.ts';
+import { listRuleApps, toNamedApp, withUpstreams } from '../rules/apps.ts';
 
 const texts = z.array(z.string());
 const distributedRule = z.looseObject({
@@ -25,6 +33,7 @@ const distributedRule = z.looseObject({
   subjects: texts,
   requires: texts.default([]),
   otherwise: z.enum(['deny', 'ignore']).default('deny'),
+  reservedFor: texts.optional(),
 });
 const distributedPolicy = z.object({
   admins: texts,
@@ -48,6 +57,8 @@ const distributedPolicy = z.object({
   sessionRoles: z.array(z.tuple([z.string(), z.string()])).optional(),
   /** The names of the rules with `delegate: false`. If this field is absent, no rule may be delegated. */
   undelegable: texts.optional(),
+  /** The upstreams of the apps that rules name, by host name. */
+  upstreams: z.array(z.tuple([z.string(), z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
   rules: z.array(distributedRule),
   /**
    * Post-quantum recipients, which release 0.4 rejects, and the record rules that use them. In the top-level `rules`,
@@ -75,6 +86,7 @@ export function encodeDistributedPolicy({
   const isPostQuantum = recipients?.some(isPostQuantumRecipient) === true;
   const isReplaced = ({ effect }: Rule): boolean => isPostQuantum && effect === 'record';
   const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined);
+  const upstreams = new Map(rules.flatMap(listRuleApps).map(({ host, ...upstream }) => [host, upstream]));
   return JSON.stringify({
     admins: admins.map(formatSubject),
     auditors: auditors?.map(formatSubject),
@@ -87,6 +99,7 @@ export function encodeDistributedPolicy({
     parameters: parameters.length === 0 ? undefined : parameters,
     sessionRoles: sessionRoles.size === 0 ? undefined : [...sessionRoles],
     undelegable: rules.flatMap((rule) => (rule.forbidsDelegation ? rule.name : [])),
+    upstreams: upstreams.size === 0 ? undefined : [...upstreams],
     rules: rules.map((rule) => encode(isReplaced(rule) ? toUnrecordableFallback(rule) : rule)),
     postQuantum: isPostQuantum ? { recipients, rules: rules.filter(isReplaced).map(encode) } : undefined,
   });
@@ -107,12 +120,15 @@ function encodeRule(source: Rule, hasRecipients: boolean): object {
     ...listRequiredCapabilities(rule),
     ...(hasRecipients && effect === 'record' ? [RECORDING_RECIPIENTS] : []),
   ];
-  // Older components can ignore a database rule: it affects only databases, which they do not serve.
-  const isIrrelevant = databaseRoles !== undefined && !requires.includes(EXTENDED_NAMES);
+  // Older components can ignore a database rule: it affects only databases, which they do not serve. Likewise, older
+  // root proxies do not serve an app that an app rule restricts.
+  const isIrrelevant = (databaseRoles ?? rule.apps) !== undefined && !requires.includes(EXTENDED_NAMES);
   const otherwise = isRestrictingRule(rule) && rule.requestable === undefined && !isIrrelevant ? 'deny' : 'ignore';
   return {
     ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
     ...{ labels: labels && formatRuleLabels(labels), logins, kubernetesGroups, databaseRoles, databases },
+    ...(rule.apps && { apps: rule.apps.map(({ host }) => host), leaves: undefined, logins: undefined }),
+    reservedFor: rule.reservedFor?.map(({ host }) => host),
     publish: publish?.map(formatPublishLocation),
     ...formatTemporaryKeys(rule),
     mfa: mfaMs === undefined ? undefined : formatAccessDuration(mfaMs),
@@ -137,10 +153,15 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   const recordRules = Map.groupBy(postQuantum?.rules ?? [], (rule) => rule['name']);
   const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
   const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups, auditors, recordings }).data;
+  const upstreams = new Map(data.upstreams);
   // The rules are parsed separately, because the rules for approved requests can push their number above the limit for
   // a document.
   const rules = data.rules.flatMap((rule) =>
-    decodeRule((rule.effect === 'deny' ? recordRules.get(rule['name'])?.shift() : undefined) ?? rule, capabilities),
+    decodeRule(
+      (rule.effect === 'deny' ? recordRules.get(rule['name'])?.shift() : undefined) ?? rule,
+      capabilities,
+      upstreams,
+    ),
   );
   if (frame === undefined || !rules.every((rule) => rule !== undefined)) return undefined;
   const channels = new Map(data.channels);
@@ -168,13 +189,17 @@ function isKnownChannel(name: string): name is RecordedChannel {
  * document schema rejects, so such a rule is parsed as an allow rule and converted back.
  */
 function decodeRule(
-  encoded: z.output<typeof distributedRule>,
+  { reservedFor, ...encoded }: z.output<typeof distributedRule>,
   capabilities: readonly string[],
+  upstreams: ReadonlyMap<string, Target>,
 ): readonly (Rule | undefined)[] {
   const deniesDatabases = encoded.effect === 'deny' && 'databaseRoles' in encoded;
   return toDocumentRule(deniesDatabases ? { ...encoded, effect: 'allow' } : encoded, capabilities).map((written) => {
     const rule = ruleSchema.safeParse(written).data;
-    return rule !== undefined && deniesDatabases ? { ...rule, effect: 'deny' } : rule;
+    if (rule === undefined) return undefined;
+    if (reservedFor !== undefined && capabilities.includes(APP_RULES))
+      return { ...rule, reservedFor: reservedFor.map((host) => toNamedApp(host, upstreams.get(host))) };
+    return deniesDatabases ? { ...rule, effect: 'deny' } : withUpstreams(rule, upstreams);
   });
 }
 

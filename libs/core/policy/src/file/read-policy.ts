@@ -8,18 +8,14 @@ import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { decodeKubernetesGroups } from '../compat/kubernetes-rules.ts';
 import { decodeNetworkRules } from '../compat/network-rules.ts';
-import {
-  toPortablePolicy,
-  withoutDatabaseKeys,
-  withoutExtendedNameRules,
-  withoutPostQuantumRecipients,
-} from '../compat/portable-text.ts';
+import { listPortableForms } from '../compat/portable-text.ts';
 import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
 import { findPolicyWarnings } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
+import { resolveApps } from '../rules/apps.ts';
 
 export type ReadPolicyResult =
   | {
@@ -91,7 +87,13 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   const { policy } = strays;
   const notices = [...anonymousNotices(plain), ...strays.notices];
   const warningsWithPaths = findPolicyWarnings(policy, known, notices);
-  return { ok: true, policy, warnings: messagesOf(warningsWithPaths), warningsWithPaths, notices: messagesOf(notices) };
+  return {
+    ok: true,
+    policy: resolveApps(policy),
+    warnings: messagesOf(warningsWithPaths),
+    warningsWithPaths,
+    notices: messagesOf(notices),
+  };
 }
 
 /**
@@ -115,11 +117,7 @@ function omittedLabelValues(plain: unknown, document: PolicyDocument): readonly 
 
 /** Returns the size in bytes of the largest of the rewritten forms of the policy that older registries read. */
 function measureStoredText(text: string, document: PolicyDocument): number {
-  const classic = withoutPostQuantumRecipients(text, document).yaml;
-  const basic = withoutExtendedNameRules(classic, classic === text ? document : undefined).yaml;
-  const { yaml } = withoutDatabaseKeys(basic, basic === text ? document : undefined);
-  const portable = toPortablePolicy(yaml, yaml === text ? document : undefined);
-  return Math.max(...[classic, basic, yaml, portable.yaml].map((form) => Buffer.byteLength(form)));
+  return Math.max(...listPortableForms(text, document).map(({ yaml }) => Buffer.byteLength(yaml)));
 }
 
 function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {

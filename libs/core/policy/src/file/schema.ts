@@ -29,6 +29,7 @@ import {
 } from './recordings.ts';
 import { ruleLabelsSchema } from './rule-labels.ts';
 import { REQUESTABLE_KEYS, parseApprover, parseMaxDuration, parseUntil } from './temporary.ts';
+import { toNamedApp, withApps } from '../rules/apps.ts';
 
 /** Size limits of a policy document (docs/reference/limits.md). */
 export const POLICY_LIMITS = {
@@ -67,6 +68,7 @@ function parseMfaAge(text: string): PolicyParseResult<number> {
 }
 
 const EFFECTS = ['allow', 'deny', 'record', 'seal'] as const;
+const APP_RULE_KEYS = ['name', 'allow', 'deny', 'apps', 'until', 'requestable', 'mfa', 'delegate'];
 const REQUESTABLE_SHAPE = 'must be a mapping, such as { approvers: [group:dba], maxDuration: 4h }';
 
 const EVERY_NODE = [{ node: '*', ports: undefined }];
@@ -94,6 +96,7 @@ export const ruleSchema = z
     nodes: names(parseTargetPattern).optional(),
     networks: names(parseNetworkTarget).optional(),
     labels: ruleLabelsSchema.optional(),
+    apps: names(parseHostName).optional(),
     logins: names(parseLogin).optional(),
     kubernetesGroups: z.array(parsed(parseKubernetesGroup)).min(1).max(MAX_KUBERNETES_GROUPS).optional(),
     databaseRoles: z.array(parsed(parseDatabaseRole)).min(1).max(MAX_DATABASE_ROLES).optional(),
@@ -110,7 +113,7 @@ export const ruleSchema = z
       .transform(({ approvers, maxDuration }) => ({ approvers, maxDurationMs: maxDuration }))
       .optional(),
   })
-  .refine(({ sites, leaves, labels }) => (sites ?? leaves ?? labels) !== undefined, {
+  .refine(({ sites, leaves, labels, apps }) => (sites ?? leaves ?? labels ?? apps) !== undefined, {
     message: 'the key "sites" is missing; add it, or add "labels"',
     when: isMapping,
   })
@@ -119,7 +122,8 @@ export const ruleSchema = z
     when: isMapping,
   })
   .refine(
-    ({ nodes, networks, labels, kubernetesGroups }) => (nodes ?? networks ?? labels ?? kubernetesGroups) !== undefined,
+    ({ nodes, networks, labels, kubernetesGroups, apps }) =>
+      (nodes ?? networks ?? labels ?? kubernetesGroups ?? apps) !== undefined,
     {
       message: 'the key "nodes" is missing; add it, or add "networks"',
       when: isMapping,
@@ -137,6 +141,12 @@ export const ruleSchema = z
     );
     if (written.databaseRoles === undefined || other === undefined) return;
     const message = `has both databaseRoles and ${other}; move databaseRoles to a rule of its own`;
+    context.addIssue({ code: 'custom', message });
+  })
+  .superRefine((written, context) => {
+    const other = Object.keys(written).find((key) => !APP_RULE_KEYS.includes(key));
+    if (written.apps === undefined || other === undefined) return;
+    const message = `has both apps and ${other}; a rule for apps can have only ${APP_RULE_KEYS.join(', ')}`;
     context.addIssue({ code: 'custom', message });
   })
   .refine(({ allow, databases, databaseRoles }) => !allow || !databases || databaseRoles !== undefined, {
@@ -186,7 +196,7 @@ export const ruleSchema = z
       context.addIssue({ code: 'custom', message: `has ${recordKey}, which is valid only in a record rule` });
       return z.NEVER;
     }
-    return {
+    const rule: Rule = {
       name,
       effect: written,
       subjects: (rest[written] ?? []).filter((subject) => subject !== undefined),
@@ -206,6 +216,8 @@ export const ruleSchema = z
       ...(requestable === undefined ? {} : { requestable }),
       ...(mfa === undefined ? {} : { mfaMs: mfa }),
     };
+    const apps = [...new Set(rest.apps)].map((host) => toNamedApp(host));
+    return apps.length === 0 ? rule : withApps(rule, apps);
   });
 
 /** Merges groups whose names are equal after normalization, such as composed and decomposed Unicode forms. */
@@ -273,29 +285,7 @@ const SECTION_KEYS = new Map<unknown, readonly string[]>([
   ['apps', APP_KEYS],
   ['recordings', ['recipients']],
 ]);
-const RULE_KEYS = [
-  'name',
-  'allow',
-  'deny',
-  'record',
-  'seal',
-  'sites',
-  'nodes',
-  'networks',
-  'labels',
-  'logins',
-  'kubernetesGroups',
-  'databaseRoles',
-  'databaseSessionRole',
-  'databases',
-  'channels',
-  'parameters',
-  'publish',
-  'delegate',
-  'until',
-  'requestable',
-  'mfa',
-];
+const RULE_KEYS = Object.keys(ruleSchema.in.shape).filter((key) => key !== 'leaves');
 
 export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
   switch (issue.code) {

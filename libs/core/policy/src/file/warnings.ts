@@ -3,7 +3,7 @@ import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
 import { formatExpiry, hasRuleExpired } from '../rules/expiry.ts';
-import { coversTargetPattern } from '../rules/networks.ts';
+import { coversTargetPattern, isRestrictingRule } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { firstPortOutside } from '../rules/ports.ts';
 import { findUnapprovableRules } from '../rules/requests.ts';
@@ -15,6 +15,7 @@ import { findUnrecordedClusterWarnings } from './kubernetes-warnings.ts';
 import { findSshPortWarnings } from './ssh-port-warnings.ts';
 import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
+import { isExclusiveApp } from '../rules/apps.ts';
 
 /** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
@@ -60,6 +61,7 @@ export function findPolicyWarnings(
     ...(known === undefined ? [] : leafWarnings(policy.rules, known.leaves)),
     ...(known?.labels === undefined ? [] : labelWarnings(policy.rules, known.labels)),
     ...shadowWarnings(policy.rules),
+    ...appWarnings(policy),
     ...policy.rules.flatMap(expiryWarnings),
     ...findApproverWarnings(policy, known?.members ?? []),
     ...policy.rules.flatMap(findUnrecordedClusterWarnings),
@@ -221,13 +223,28 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
   });
 }
 
+/** Warns about apps that do not exist, and about restrictions on an app that a connection to its port would bypass. */
+function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
+  return rules.flatMap((rule) =>
+    (rule.apps ?? []).flatMap(({ host }) => {
+      const app = apps?.get(host);
+      if (app !== undefined && (isExclusiveApp(app) || !isRestrictingRule(rule))) return [];
+      const problem =
+        app === undefined
+          ? `there is no app ${host}; check the spelling, or delete the name, because it would match a later app`
+          : `a user who may reach the port of ${host} can bypass this rule; set exclusive: true for the app`;
+      return { message: `rule ${rule.name}: ${problem}`, paths: [pathInRule(rule.name, 'apps')] };
+    }),
+  );
+}
+
 /** Warns about allow rules that a single deny rule shadows completely. */
 function shadowWarnings(rules: readonly Rule[]): readonly PolicyWarning[] {
   const denies = rules.filter(({ effect, untilMs }) => effect === 'deny' && untilMs === undefined);
   const warnings: PolicyWarning[] = [];
   let left = MAX_COMPARISONS;
   for (const rule of rules) {
-    if (rule.effect !== 'allow') continue;
+    if (rule.effect !== 'allow' || rule.apps !== undefined) continue;
     const cover = denies.find((deny) => (left -= 1) >= 0 && covers(deny, rule));
     if (cover !== undefined) {
       const message = `rule ${rule.name} can never match: rule ${cover.name} denies everything that it allows`;

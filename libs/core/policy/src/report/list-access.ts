@@ -135,14 +135,14 @@ function describeRuns(users: readonly IndexedUser[]): string {
 }
 
 function closeRow({ source: { rule, request }, terms, users, targets }: OpenRow): ReportRow {
-  const { period, ports, conditions, exceptions } = terms;
+  const { period, ports, conditions, exceptions, app } = terms;
   const listed = users.map((member) => toRowUser(member, rule));
   return {
     kind: rule.requestable === undefined ? (rule.untilMs === undefined ? 'standing' : 'temporary') : 'requestable',
     period,
     rule,
     request,
-    accounts: listRuleAccounts(rule),
+    ...(app === undefined ? { accounts: listRuleAccounts(rule) } : { accounts: [], app }),
     ports,
     conditions,
     exceptions,

@@ -8,9 +8,10 @@ import { isClusterTarget, KUBERNETES_NODE } from '../rules/kubernetes.ts';
 import { coversTargetPattern, isRestrictingRule, matchesTargetHost } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { findLeafRules } from '../rules/rule-index.ts';
-import type { Policy, PolicyQuery, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
+import type { NamedApp, Policy, PolicyQuery, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
 import { intersectPeriods, isEmptyPeriod, overlaps } from './periods.ts';
 import type { ApprovedRule, Period, ReportFilter, ReportSite, ReportState, RowTarget } from './types.ts';
+import { listRuleApps, projectOntoApp } from '../rules/apps.ts';
 
 /** A rule of the policy or of a request, with the period in which it applies. */
 export interface TimedRule extends Omit<ApprovedRule, 'request'> {
@@ -35,6 +36,8 @@ export interface TargetGroup {
   readonly isCluster: boolean;
   /** The port to which the report is limited, or undefined for all ports. */
   readonly port: number | undefined;
+  /** Set if the group describes the requests to this app, rather than connections to a port. */
+  readonly app?: string | undefined;
   readonly targets: RowTarget[];
 }
 
@@ -143,7 +146,33 @@ export class TargetGrouper {
         );
       }
     }
+    for (const app of new Map(
+      rules.flatMap(({ rule }) => listRuleApps(rule)).map((each) => [each.host, each]),
+    ).values()) {
+      const selected = hasPatterns ? [{ node: app.node, port: this.#filter.port }] : nodes;
+      if (app.leaf === leaf && selected.some(({ node, port = app.port }) => node === app.node && port === app.port))
+        added += this.#putApp(app, site, allowing, restricting);
+    }
     return added;
+  }
+
+  /** Adds the access to an app that the rows for its port do not show. */
+  #putApp(app: NamedApp, site: ReportSite, allowing: readonly SiteRule[], restricting: readonly SiteRule[]): number {
+    const { host, leaf, node, port } = app;
+    const isListedNode = site.nodes.some(({ name }) => name === node);
+    const match = ({ rule: written, source }: SiteRule): HostRule | undefined => {
+      const rule = projectOntoApp(written, app);
+      const matches = (target: TargetPattern): boolean =>
+        written.apps !== undefined || matchesTargetHost(written, target.node, { node, isListedNode });
+      return rule && toHostRule({ rule, source }, matches);
+    };
+    const isReserved = restricting.some(({ rule }) => rule.reservedFor?.some((each) => each.host === host));
+    return this.#put(
+      { leaf, host: node, period: site.period },
+      { isCluster: false, port, app: host },
+      allowing.filter(({ rule }) => isReserved || rule.apps !== undefined).map(match),
+      restricting.map(match),
+    );
   }
 
   #resolve(policy: Policy, leaf: string, period: Period): readonly SiteRule[] {
@@ -157,18 +186,19 @@ export class TargetGrouper {
 
   #put(
     target: RowTarget,
-    { isCluster, port }: Pick<TargetGroup, 'isCluster' | 'port'>,
+    { isCluster, port, app }: Pick<TargetGroup, 'isCluster' | 'port' | 'app'>,
     allowingRules: readonly (HostRule | undefined)[],
     restrictingRules: readonly (HostRule | undefined)[],
   ): number {
     const restricting = restrictingRules.filter((each) => each !== undefined);
-    const key = `${isCluster} ${port} ${restricting.map((each) => each.key).join(' ')}`;
+    const key = `${isCluster} ${port} ${app} ${restricting.map((each) => each.key).join(' ')}`;
     const groups = this.#groups.get(key) ?? new Map<string, TargetGroup>();
     this.#groups.set(key, groups);
     const matching = allowingRules.filter((each) => each !== undefined);
     for (const allowing of matching) {
       const group = groups.get(allowing.key);
-      if (group === undefined) groups.set(allowing.key, { allowing, restricting, isCluster, port, targets: [target] });
+      if (group === undefined)
+        groups.set(allowing.key, { allowing, restricting, isCluster, port, app, targets: [target] });
       else group.targets.push(target);
     }
     return matching.length;

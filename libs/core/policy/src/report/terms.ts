@@ -20,7 +20,7 @@ export interface UserWithGroups {
   readonly needsMfaToLogIn: boolean;
 }
 
-export interface Terms extends Pick<ReportRow, 'period' | 'ports' | 'conditions' | 'exceptions'> {
+export interface Terms extends Pick<ReportRow, 'period' | 'ports' | 'conditions' | 'exceptions' | 'app'> {
   /** The serialized ports, conditions and exceptions, for comparing terms. */
   readonly key: string;
 }
@@ -89,13 +89,14 @@ function decidePorts(group: TargetGroup, member: UserWithGroups, period: Period)
     ports: joinPorts(allowed),
     conditions: [...conditions.values()],
     exceptions: [...new Set(exceptions)],
+    ...(group.app !== undefined && { app: group.app }),
   };
   return { ...terms, period, key: JSON.stringify(terms) };
 }
 
 /** Rewrites a rule to target one placeholder host. A requestable rule is treated as if it had been approved. */
 function moveRule({ source, ports }: HostRule, node: string): Rule {
-  const { labels: _labels, requestable: _requestable, ...rule } = source.rule;
+  const { labels: _labels, requestable: _requestable, apps: _apps, ...rule } = source.rule;
   return { ...rule, leaves: [SITE], targets: [{ node, ports }] };
 }
 

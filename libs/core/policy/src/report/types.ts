@@ -104,6 +104,8 @@ export interface ReportRow {
   readonly period: Period;
   readonly rule: Rule;
   readonly request?: ApprovedRule['request'] | undefined;
+  /** Set if the users reach only this app on the port. */
+  readonly app?: string;
   /** For `published`, the public port or host name. The row's user is the publisher. */
   readonly publishedAt?: string;
   /** The name of the key that clients of the published host present. */

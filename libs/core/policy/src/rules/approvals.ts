@@ -7,13 +7,14 @@ import { inferHostKind } from './network-access.ts';
 import { matchesPattern } from './pattern.ts';
 import { APPROVED_RULE_PREFIX, buildApprovedRule, findRequestableRules, listRequestableRules } from './requests.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule } from './types.ts';
+import { listRuleApps, toAppHost, withApps } from './apps.ts';
 
 /**
  * The part of a request that falls under one requestable rule. Without `targets` or `labels`, it covers the whole rule.
  */
 export interface RequestPart {
   readonly rule: string;
-  /** The requested nodes. Port 0 means all ports that the rule lists for the node. */
+  /** The requested nodes, or apps (see `toAppHost`). Port 0 means all ports that the rule lists for the node. */
   readonly targets?: readonly Target[] | undefined;
   /** Labels that a node must have in addition to the rule's. None is negated. */
   readonly labels?: LabelSelector | undefined;
@@ -49,6 +50,13 @@ export function resolveRequest(
     const source = eligible.find(({ name }) => name === part.rule);
     if (source === undefined || durationMs > source.requestable.maxDurationMs) return [];
     const access = { id: index === 0 ? id : `${id}.${index + 1}`, user: requester.user, untilMs };
+    if (source.apps !== undefined) {
+      const hosts = part.targets?.map(toAppHost);
+      const apps = listRuleApps(source).filter(({ host }) => hosts?.includes(host) ?? part.labels === undefined);
+      return apps.length === 0
+        ? []
+        : { source, rules: narrowToLabels(source, access).map((rule) => withApps(rule, apps)) };
+    }
     const rules =
       part.targets?.flatMap((target) => {
         // Look up the rule again for this target, to get the version that is narrowed to the nodes with matching

@@ -6,6 +6,9 @@ import { usesExtendedNames } from '../compat/extended-names.ts';
 /** The component accepts underscores in DNS names, and the wider label syntax of cloud providers and Kubernetes. */
 export const EXTENDED_NAMES = 'extended-names';
 
+/** The component tells the dials for web apps from other dials to the same port. */
+export const APP_RULES = 'app-rules';
+
 /**
  * Maps each capability to a test of whether a rule needs it. A component without the capability must not apply such a
  * rule unchanged.
@@ -20,6 +23,7 @@ const RULE_FEATURES = {
   'kubernetes-groups': ({ kubernetesGroups }) => kubernetesGroups !== undefined,
   'database-roles': ({ databaseRoles }) => databaseRoles !== undefined,
   [EXTENDED_NAMES]: usesExtendedNames,
+  [APP_RULES]: ({ apps, reservedFor }) => (apps ?? reservedFor) !== undefined,
 } as const satisfies Record<string, (rule: Rule) => boolean>;
 
 /** The component accepts rules that list their required capabilities, so it needs no backward-compatible encodings. */

@@ -4,7 +4,7 @@ import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '@xylem/pki/statements';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
 import { canonicalPolicy } from '../file/canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, withoutDatabaseKeys, withoutDatabaseAndDelegateKeys } from '../compat/portable-text.ts';
+import { applyTextEdits, withoutDatabaseKeys, withoutOptionalKeys } from '../compat/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { resolveRequest } from './approvals.ts';
 import { CAPABILITIES } from './capabilities.ts';
@@ -274,7 +274,7 @@ test('a session role is stored so that release 0.4 reads the same rule without i
   ])
     for (const position of [0, 2, keys.length]) {
       const text = format(keys.toSpliced(position, 0, 'databaseSessionRole: writer'));
-      const { yaml, undo } = withoutDatabaseAndDelegateKeys(text);
+      const { yaml, undo } = withoutOptionalKeys(text);
       assert.deepEqual(readPolicy(yaml).policy.rules, readPolicy(format(keys)).policy.rules);
       assert.equal(applyTextEdits(yaml, undo), text);
     }

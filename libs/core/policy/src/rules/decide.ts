@@ -12,6 +12,7 @@ import { isAdmin, matchesSubject, resolvePrincipals, listSubjectKeys } from './p
 import type { Principals } from './principals.ts';
 import {
   explainAllow,
+  explainAppOnly,
   explainDeny,
   explainClosestRule,
   explainNoMatch,
@@ -31,6 +32,7 @@ import type {
   TargetPattern,
   PublishLocation,
 } from './types.ts';
+import { matchesApp } from './apps.ts';
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
 /** Placeholder in a rule's `logins` for the requesting user's name. */
@@ -47,18 +49,22 @@ export const OWN_NAME = '{user}';
 export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecision {
   const principals = resolvePrincipals(policy, query.user, query.groups);
   let denying: Rule | undefined;
+  let reserving: Rule | undefined;
   let allowing: Rule | undefined;
   let recording: Rule | undefined;
   let sealing: Rule | undefined;
   let mfa: MfaRequirement | undefined;
   for (const rule of findCandidateRules(policy, listSubjectKeys(principals), query.leaf)) {
     if (!matchesUserAndLeaf(rule, principals, query) || !matchesTarget(rule, query)) continue;
-    if (rule.effect === 'deny') denying = firstByName(denying, rule);
+    if (rule.reservedFor !== undefined) reserving = rule;
+    else if (rule.effect === 'deny') denying = firstByName(denying, rule);
     else if (rule.effect === 'allow') allowing = lastToExpire(allowing, rule);
     else if (rule.effect === 'seal') sealing = firstByName(sealing, rule);
     else recording = firstByName(recording, rule);
     mfa = stricterMfa(mfa, rule);
   }
+  // A user who could not have the port anyway is not told that an app is there.
+  if (reserving && (allowing ?? findRequestableRules(policy, query)[0])) denying ??= reserving;
   // Kubernetes and database connections always require a sealed lane. The agent runs their requests as the user, so a
   // root proxy must not be able to inject any.
   if (isClusterTarget(query) || query.isDatabase === true) sealing ??= allowing;
@@ -97,7 +103,8 @@ export function allowedSshLogins(
   query: PolicyQuery,
   userLogins: readonly string[] = [],
 ): readonly string[] {
-  if (isClusterTarget(query) || query.isDatabase === true || !evaluatePolicy(policy, query).allowed) return [];
+  const mayBeSsh = !isClusterTarget(query) && query.isDatabase !== true && query.app === undefined;
+  if (!mayBeSsh || !evaluatePolicy(policy, query).allowed) return [];
   const own = [...userLogins, query.user];
   const logins = listMatchingRules(policy, query)
     .filter((rule) => rule.effect === 'allow')
@@ -201,6 +208,7 @@ function buildDecision(
     return {
       allowed: false,
       rule: denying.name,
+      ...(denying.reservedFor && { reservedFor: denying.reservedFor[0]?.host }),
       recordedBy: undefined,
       get reason() {
         return explainDeny(denying, allowing, principals, query);
@@ -232,15 +240,13 @@ function buildDecision(
     ...(requestable && { requestable }),
     get reason() {
       const rules = policy.rules.filter((rule) => matchesRuleLabels(policy, rule, query));
+      const active = rules.filter((rule) => isActive(rule, query));
       return (
         explainInactiveRule(requestable, rules, principals, query) ??
+        explainAppOnly(active, principals, query) ??
         explainMissingLabels(policy, principals, query) ??
         explainOtherNodeKind(rules, principals, query) ??
-        explainClosestRule(
-          rules.filter((rule) => isActive(rule, query)),
-          principals,
-          query,
-        ) ??
+        explainClosestRule(active, principals, query) ??
         explainNoMatch(policy.rules, principals, query)
       );
     },
@@ -265,9 +271,14 @@ function isActive(rule: Rule, { nowMs }: Pick<PolicyQuery, 'nowMs'>): boolean {
   return rule.requestable === undefined && !hasRuleExpired(rule, nowMs);
 }
 
-function matchesUserAndLeaf(rule: Rule, principals: Principals, query: Pick<PolicyQuery, 'leaf' | 'nowMs'>): boolean {
+function matchesUserAndLeaf(
+  rule: Rule,
+  principals: Principals,
+  query: Pick<PolicyQuery, 'leaf' | 'nowMs' | 'app'>,
+): boolean {
   return (
     isActive(rule, query) &&
+    (query.app === undefined ? rule.apps : rule.reservedFor) === undefined &&
     rule.leaves.some((pattern) => matchesPattern(pattern, query.leaf)) &&
     rule.subjects.some((subject) => matchesSubject(subject, principals))
   );
@@ -278,6 +289,7 @@ function matchingTargets(rule: Rule, query: Pick<PolicyQuery, 'node' | 'isListed
 }
 
 function matchesTarget(rule: Rule, query: PolicyQuery): boolean {
+  if (rule.apps !== undefined) return query.isDatabase !== true && !isClusterTarget(query) && matchesApp(rule, query);
   return rule.targets.some((target) => matchesTargetHost(rule, target.node, query) && coversPort(rule, target, query));
 }
 
@@ -319,7 +331,9 @@ export function mayPublish(policy: Policy, query: PolicyQuery, at: number | stri
   if (appHost !== undefined) {
     const app = apps?.get(appHost);
     const isUpstream = app !== undefined && formatTarget(app) === formatTarget(query);
-    return isUpstream && isAdmin(policy, query.user, query.groups) && admitsVisitors(policy, query);
+    return (
+      isUpstream && isAdmin(policy, query.user, query.groups) && admitsVisitors(policy, { ...query, app: appHost })
+    );
   }
   const isTaken = typeof at === 'string' && apps?.has(at) === true;
   return !isTaken && allowedPublishLocations(policy, query).some((place) => matchesPublishLocation(place, at));

@@ -13,6 +13,7 @@ import type { Principals } from './principals.ts';
 import { subjectKey } from './rule-index.ts';
 import { formatDatabaseSealDenial, formatSealDenial } from './sealing.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule, TargetPattern, PolicyDecision } from './types.ts';
+import { matchesApp } from './apps.ts';
 
 /**
  * Describes how to open a recorded session. It omits the root proxy's address, because agents also send this text and
@@ -37,6 +38,11 @@ function describeRecordedAccess(
 const MAX_LISTED_ITEMS = 4;
 const SUGGESTED_DURATION_MS = 3_600_000;
 
+/** Names the app that a dial is for, or else its node and port. */
+function formatDialTarget(query: Pick<PolicyQuery, 'leaf' | 'node' | 'port' | 'app'>): string {
+  return query.app ?? formatTarget(query);
+}
+
 /** Explains an allowed dial, such as `rule databases allows group:dba to reach db-1.berlin:5432`. */
 export function explainAllow(
   rule: Rule,
@@ -44,7 +50,7 @@ export function explainAllow(
   principals: Principals,
   query: PolicyQuery,
 ): string {
-  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${formatTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
+  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
   if (recording === undefined) return allowed;
   if (query.isDatabase === true) return `${allowed}, and rule ${recording.name} records statements`;
   if (isClusterTarget(query)) return `${allowed}, and rule ${recording.name} records kubectl exec and attach`;
@@ -58,8 +64,25 @@ export function explainDeny(
   principals: Principals,
   query: PolicyQuery,
 ): string {
-  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
+  const [app] = rule.reservedFor ?? [];
+  const denied = app
+    ? formatReservation(formatTarget(query), app.host)
+    : `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
+}
+
+function formatReservation(target: string, host: string): string {
+  return `${target} is closed to direct connections, because the app ${host} is exclusive`;
+}
+
+/** If an app rule gives the user another way to the same port, returns its limit as the reason for the denial. */
+export function explainAppOnly(rules: readonly Rule[], principals: Principals, query: PolicyQuery): string | undefined {
+  for (const rule of rules) {
+    const app = rule.apps?.find((each) => formatTarget(each) === formatTarget(query));
+    if (app && rule.effect === 'allow' && rule.subjects.some((subject) => matchesSubject(subject, principals)))
+      return `rule ${rule.name} allows ${subjectText(rule, principals)} only the app ${app.host}, not ${formatDialTarget(query)}`;
+  }
+  return undefined;
 }
 
 function formatSelection({ labels }: Rule): string {
@@ -115,20 +138,20 @@ export function explainInactiveRule(
   if (requestable !== undefined) {
     const { approvers, maxDurationMs } = requestable.requestable;
     const terms = `for up to ${formatAccessDuration(maxDurationMs)}, with approval from ${listed(approvers.map(subjectKey))}`;
-    return `rule ${requestable.name} lets ${subjectText(requestable, principals)} request ${formatTarget(query)} ${terms}`;
+    return `rule ${requestable.name} lets ${subjectText(requestable, principals)} request ${formatDialTarget(query)} ${terms}`;
   }
   const expired = rules.filter(
     (rule) => rule.effect === 'allow' && scorePartialMatch(rule, principals, query)?.score === FULL_MATCH,
   );
   const [last] = expired.sort((a, b) => (b.untilMs ?? 0) - (a.untilMs ?? 0) || (a.name < b.name ? -1 : 1));
   if (last === undefined) return undefined;
-  return `rule ${last.name} has expired: it allowed ${subjectText(last, principals)} to reach ${formatTarget(query)}${formatUntil(last)}`;
+  return `rule ${last.name} has expired: it allowed ${subjectText(last, principals)} to reach ${formatDialTarget(query)}${formatUntil(last)}`;
 }
 
 /** Explains a denial when no rule comes close to matching. */
 export function explainNoMatch(rules: readonly Rule[], principals: Principals, query: PolicyQuery): string {
   if (!rules.some((rule) => rule.effect === 'allow')) return 'the policy has no allow rules, so all access is denied';
-  return `no rule allows ${formatUser(principals)} to reach ${formatTarget(query)}`;
+  return `no rule allows ${formatUser(principals)} to reach ${formatDialTarget(query)}`;
 }
 
 /** The score of a rule that matches the user, the leaf cluster, the node and the port. */
@@ -165,11 +188,13 @@ export function explainClosestRule(
 }
 
 function scorePartialMatch(rule: Rule, principals: Principals, query: PolicyQuery): PartialMatch | undefined {
+  const isApp = matchesApp(rule, query);
+  if (rule.apps !== undefined && !isApp) return undefined;
   const who = rule.subjects.some((subject) => matchesSubject(subject, principals));
   const leaf = rule.leaves.some((pattern) => matchesPattern(pattern, query.leaf));
   const targets = rule.targets.filter((target) => matchesTargetHost(rule, target.node, query));
-  const node = targets.length > 0;
-  const port = targets.some((target) => includesPort(target, query.port));
+  const node = isApp || targets.length > 0;
+  const port = isApp || targets.some((target) => includesPort(target, query.port));
   if ([who, leaf, port].filter(Boolean).length < 2) return undefined;
   // A rule that matches the user is more helpful than one that matches only the node.
   return { rule, who, leaf, node, score: (who ? 4 : 0) + (leaf ? 2 : 0) + (node ? 1 : 0) + (port ? 1 : 0) };
@@ -180,7 +205,7 @@ function formatPartialMatch(miss: PartialMatch, principals: Principals, query: P
   const allows = `rule ${rule.name} allows`;
   if (!miss.who) {
     const subjects = listed(rule.subjects.map(subjectKey));
-    return `${allows} ${formatTarget(query)}, but only to ${subjects}, not to ${formatUser(principals)}`;
+    return `${allows} ${formatDialTarget(query)}, but only to ${subjects}, not to ${formatUser(principals)}`;
   }
   const who = subjectText(rule, principals);
   if (!miss.leaf) {
@@ -246,11 +271,13 @@ export function permitsConnection(
  * access nor whether the node exists. `PolicyDecision.reason` has those details, for administrators.
  */
 export function formatDenial(
-  { allowed, rule, recordedBy, sealedBy, requestable }: Omit<PolicyDecision, 'reason'>,
-  query: Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port' | 'isDatabase'>,
+  { allowed, rule, recordedBy, sealedBy, requestable, reservedFor }: Omit<PolicyDecision, 'reason'>,
+  query: Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port' | 'isDatabase' | 'app'>,
 ): string {
   const { user } = query;
-  const target = formatTarget(query);
+  // Recording, sealing and a request under a port rule concern the port, even if the dial is for an app.
+  const target = allowed || (requestable && !requestable.apps) ? formatTarget(query) : formatDialTarget(query);
+  if (reservedFor !== undefined) return `${formatReservation(target, reservedFor)}; open the app by that name`;
   if (sealedBy !== undefined && query.isDatabase === true) {
     if (recordedBy === undefined) return formatDatabaseSealDenial(query);
     return `rule ${recordedBy} of the policy requires recording on ${target}${sealedBy === rule ? ', and this connection is not recorded; connect again' : ` and rule ${sealedBy} requires end-to-end encryption; ask an administrator to set recordings.recipients in the policy`}`;

@@ -35,7 +35,7 @@ export type AccessPath =
 
 /** The user, target and connection properties for which a grant is evaluated. */
 export interface GrantRequest
-  extends Target, Pick<PolicyQuery, 'user' | 'isListedNode' | 'isCluster' | 'isDatabase' | 'isSsh'> {
+  extends Target, Pick<PolicyQuery, 'user' | 'isListedNode' | 'isCluster' | 'isDatabase' | 'isSsh' | 'app'> {
   /** The user's groups. Omit them if the policy already contains all memberships, as a leaf policy does. */
   readonly groups?: readonly string[];
   /** The other names and the addresses of the host. Their restrictions apply too. */

@@ -11,7 +11,8 @@ import type { Policy, PolicyDecision, PolicyQuery, PortSpec, Rule } from './type
 /** Another name for the host and port that a dial reaches: a node, a DNS name or an address label. */
 export interface TargetAlias extends Pick<PolicyQuery, 'node' | 'port' | 'isListedNode' | 'isDatabase'> {
   /**
-   * If set, only this alias's record rules apply. For example, two nodes on one host may deliberately differ in access.
+   * If set, only this alias's record rules and exclusive apps apply, because two nodes on one host may deliberately
+   * differ in access.
    */
   readonly isRecordOnly?: boolean | undefined;
 }
@@ -57,7 +58,9 @@ export function listAliasRules(policy: Policy, query: PolicyQuery, aliases: read
   return aliases.flatMap((alias) => {
     const isDatabase = alias.node === query.node && query.isDatabase;
     const rules = listMatchingRules(policy, { ...query, isListedNode: false, isDatabase, ...alias });
-    return alias.isRecordOnly === true ? rules.filter(({ effect }) => effect === 'record') : rules;
+    return alias.isRecordOnly === true
+      ? rules.filter(({ effect, reservedFor }) => effect === 'record' || reservedFor)
+      : rules;
   });
 }
 
@@ -74,10 +77,16 @@ export function evaluatePolicyWithAliases(
   if (!decision.allowed) return decision;
   const rules = listAliasRules(policy, query, aliases);
   const find = (wanted: Rule['effect']): string | undefined => rules.find(({ effect }) => effect === wanted)?.name;
-  const denying = find('deny');
+  const denying = rules.find(({ effect }) => effect === 'deny');
   if (denying !== undefined) {
-    const reason = `rule ${denying} denies the target under another name or by its address`;
-    return { allowed: false, rule: denying, recordedBy: undefined, reason };
+    const reason = `rule ${denying.name} denies the target under another name or by its address`;
+    return {
+      allowed: false,
+      rule: denying.name,
+      recordedBy: undefined,
+      reservedFor: denying.reservedFor?.[0]?.host,
+      reason,
+    };
   }
   // Prefer an explicit seal rule to the implicit sealing of an API server or database by its allow rule, because a seal
   // rule is stricter; see `mayAgentRecord`.

@@ -9,6 +9,7 @@ import { includesPort } from './ports.ts';
 import { listSubjectKeys, matchesSubject, resolvePrincipals } from './principals.ts';
 import { findCandidateRules, getRuleIndex, subjectKey } from './rule-index.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule, Subject } from './types.ts';
+import { matchesApp } from './apps.ts';
 
 /** The name of an approved request's rule is this prefix and the request's ID. */
 export const APPROVED_RULE_PREFIX = 'request-';
@@ -33,7 +34,7 @@ export function findRequestableRules(policy: Policy, query: PolicyQuery): readon
         !hasRuleExpired(rule, query.nowMs) &&
         rule.subjects.some((subject) => matchesSubject(subject, principals)) &&
         rule.leaves.some((pattern) => matchesPattern(pattern, query.leaf)) &&
-        narrowTargets(rule, query).length > 0,
+        (matchesApp(rule, query) || narrowTargets(rule, query).length > 0),
     )
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }

@@ -104,6 +104,7 @@ function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): 
 export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
   const rules = findLeafRules(policy, leaf)
     .filter((rule) => rule.requestable === undefined)
+    .map((rule) => (rule.apps ? { ...rule, apps: rule.apps.filter((app) => app.leaf === leaf) } : rule))
     .flatMap(({ labels: _labels, ...rule }) => splitTargets({ ...rule, leaves: [leaf] }));
   const named = new Set<string>();
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);

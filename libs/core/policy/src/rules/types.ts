@@ -28,6 +28,11 @@ export type PublishLocation = Pattern | { readonly from: number; readonly to: nu
 export const RECORDED_CHANNELS = ['terminal', 'command', 'files', 'forward'] as const;
 export type RecordedChannel = (typeof RECORDED_CHANNELS)[number];
 
+/** An app that a rule names, and its upstream. The upstream's names are empty if the policy has no such app. */
+export interface NamedApp extends Target {
+  readonly host: string;
+}
+
 export interface Rule {
   /** Unique in the policy; named in decisions, audit lines and messages. */
   readonly name: string;
@@ -40,6 +45,13 @@ export interface Rule {
   readonly subjects: readonly Subject[];
   readonly leaves: readonly Pattern[];
   readonly targets: readonly TargetPattern[];
+  /** Set for an app rule. It has no `targets`, and matches only the requests that a root proxy forwards to these apps. */
+  readonly apps?: readonly NamedApp[];
+  /**
+   * Set for the deny rule that closes the upstream of an exclusive app: the apps on that upstream, an exclusive one
+   * first. The rule matches every dial except those for apps.
+   */
+  readonly reservedFor?: readonly NamedApp[];
   /** The trusted labels that a node must also have. The requirements are sorted by key, and none is negated. */
   readonly labels?: LabelSelector;
   /** Accounts that the subjects may log in to with an SSH certificate. Defaults to `{user}`, the user's own name. */
@@ -112,12 +124,15 @@ export interface AppOptions {
   readonly formPostOrigins?: readonly string[] | undefined;
   readonly formPostPaths?: readonly string[] | undefined;
   readonly rewriteHosts?: readonly string[] | undefined;
+  readonly exclusive?: 'true' | undefined;
 }
 
 /** An HTTP server on a node that users open under its own host name. */
 export interface WebApp extends Target {
   /** Absent for a plain HTTP app with default settings. */
   readonly options?: AppOptions;
+  /** Set if an app rule denies the app or requires a second factor. Only releases with app rules may serve it. */
+  readonly isRestricted?: true;
 }
 
 /** The access policy, which defines who may connect to what. Anything that no rule allows is denied. */
@@ -164,6 +179,8 @@ export interface PolicyQuery extends Target {
    * machine.
    */
   readonly isSsh?: boolean | undefined;
+  /** The app's host name, if the dial carries only the requests that a root proxy has authorized for that app. */
+  readonly app?: string | undefined;
   /** The time against which `until` is checked, in Unix milliseconds. */
   readonly nowMs: number;
 }
@@ -180,6 +197,8 @@ export interface PolicyDecision {
   readonly untilMs?: number;
   /** A rule under which the user may request the target. Present only if no rule allows or denies the dial. */
   readonly requestable?: RequestableRule;
+  /** Set if the dial is denied because it leads to the upstream of this exclusive app. */
+  readonly reservedFor?: string | undefined;
   /** Set if the allowed dial needs a recent second factor. The caller must check it with `findMfaDenial`. */
   readonly mfa?: MfaRequirement;
   /** A one-line explanation, computed lazily. */

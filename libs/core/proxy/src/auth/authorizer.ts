@@ -35,6 +35,8 @@ import {
   mayPublish,
   toDenial,
   findScopeDenial,
+  findDialledApp,
+  listRuleApps,
 } from '@xylem/policy';
 import type {
   Denial,
@@ -66,7 +68,9 @@ export interface DialAccessRequest extends Target {
   readonly isRecorded?: boolean | undefined;
   /** Set if the dial uses or requests a sealed lane. */
   readonly seal?: object | undefined;
-  readonly userRequest?: Pick<carry.UserRequest, 'who' | 'wantsHostKey'> | undefined;
+  readonly userRequest?: Pick<carry.UserRequest, 'who' | 'wantsHostKey' | 'app'> | undefined;
+  /** The app that a question without a `userRequest` is about. */
+  readonly app?: string | undefined;
   readonly resume?: object | undefined;
   /** Set if the dial goes to an agent that cannot record. */
   readonly lacksAgentRecording?: boolean | undefined;
@@ -143,6 +147,7 @@ export class DialAuthorizer {
   #byHost: ReadonlyMap<string, readonly PublishedDial[]> = new Map();
   #apps: ReadonlyMap<string, WebApp> = new Map();
   #appsText = '';
+  #appsWithRules: ReadonlySet<string> = new Set();
   #appPins: readonly wire.AppPin[] = [];
   #version: number | undefined;
   readonly #onProblem: (detail: string) => void;
@@ -237,6 +242,7 @@ export class DialAuthorizer {
     for (const problem of policy === undefined ? [UNREADABLE] : problems) this.#onProblem(problem);
     this.#policy = { ...(policy ?? EMPTY_POLICY), siteLabels: this.labels };
     this.#hasDatabaseRules = this.#policy.rules.some(isDatabaseRule);
+    this.#appsWithRules = new Set(this.#policy.rules.flatMap(listRuleApps).map(({ host }) => host));
     this.#hasLabelRules = this.#policy.rules.some(({ labels }) => labels !== undefined);
   }
 
@@ -446,6 +452,11 @@ export class DialAuthorizer {
     return this.#apps;
   }
 
+  /** Whether the policy treats an app differently from the rest of its port. */
+  hasOwnRules(app: string): boolean {
+    return this.#appsWithRules.has(app);
+  }
+
   /** The certificates that HTTPS apps presented on first use. */
   get appPins(): readonly wire.AppPin[] {
     return this.#appPins;
@@ -469,7 +480,7 @@ export class DialAuthorizer {
     return mayPublish(this.#policy, question, parsePort(dial.at) ?? dial.at, this.#apps);
   }
 
-  #questionOf({ user, leaf, node, port, isListedNode, isDatabase, userRequest }: DialAccessRequest): PolicyQuery {
+  #questionOf({ user, leaf, node, port, isListedNode, isDatabase, userRequest, app }: DialAccessRequest): PolicyQuery {
     const isSsh = userRequest?.wantsHostKey;
     const groups = this.#groups.get(user) ?? [];
     const isCluster = node === KUBERNETES_NODE ? this.findIsCluster(leaf) : false;
@@ -483,6 +494,7 @@ export class DialAuthorizer {
       isCluster,
       isDatabase: isDatabase ?? this.findIsDatabase(leaf, node),
       isSsh,
+      app: userRequest === undefined ? app : findDialledApp(userRequest),
       nowMs: Date.now(),
     });
   }

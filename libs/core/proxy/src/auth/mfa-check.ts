@@ -13,7 +13,8 @@ export async function checkSecondFactor(
   authorizer: Pick<DialAuthorizer, 'mfaRequirement'>,
   { user, lastMfaAt }: Pick<AuthenticatedUser, 'user' | 'lastMfaAt'>,
   { leaf, node, port }: Target,
+  app?: string,
 ): Promise<string | undefined> {
-  const mfa = authorizer.mfaRequirement({ user, leaf, node, port });
+  const mfa = authorizer.mfaRequirement({ user, leaf, node, port, app });
   return mfa && findMfaDenial(mfa, { leaf, node, port }, await lastMfaAt(mfa.maxAgeMs), Date.now());
 }

@@ -7,13 +7,14 @@ import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import type { carry } from '@xylem/wire';
 import type { registry } from '@xylem/wire/registry';
+import { findDialledApp } from '@xylem/policy';
 
 /** The attributes of a dial that appear in logs, spans and the audit log. */
 export interface DialSummary extends Target {
   readonly user: string;
   readonly delegation?: Delegation | undefined;
   readonly key?: { readonly name: string } | undefined;
-  readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin'>;
+  readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin' | 'app'>;
   /** Set if this root proxy signs the dial, and so resumes the connection itself. */
   readonly reauthorize?: unknown;
   /** The access path of the dial, such as `client`, `web-app` or `http-connect`. */
@@ -65,6 +66,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     source,
     sealed: seal !== undefined,
     path,
+    app: findDialledApp(dial.userRequest),
     grantOnly,
     delegate: dial.delegation?.name,
     publishedKey: dial.key?.name,

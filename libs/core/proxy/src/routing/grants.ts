@@ -18,6 +18,8 @@ export interface GrantCheckRequest {
   readonly isRecorded: boolean;
   /** Whether the target is an SSH server. A record rule for port 22 also covers SSH servers on other ports. */
   readonly isSsh?: boolean;
+  /** The host name of the app that the grant is for. */
+  readonly app?: string;
 }
 
 /** A grant that the agent and the router track like a connection. */
@@ -40,7 +42,7 @@ const RELEASE_MS = 5_000;
  */
 export async function holdGrant(
   dials: Dialer,
-  { target, principal, isSsh = false, ...use }: GrantCheckRequest,
+  { target, principal, isSsh = false, app, ...use }: GrantCheckRequest,
 ): Promise<HeldGrant> {
   const { user, login, tokenRoot, ask, reauthorize, source, traceparent, notAfterMs } = principal;
   const { leaf, node, port } = target;
@@ -51,7 +53,7 @@ export async function holdGrant(
     user,
     login,
     tokenRoot,
-    userRequest: { ...ask(target), ...(isSsh && { wantsHostKey: true }) },
+    userRequest: { ...ask(target), app, ...(isSsh && { wantsHostKey: true }) },
     reauthorize,
     source,
     traceparent,

@@ -658,6 +658,8 @@ export interface App {
   certificateState: string;
   /** The cause and the remedy, if the state is `failed`. */
   certificateProblem: string;
+  /** Names the agents that are too old for the app's rules. Empty if there are none. */
+  rulesProblem: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -713,6 +715,10 @@ export interface GetAppResponse {
   userCount: number;
   /** The public address (host:port) of the deployment, to which the app's host name must lead. */
   root: string;
+  /** Up to 100 of the existing users who may connect to the upstream's port directly. */
+  portUsers: string[];
+  /** The number of all of them. Absent in the responses of release 0.6. */
+  portUserCount?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -722,12 +728,17 @@ export interface PutAppRequest {
   upstream: string;
   /** Other options stay as they are. */
   options: AppOption[];
-  /** Users, such as `alice`, and groups, such as `group:family`, for whom a rule of the app's own allows the upstream. */
+  /**
+   * Users, such as `alice`, and groups, such as `group:family`, for whom a rule of the app's own allows the upstream's
+   * whole port. Prefer `open_to`.
+   */
   allow: string[];
-  /** Users and groups to remove from that rule. */
+  /** Users and groups to remove from that rule, and from the rule of `open_to`. */
   disallow: string[];
   /** If true, the app must exist. Otherwise it must not. */
   isUpdate: boolean;
+  /** Users and groups for whom a rule of the app's own allows this app and nothing else. Release 0.6 ignores it. */
+  openTo: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -799,12 +810,19 @@ export interface CheckPolicyRequest {
   port: number;
   /** Additional groups to assume, such as those that single sign-on would supply. */
   groups: string[];
-  /** If true and the node is a database, its own port is checked instead of `port`. */
+  /**
+   * If true and the node is a database, its own port is checked instead of `port`. If true and `node.leaf` is the host
+   * name of an app, but `leaf` is not a site, that app is checked.
+   */
   isDefaultPort?:
     | boolean
     | undefined;
   /** An SSH account that must be allowed too. Release 0.4 ignores it. */
-  login?: string | undefined;
+  login?:
+    | string
+    | undefined;
+  /** The host name of an app to check instead of the node. Release 0.6 ignores it. */
+  app?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -832,7 +850,11 @@ export interface CheckPolicyResponse {
   /** When each of `logins` ends, in RFC 3339 and in the same order. An empty entry is permanent. Older registries send none. */
   loginExpiries: string[];
   /** Present if the node is a database. */
-  database?: CheckedDatabase | undefined;
+  database?:
+    | CheckedDatabase
+    | undefined;
+  /** Present if an app was checked: its host name. */
+  app?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -952,6 +974,8 @@ export interface AccessReportRow {
   databases: string[];
   /** For `published`, the name of the key that clients must present. Empty if they need none. */
   publishedKey: string;
+  /** Present if the users reach only the app with this host name, and not its port. */
+  app?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6958,6 +6982,7 @@ function createBaseApp(): App {
     upstreamProblem: "",
     certificateState: "",
     certificateProblem: "",
+    rulesProblem: "",
     _unknownFields: {},
   };
 }
@@ -6987,6 +7012,9 @@ export const App: MessageFns<App> = {
     }
     if (message.certificateProblem !== "") {
       writer.uint32(66).string(message.certificateProblem);
+    }
+    if (message.rulesProblem !== "") {
+      writer.uint32(74).string(message.rulesProblem);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7076,6 +7104,14 @@ export const App: MessageFns<App> = {
             message.certificateProblem = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.rulesProblem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7109,6 +7145,7 @@ export const App: MessageFns<App> = {
     message.upstreamProblem = object.upstreamProblem ?? "";
     message.certificateState = object.certificateState ?? "";
     message.certificateProblem = object.certificateProblem ?? "";
+    message.rulesProblem = object.rulesProblem ?? "";
     return message;
   },
 };
@@ -7565,7 +7602,15 @@ export const GetAppRequest: MessageFns<GetAppRequest> = {
 };
 
 function createBaseGetAppResponse(): GetAppResponse {
-  return { app: undefined, users: [], userCount: 0, root: "", _unknownFields: {} };
+  return {
+    app: undefined,
+    users: [],
+    userCount: 0,
+    root: "",
+    portUsers: [],
+    portUserCount: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const GetAppResponse: MessageFns<GetAppResponse> = {
@@ -7581,6 +7626,12 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
     }
     if (message.root !== "") {
       writer.uint32(34).string(message.root);
+    }
+    for (const v of message.portUsers) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.portUserCount !== undefined) {
+      writer.uint32(48).uint32(message.portUserCount);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7638,6 +7689,22 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
             message.root = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.portUsers.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.portUserCount = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7667,12 +7734,23 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
     message.users = object.users?.map((e) => e) || [];
     message.userCount = object.userCount ?? 0;
     message.root = object.root ?? "";
+    message.portUsers = object.portUsers?.map((e) => e) || [];
+    message.portUserCount = object.portUserCount ?? undefined;
     return message;
   },
 };
 
 function createBasePutAppRequest(): PutAppRequest {
-  return { host: "", upstream: "", options: [], allow: [], disallow: [], isUpdate: false, _unknownFields: {} };
+  return {
+    host: "",
+    upstream: "",
+    options: [],
+    allow: [],
+    disallow: [],
+    isUpdate: false,
+    openTo: [],
+    _unknownFields: {},
+  };
 }
 
 export const PutAppRequest: MessageFns<PutAppRequest> = {
@@ -7694,6 +7772,9 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
     }
     if (message.isUpdate !== false) {
       writer.uint32(48).bool(message.isUpdate);
+    }
+    for (const v of message.openTo) {
+      writer.uint32(58).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7767,6 +7848,14 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
             message.isUpdate = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.openTo.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7798,6 +7887,7 @@ export const PutAppRequest: MessageFns<PutAppRequest> = {
     message.allow = object.allow?.map((e) => e) || [];
     message.disallow = object.disallow?.map((e) => e) || [];
     message.isUpdate = object.isUpdate ?? false;
+    message.openTo = object.openTo?.map((e) => e) || [];
     return message;
   },
 };
@@ -8430,6 +8520,7 @@ function createBaseCheckPolicyRequest(): CheckPolicyRequest {
     groups: [],
     isDefaultPort: undefined,
     login: undefined,
+    app: undefined,
     _unknownFields: {},
   };
 }
@@ -8456,6 +8547,9 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
     }
     if (message.login !== undefined) {
       writer.uint32(58).string(message.login);
+    }
+    if (message.app !== undefined) {
+      writer.uint32(66).string(message.app);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8537,6 +8631,14 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
             message.login = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8569,6 +8671,7 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
     message.groups = object.groups?.map((e) => e) || [];
     message.isDefaultPort = object.isDefaultPort ?? undefined;
     message.login = object.login ?? undefined;
+    message.app = object.app ?? undefined;
     return message;
   },
 };
@@ -8585,6 +8688,7 @@ function createBaseCheckPolicyResponse(): CheckPolicyResponse {
     expiresAt: undefined,
     loginExpiries: [],
     database: undefined,
+    app: undefined,
     _unknownFields: {},
   };
 }
@@ -8623,6 +8727,9 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
     }
     if (message.database !== undefined) {
       CheckedDatabase.encode(message.database, writer.uint32(186).fork()).join();
+    }
+    if (message.app !== undefined) {
+      writer.uint32(194).string(message.app);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8728,6 +8835,14 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
             message.database = CheckedDatabase.decode(reader, reader.uint32());
             continue;
           }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8767,6 +8882,7 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
     message.database = (object.database !== undefined && object.database !== null)
       ? CheckedDatabase.fromPartial(object.database)
       : undefined;
+    message.app = object.app ?? undefined;
     return message;
   },
 };
@@ -9503,6 +9619,7 @@ function createBaseAccessReportRow(): AccessReportRow {
     databaseRoles: [],
     databases: [],
     publishedKey: "",
+    app: undefined,
     _unknownFields: {},
   };
 }
@@ -9583,6 +9700,9 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
     }
     if (message.publishedKey !== "") {
       writer.uint32(202).string(message.publishedKey);
+    }
+    if (message.app !== undefined) {
+      writer.uint32(210).string(message.app);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9808,6 +9928,14 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
             message.publishedKey = reader.string();
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9858,6 +9986,7 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
     message.databaseRoles = object.databaseRoles?.map((e) => e) || [];
     message.databases = object.databases?.map((e) => e) || [];
     message.publishedKey = object.publishedKey ?? "";
+    message.app = object.app ?? undefined;
     return message;
   },
 };

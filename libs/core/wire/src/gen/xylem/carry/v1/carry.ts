@@ -397,7 +397,14 @@ export interface UserRequest {
     | string
     | undefined;
   /** An SSH key's signature of the login, for locked nodes (docs/reference/protocol.md). It counts only on a sealed lane. */
-  loginSignature?: string | undefined;
+  loginSignature?:
+    | string
+    | undefined;
+  /**
+   * The host name of the web app whose requests the connection carries. It counts only with a session, because only a
+   * root proxy checks each request.
+   */
+  app?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2463,6 +2470,7 @@ function createBaseUserRequest(): UserRequest {
     sshLogin: undefined,
     mfaProof: undefined,
     loginSignature: undefined,
+    app: undefined,
     _unknownFields: {},
   };
 }
@@ -2491,6 +2499,9 @@ export const UserRequest: MessageFns<UserRequest> = {
     }
     if (message.loginSignature !== undefined) {
       writer.uint32(82).string(message.loginSignature);
+    }
+    if (message.app !== undefined) {
+      writer.uint32(90).string(message.app);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2572,6 +2583,14 @@ export const UserRequest: MessageFns<UserRequest> = {
             message.loginSignature = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2620,6 +2639,7 @@ export const UserRequest: MessageFns<UserRequest> = {
       : undefined;
     message.mfaProof = object.mfaProof ?? undefined;
     message.loginSignature = object.loginSignature ?? undefined;
+    message.app = object.app ?? undefined;
     return message;
   },
 };

@@ -281,7 +281,11 @@ export interface AddressReport {
   hosts: NodeHost[];
   /** The addresses of the agent's machine, as labels such as `10-1-0-5`. */
   machineAddresses: string[];
-  offersNetworks?: boolean | undefined;
+  offersNetworks?:
+    | boolean
+    | undefined;
+  /** Whether the agent tells the web apps at one address apart. A root proxy that cannot do so drops this field. */
+  enforcesAppRules?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2660,7 +2664,13 @@ export const Node: MessageFns<Node> = {
 };
 
 function createBaseAddressReport(): AddressReport {
-  return { hosts: [], machineAddresses: [], offersNetworks: undefined, _unknownFields: {} };
+  return {
+    hosts: [],
+    machineAddresses: [],
+    offersNetworks: undefined,
+    enforcesAppRules: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const AddressReport: MessageFns<AddressReport> = {
@@ -2673,6 +2683,9 @@ export const AddressReport: MessageFns<AddressReport> = {
     }
     if (message.offersNetworks !== undefined) {
       writer.uint32(24).bool(message.offersNetworks);
+    }
+    if (message.enforcesAppRules !== undefined) {
+      writer.uint32(32).bool(message.enforcesAppRules);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2722,6 +2735,14 @@ export const AddressReport: MessageFns<AddressReport> = {
             message.offersNetworks = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.enforcesAppRules = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2750,6 +2771,7 @@ export const AddressReport: MessageFns<AddressReport> = {
     message.hosts = object.hosts?.map((e) => NodeHost.fromPartial(e)) || [];
     message.machineAddresses = object.machineAddresses?.map((e) => e) || [];
     message.offersNetworks = object.offersNetworks ?? undefined;
+    message.enforcesAppRules = object.enforcesAppRules ?? undefined;
     return message;
   },
 };

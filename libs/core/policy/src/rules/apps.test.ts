@@ -1,0 +1,233 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { encodeMfaRules } from '../compat/mfa-rules.ts';
+import { applyTextEdits, listPortableForms } from '../compat/portable-text.ts';
+import { diffPolicyAccess } from '../diff/diff-access.ts';
+import { decodeAppsWithOptions, encodeAppsWithOptions } from '../file/apps.ts';
+import { canonicalPolicy } from '../file/canonical.ts';
+import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
+import { readCanonicalPolicy, readNewPolicy } from '../file/read-policy.ts';
+import { listAccess } from '../report/list-access.ts';
+import { resolveRequest } from './approvals.ts';
+import { findDialledApp } from './apps.ts';
+import { APP_RULES, CAPABILITIES } from './capabilities.ts';
+import { allowedSshLogins, evaluatePolicy, evaluatePolicyForAnyPort, mayPublish } from './decide.ts';
+import { formatDenial } from './explain.ts';
+import { evaluateGrant, listPrivileges } from './grant.ts';
+import { slicePolicyForLeaf } from './rule-index.ts';
+import type { Policy, PolicyQuery } from './types.ts';
+
+const TEXT = `admins: [alice]
+apps:
+  photos.test: web.home:80
+  notes.test: web.home:80
+  wiki.test: web.home:3000
+  git.test: { exclusive: true, upstream: 'web.home:3000' }
+  far.test: web.oslo:80
+rules:
+  - { name: broad, allow: [alice, bob, eve], sites: [home], nodes: ['*'], publish: ['*.test'] }
+  - { name: family, allow: [carol, frank], apps: [Photos.test, far.test, gone.test] }
+  - { name: no-notes, deny: [bob], apps: [notes.test] }
+  - { name: no-port, deny: [frank], sites: [home], nodes: ['web:80'] }
+  - { name: careful, allow: [eve], apps: [notes.test], mfa: 5m }
+  - { name: over, allow: [gina], apps: [photos.test], until: 2001-01-01 }
+  - { name: ask, allow: [dan], apps: [photos.test, git.test], requestable: { approvers: [alice], maxDuration: 1h } }
+`;
+const nowMs = Date.UTC(2026, 0);
+
+function read(text: string) {
+  const outcome = readNewPolicy(text);
+  assert.ok(outcome.ok, JSON.stringify(outcome));
+  return outcome;
+}
+
+const { policy, warnings } = read(TEXT);
+const ask = (user: string, port: number, app?: string): PolicyQuery => ({
+  user,
+  groups: [],
+  leaf: 'home',
+  node: 'web',
+  port,
+  app,
+  nowMs,
+});
+const distribute = (sent: Policy, capabilities?: string[]): Policy =>
+  decodeDistributedPolicy(encodeDistributedPolicy(sent), capabilities) ?? assert.fail('unreadable');
+
+for (const [what, query, expected] of [
+  ['an app rule opens its app', ask('carol', 80, 'photos.test'), 'allowed by family'],
+  ['but not its port', ask('carol', 80), 'denied'],
+  ['nor another app on the port', ask('carol', 80, 'notes.test'), 'denied'],
+  ["nor another port under the app's name", ask('carol', 22, 'photos.test'), 'denied'],
+  ["nor another node under the app's name", { ...ask('carol', 80, 'photos.test'), node: 'db' }, 'denied'],
+  ['nor this site under the name of an app elsewhere', ask('carol', 80, 'far.test'), 'denied'],
+  ['nor a database', { ...ask('carol', 80, 'photos.test'), isDatabase: true }, 'denied'],
+  ['an unknown app opens nothing', ask('carol', 80, 'gone.test'), 'denied'],
+  ['an expired app rule opens nothing', ask('gina', 80, 'photos.test'), 'denied'],
+  ['a requestable app rule opens nothing', ask('dan', 80, 'photos.test'), 'denied'],
+  ['a port rule opens every app on the port', ask('bob', 80, 'photos.test'), 'allowed by broad'],
+  ['a deny rule for an app overrides a port rule', ask('bob', 80, 'notes.test'), 'denied by no-notes'],
+  ['a deny rule for an app leaves the port', ask('bob', 80), 'allowed by broad'],
+  ['a deny rule for a port overrides an app rule', ask('frank', 80, 'photos.test'), 'denied by no-port'],
+  ['a second factor applies to its app', ask('eve', 80, 'notes.test'), 'allowed by broad with careful'],
+  ['and to no other', ask('eve', 80, 'photos.test'), 'allowed by broad'],
+  ['an exclusive app closes its port', ask('alice', 3000), 'denied by exclusive.git.test'],
+  ['without telling a user who has no access', ask('carol', 3000), 'denied'],
+  ['an exclusive app opens', ask('alice', 3000, 'git.test'), 'allowed by broad'],
+  ['and so does its neighbour', ask('alice', 3000, 'wiki.test'), 'allowed by broad'],
+] as const)
+  test(`${what}, in a registry, a root proxy and an agent`, () => {
+    for (const held of [policy, distribute(policy), distribute(slicePolicyForLeaf(policy, 'home'))]) {
+      const { allowed, rule, mfa } = evaluatePolicy(held, query);
+      assert.equal(
+        `${allowed ? 'allowed' : 'denied'}${rule ? ` by ${rule}` : ''}${mfa ? ` with ${mfa.rule}` : ''}`,
+        expected,
+      );
+    }
+  });
+
+test('only a root proxy can name an app, and not for SSH', () => {
+  const dial = { who: { $case: 'session' }, app: 'photos.test' };
+  assert.equal(findDialledApp(dial), 'photos.test');
+  for (const change of [
+    { who: { $case: 'certificate' } },
+    { who: undefined },
+    { wantsHostKey: true },
+    { sshLogin: {} },
+    { app: '' },
+  ])
+    assert.equal(findDialledApp({ ...dial, ...change }), undefined, JSON.stringify(change));
+});
+
+test('an app rule gives no account and no default port', () => {
+  const request = { ...ask('carol', 80, 'photos.test'), aliases: [], isRecorded: false, isSealed: false };
+  const grant = evaluateGrant(policy, request, nowMs);
+  assert.ok(grant.kind === 'grant');
+  assert.deepEqual([listPrivileges(policy, request, grant), allowedSshLogins(policy, request)], [[], []]);
+  assert.equal(evaluatePolicyForAnyPort(policy, ask('carol', 0)).allowed, false);
+});
+
+test('an exclusive app can be shared, but its port cannot be published', () => {
+  assert.equal(mayPublish(policy, ask('alice', 3000), 'git.test/alice'), true);
+  assert.equal(mayPublish(policy, ask('alice', 3000), 'public.test'), false);
+  assert.equal(mayPublish(policy, ask('alice', 80), 'public.test'), true);
+});
+
+test('denials and warnings name the app', () => {
+  const deny = (query: PolicyQuery) => formatDenial(evaluatePolicy(policy, query), query);
+  assert.match(deny(ask('alice', 3000)), /^web.home:3000 is closed .* the app git.test is exclusive/);
+  assert.match(deny(ask('dan', 80, 'photos.test')), /xylem access request photos.test --for/);
+  assert.match(evaluatePolicy(policy, ask('carol', 80)).reason, /only the app photos.test, not web.home:80/);
+  assert.match(evaluatePolicy(policy, ask('gina', 80, 'photos.test')).reason, /^rule over has expired/);
+  assert.deepEqual(
+    warnings.map((warning) => warning.split(/;| at /)[0]),
+    [
+      'rule family: there is no app gone.test',
+      'rule no-notes: a user who may reach the port of notes.test can bypass this rule',
+      'rule careful: a user who may reach the port of notes.test can bypass this rule',
+      'rule over expired',
+    ],
+  );
+});
+
+test('an app rule takes no key that selects or grants anything else', () => {
+  for (const keys of ['allow: [a], sites: [x]', 'allow: [a], nodes: [x]', 'allow: [a], publish: [80]', 'seal: [a]'])
+    assert.match(JSON.stringify(readNewPolicy(`rules: [{ name: r, apps: [a.test], ${keys} }]`)), /has both apps and/);
+});
+
+test('an approval covers only the requested apps', () => {
+  for (const [part, expected] of [
+    [{}, ['photos.test', 'git.test']],
+    [{ targets: [{ node: 'git', leaf: 'test', port: 0 }] }, ['git.test']],
+    [{ targets: [{ node: 'web', leaf: 'home', port: 80 }] }, []],
+    [{ labels: [{ key: 'env', values: ['prod'] }] }, []],
+  ] as const) {
+    const request = { id: '1', parts: [{ rule: 'ask', ...part }], durationMs: 1, untilMs: nowMs + 1 };
+    const rules = resolveRequest(policy, request, ask('dan', 0)).flatMap((approval) => approval.rules);
+    const queries = [ask('dan', 80), ask('dan', 80, 'photos.test'), ask('dan', 3000, 'git.test')];
+    const open = queries.filter((query) => evaluatePolicy(distribute({ ...policy, rules }), query).allowed);
+    assert.deepEqual(
+      open.map(({ app }) => app),
+      expected,
+    );
+  }
+});
+
+test('in older releases, an app rule affects no port, and an exclusive port stays closed', () => {
+  const stored = read(listPortableForms(TEXT).at(-1)?.yaml ?? '').policy;
+  for (const older of [
+    stored,
+    distribute(
+      policy,
+      CAPABILITIES.filter((name) => name !== APP_RULES),
+    ),
+    readCanonicalPolicy(canonicalPolicy(encodeMfaRules(policy))) ?? assert.fail('unreadable'),
+  ]) {
+    const open = (port: number) =>
+      ['alice', 'bob', 'carol', 'eve'].filter((user) => evaluatePolicy(older, ask(user, port)).allowed);
+    assert.deepEqual([open(80), open(3000)], [['alice', 'bob', 'eve'], []]);
+    assert.ok(older.apps?.has('notes.test') !== true || older.apps.get('notes.test')?.options?.trust?.kind === 'pin');
+    assert.deepEqual(older.apps?.get('photos.test'), policy.apps?.get('photos.test'));
+  }
+  const sent = encodeAppsWithOptions(policy.apps);
+  assert.deepEqual([...decodeAppsWithOptions(sent).apps.keys()], ['notes.test', 'git.test']);
+  assert.deepEqual(decodeAppsWithOptions(sent.replace(APP_RULES, 'later')).unreadable, ['notes.test']);
+});
+
+test('the stored text is valid and reversible in every YAML style', () => {
+  const block = `rules:\n- name: exclusive.a.test # taken\n  deny: [bob]\n  apps:\n  - b.test\napps:\n  A.test:\n    exclusive: TRUE\n    upstream: w.home:1\n  b.test:\n    upstream: w.home:2\n    exclusive: true\n  c.test: { upstream: 'w.home:3', exclusive: false }\n`;
+  const apps = {
+    'a.test': { upstream: 'w.home:1', exclusive: true },
+    'b.test': { exclusive: true, upstream: 'w.home:2' },
+  };
+  const json = [[], [{ name: 'r', allow: ['a'], apps: ['a.test'] }]].map((rules) => JSON.stringify({ rules, apps }));
+  for (const text of [block, block.replaceAll('\n', '\r\n'), ...json]) {
+    const forms = listPortableForms(text).toReversed();
+    const yaml = forms[0]?.yaml ?? '';
+    assert.doesNotMatch(yaml, /exclusive"?:/);
+    assert.deepEqual(
+      read(yaml).policy.rules.flatMap(({ targets }) => targets[0]?.ports ?? []),
+      [1, 2],
+    );
+    assert.equal(
+      forms.reduce((edited, { undo }) => applyTextEdits(edited, undo), yaml),
+      text,
+    );
+  }
+});
+
+test('a comparison tells an app from its port', () => {
+  const compare = (from: string, to: string) =>
+    diffPolicyAccess([read(TEXT.replace(to, from)).policy, policy], new Map(), nowMs).changes.map(
+      ({ subject, kind, access }) => `${subject} ${kind} ${access}`,
+    );
+  assert.deepEqual(compare('', 'Photos.test, '), ['user:carol gains app photos.test on web.home port 80']);
+  assert.deepEqual(compare('deny: [x]', 'deny: [bob]'), ['user:bob loses app notes.test on web.home port 80']);
+  assert.deepEqual(
+    compare('', 'exclusive: true, '),
+    ['alice', 'bob', 'eve'].map((user) => `user:${user} loses web.home port 3000`),
+  );
+});
+
+test('a report lists who has only an app, and leaves out an exclusive port', () => {
+  const period = { fromMs: nowMs, untilMs: nowMs + 1 };
+  const users = ['alice', 'carol', 'frank'].map((name) => ({
+    name,
+    period,
+    kind: 'user',
+    groups: [],
+    logins: [],
+    needsMfaToLogIn: false,
+  }));
+  const sites = [
+    { period, leaf: 'home', labels: undefined, nodes: [{ name: 'web', isCluster: false }], hasAllNodes: true },
+  ];
+  const report = (port: number): string[] => {
+    const steps = listAccess({ period, policy, approved: [], users, sites }, { leaf: 'home', node: 'web', port });
+    for (let step = steps.next(); ; step = steps.next())
+      if (step.done === true)
+        return step.value.map((row) => `${row.users.map(({ name }) => name).join()} ${row.app ?? 'port'}`);
+  };
+  assert.deepEqual(report(80), ['alice port', 'carol photos.test']);
+  assert.deepEqual(report(3000), ['alice git.test', 'alice wiki.test']);
+});
