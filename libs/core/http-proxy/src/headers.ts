@@ -37,6 +37,14 @@ export function toHeaderObject(headers: HeaderList): Record<string, string[]> {
   return Object.fromEntries([...groups].map(([name, fields]) => [name, fields.map(([, value]) => value)]));
 }
 
+/**
+ * Returns the same text for all names that a server may take for one header. CGI turns `-` into `_`, PHP also does so
+ * with `.`, and lighttpd with all punctuation.
+ */
+export function foldHeaderName(name: string): string {
+  return name.toLowerCase().replaceAll(/[^a-z0-9]/g, '-');
+}
+
 /** Returns the values of all headers called `name`, which must be given in lower case. */
 export function headerValues(headers: HeaderList, name: string): string[] {
   return headers.filter(([each]) => each.toLowerCase() === name).map(([, value]) => value);

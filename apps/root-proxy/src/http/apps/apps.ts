@@ -275,7 +275,7 @@ export class WebAppProxy {
       target: request.path,
       editBody: (head, body) => addManifestCredentials(request, head, body),
       editRequest: (fields, section) =>
-        section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields),
+        section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields, request),
       editResponse: (fields, section, status) =>
         section === 'headers'
           ? buildClientResponseHeaders(fields, status, request)

@@ -2,7 +2,7 @@
  * Keeps the responses of protected apps out of shared caches (RFC 9111). An app does not know that the root proxy
  * requires authentication, so a CDN that obeyed the app's cache headers could serve one user's response to everyone.
  */
-import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
+import { headerTokens, headerValues, withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderList } from '@xylem/http-proxy';
 
 /**
@@ -30,7 +30,11 @@ export function markPrivate(headers: HeaderList, status: number): HeaderList {
   // required revalidation.
   if (status === NOT_MODIFIED && directives.length === 0) directives.push('no-cache');
   const others = withoutHeaders(headers, 'expires').filter(([name]) => !SHARED_CACHE_HEADER.test(name));
-  return withHeader(others, 'Cache-Control', ['private', ...new Set(directives)].join(', '));
+  // A browser never sees the identity headers, so it would reuse a response that varies by them for the next user. The
+  // app's cookie does not tell users apart either, because it stays in the browser after a sign-out.
+  const isPersonal = headerTokens(headers, 'vary').some((name) => foldHeaderName(name).startsWith('xylem-'));
+  const allowed = isPersonal ? ['no-store', ...directives.filter((each) => each === 'no-transform')] : directives;
+  return withHeader(others, 'Cache-Control', ['private', ...new Set(allowed)].join(', '));
 }
 
 /**

@@ -1,4 +1,4 @@
-import { withHeader, withoutHeaders } from '@xylem/http-proxy';
+import { withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import { isSessionCookie } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
@@ -9,8 +9,8 @@ import { readAuthorizationKey } from '../../published/keys.ts';
 import { limitPageEncodings } from './manifest-links.ts';
 import { offerFormPostCookie } from './form-posts.ts';
 
-/** Headers that only the root proxy may set. Some apps treat `_` as `-`. */
-const PROXY_HEADER = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/i;
+/** Matches the folded names of the headers that only the root proxy may set. */
+const PROXY_HEADER = /^(?:xylem|x-forwarded|x-real|forwarded)(?:-|$)/;
 /** Request headers that hold one of the app's own URLs, which apps compare with `Host`. */
 const URL_HEADER = /^(?:origin|referer|destination)$/i;
 
@@ -22,11 +22,17 @@ export interface ForwardedIdentity {
   readonly assertion: string;
 }
 
-/** Removes the session cookie, keys and forged proxy headers from a request's headers or trailers. */
-export function removeProxyFields(fields: HeaderList): HeaderList {
+/**
+ * Removes from a request's headers or trailers the session cookie, keys, and every spelling of the headers that the root
+ * proxy or the app's `requestHeaders` control.
+ */
+export function removeProxyFields(fields: HeaderList, { app }: Pick<AppRequest, 'app'>): HeaderList {
+  const configured = Object.keys(app.options?.requestHeaders ?? {}).map(foldHeaderName);
   return fields.flatMap((field): HeaderField[] => {
     const [name, value] = field;
-    if (PROXY_HEADER.test(name) || readAuthorizationKey(field) !== undefined) return [];
+    const folded = foldHeaderName(name);
+    if (PROXY_HEADER.test(folded) || configured.includes(folded) || readAuthorizationKey(field) !== undefined)
+      return [];
     if (name.toLowerCase() !== 'cookie') return [field];
     const cookies = value.split(';');
     const others = cookies.filter((cookie) => !isSessionCookie(cookieName(cookie)));
@@ -42,7 +48,7 @@ export function buildAppRequestHeaders(
 ): HeaderList {
   const { hostHeader, requestHeaders } = request.app.options ?? {};
   let headers = withHeader(
-    limitPageEncodings(removeProxyFields(fields), request),
+    limitPageEncodings(removeProxyFields(fields, request), request),
     'Host',
     hostHeader ?? request.authority,
   );

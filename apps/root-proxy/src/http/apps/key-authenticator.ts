@@ -13,6 +13,7 @@ import { findKey, hasKeyHeader, readAuthorizationKey } from '../../published/key
 import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
+import { foldHeaderName } from '@xylem/http-proxy';
 
 const WRONG_KEYS = { perSecond: 0.2, burst: 20 };
 const MAX_TRACKED = 10_000;
@@ -82,7 +83,7 @@ interface PresentedKey {
 function assertWithinPrefix({ path: target, exchange }: AppRequest, prefix: string): void {
   const path = target.replace(/\?.*/, '');
   // Some frameworks route by these headers instead of the path.
-  const isOverridden = exchange.fields.some(([name]) => /^x[-_](?:original|rewrite)[-_]ur[il]$/i.test(name));
+  const isOverridden = exchange.fields.some(([name]) => /^x-(?:original|rewrite)-ur[il]$/.test(foldHeaderName(name)));
   if (isOverridden || !isUnambiguousPath(path))
     throw new HttpStatusError(
       400,
