@@ -50,6 +50,7 @@ import { CallerChecker } from './users/callers.ts';
 import type { PasswordCost } from './users/passwords.ts';
 import { encodePublications } from './publish/wire.ts';
 import { AppService } from './apps/app-service.ts';
+import { buildAppClaims } from './grants/app-claims.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -203,7 +204,15 @@ async function openFeatures(
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
     findUserState: (user) => access.directory.get(user).state,
     leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror }),
-    browserKeys,
+    signAssertion: (user, app, lifetimeMs) => {
+      const { state, record } = access.directory.get(user);
+      return browserKeys.assertion(
+        user,
+        app,
+        lifetimeMs,
+        buildAppClaims(activePolicy.rules.policy, state?.id, record, Date.now()),
+      );
+    },
     published: (at) => access.publications.at(at),
     mfaSessions: logins.mfa.sessions,
     ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),

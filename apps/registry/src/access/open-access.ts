@@ -142,7 +142,7 @@ function warnOfNameReuse(
   name: string,
   warn: (detail: string) => void,
 ): void {
-  const warnings = creationWarnings(activePolicy.rules.policy, name);
+  const warnings = creationWarnings(activePolicy.rules.policy, name, true);
   if (warnings.length > 0 && listPastLoginNames(mirror).includes(name)) warn(warnings.join('; '));
 }
 

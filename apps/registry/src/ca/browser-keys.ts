@@ -1,5 +1,6 @@
 import { createPublicKey } from 'node:crypto';
 import { SignJWT } from 'jose';
+import type { JWTPayload } from 'jose';
 import { CookieCipher, deriveP256Key, deriveSecret, keyFingerprint } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Keyring } from './keyring.ts';
@@ -36,10 +37,10 @@ export class BrowserKeys {
   }
 
   /** Signs a JWT that identifies the user to the app with the host name `app`. */
-  async assertion(user: string, app: string, lifetimeMs: number): Promise<string> {
+  async assertion(user: string, app: string, lifetimeMs: number, claims?: JWTPayload): Promise<string> {
     const { key, kid } = this.#signingKey();
     const nowS = Math.floor(Date.now() / MS_PER_SECOND);
-    return new SignJWT({})
+    return new SignJWT(claims)
       .setProtectedHeader({ alg: ALGORITHM, typ: 'JWT', kid })
       .setIssuer(this.#options.domain)
       .setAudience(app)

@@ -24,7 +24,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     ready: async () => true,
     published: () => undefined,
     mfaSessions: { peek: () => 0, read: async () => 0 },
-    browserKeys: { assertion: async (user, app) => `${user} at ${app}` },
+    signAssertion: async (user, app) => `${user} at ${app}`,
     onProblem: (detail) => problems.push(detail),
     now: () => 0,
     ...changes,

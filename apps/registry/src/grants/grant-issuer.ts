@@ -11,7 +11,6 @@ import { readsRuleRequirements } from '@xylem/policy';
 import type { MfaSessionStore } from '../mfa/mfa-sessions.ts';
 import type { UserState } from '../users/user-state-record.ts';
 import type { PublicationService } from '../publish/publications.ts';
-import type { BrowserKeys } from '../ca/browser-keys.ts';
 import type { LeafPolicySigner } from './leaf-policies.ts';
 
 export interface GrantIssuerDeps {
@@ -22,7 +21,8 @@ export interface GrantIssuerDeps {
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
   readonly findUserState: (user: string) => UserState | undefined;
   readonly leafPolicies: Pick<LeafPolicySigner, 'get' | 'getRevocationList'>;
-  readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
+  /** Signs the JWT that identifies a user to an app. */
+  readonly signAssertion: (user: string, app: string, lifetimeMs: number) => Promise<string>;
   /** Looks up the publication at a public port or host name. */
   readonly published: PublicationService['at'];
   /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
@@ -107,10 +107,10 @@ export class GrantIssuer {
     if (published !== '') return this.#signPublishedSession(published, key, proxy);
     const { content, issuedAtMs: loginAtMs, expiresAtMs } = await this.#verifyAccessToken(accessToken);
     const { user, login } = content;
-    const { signer, browserKeys } = this.#deps;
+    const { signer, signAssertion } = this.#deps;
     const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, expiresAtMs - Date.now()));
     if (validMs < 1_000) throw denied('the access token has expired');
-    const assertion = app === '' ? '' : await browserKeys.assertion(user, app, validMs);
+    const assertion = app === '' ? '' : await signAssertion(user, app, validMs);
     const statement = signer.session({ user, proxy, login, loginAtMs, key }, validMs);
     const state = this.#deps.findUserState(user);
     const account = state && { userId: state.id, userCreatedAtMs: BigInt(state.createdAtMs) };

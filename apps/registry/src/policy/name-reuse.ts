@@ -17,12 +17,18 @@ export function removalWarnings(policy: Policy, user: string): string[] {
   ];
 }
 
-/** Returns a warning if the policy already refers to a user who has just been created. */
-export function creationWarnings(policy: Policy, user: string): string[] {
+/** Returns warnings about what a user who has just been created inherits with the name. */
+export function creationWarnings(policy: Policy, user: string, isReused = false): string[] {
   const places = formatMentions(policy, user);
-  if (places === undefined) return [];
+  const rights = `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`;
+  return [...(places === undefined ? [] : [rights]), ...(isReused ? appAccountWarnings(policy, user) : [])];
+}
+
+/** Returns a warning if the new holder of a reused name could inherit an account in an app. */
+export function appAccountWarnings({ apps }: Policy, user: string): string[] {
+  if ((apps?.size ?? 0) === 0) return [];
   return [
-    `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`,
+    `an earlier user was also called ${user}, and an app that identifies users by name gives the new user that account; remove the account in the app, or choose another name`,
   ];
 }
 

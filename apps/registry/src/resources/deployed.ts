@@ -147,10 +147,10 @@ function viewStoredUser(records: Records, user: UserRecord | undefined): UserVie
 }
 
 function describeUser(record: UserRecord): UserResource {
-  const { name, groups, logins = [], selfAddedKeys = [], disabled } = record;
+  const { name, groups, logins = [], selfAddedKeys = [], email, disabled } = record;
   const sshKeys = record.sshKeys.filter((line) => !selfAddedKeys.includes(extractSshKey(line))).sort();
   const kind = getServiceAccountId(record) === undefined ? 'User' : 'ServiceAccount';
-  return { kind, name, groups: sortUnique(groups), logins, sshKeys, disabled };
+  return { kind, name, groups: sortUnique(groups), logins, ...(email && { email }), sshKeys, disabled };
 }
 
 function describeRule(record: WorkloadRuleRecord): WorkloadRuleResource {
@@ -160,7 +160,9 @@ function describeRule(record: WorkloadRuleRecord): WorkloadRuleResource {
 
 function isImplicitUser(record: UserRecord): boolean {
   const { groups, logins, sshKeys } = describeUser(record);
-  const isBare = [groups, logins, sshKeys, record.published].every(({ length }) => length === 0) && !record.disabled;
+  const isBare =
+    [groups, logins, sshKeys, record.published, record.email ?? ''].every(({ length }) => length === 0) &&
+    !record.disabled;
   return isBare && record.external !== undefined && record.password === undefined;
 }
 

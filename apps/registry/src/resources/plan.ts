@@ -129,7 +129,7 @@ class Planner {
     const after =
       resource.kind === 'Publication'
         ? this.#keepExistingKeys(keepPassthrough(resource, before), before)
-        : this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
+        : keepEmail(this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed), before);
     // Do not create a shared app's publication. It exists only to hold keys, which files cannot create.
     if (kind === 'Publication' && before === undefined && findSharedAppHost(name) !== undefined) return;
     const written = listWritten(resource);
@@ -322,4 +322,11 @@ function keepPassthrough(
 ): PublicationResource {
   const isOn = passthrough ?? (before?.kind === 'Publication' && before.passthrough === true);
   return isOn ? { ...wanted, passthrough: true } : wanted;
+}
+
+/** Keeps a user's address if the file has no `email`, as files written for earlier releases do not. */
+function keepEmail(wanted: Resource, before: Resource | undefined): Resource {
+  if (!isUserResource(wanted)) return wanted;
+  const { email = isUserResource(before) ? before.email : undefined, ...user } = wanted;
+  return email ? { ...user, email } : user;
 }

@@ -17,7 +17,7 @@ import { findExcessRemovals, planChanges, withoutDefaults } from './plan.ts';
 import type { Change, PlanOptions } from './plan.ts';
 import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';
 import type { ParsedFiles } from './read-files.ts';
-import { NO_SOURCE, formatResource } from './resource.ts';
+import { NO_SOURCE, formatResource, isUserResource } from './resource.ts';
 import type { Problem } from './resource.ts';
 import { APPLY_COUNT_KEY, APPLY_PROGRESS_KEY } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
@@ -31,6 +31,8 @@ import { stageChange } from './stage-change.ts';
 import type { Run } from './stage-change.ts';
 import { StagedStore } from './staged-store.ts';
 import { writeResourceFiles } from './write-files.ts';
+import { appAccountWarnings } from '../policy/name-reuse.ts';
+import { decodeUserState, isFirstHolder, userStateKey } from '../users/user-state-record.ts';
 
 export interface ResourceReconcilerDeps extends RolloutDeps {
   readonly activePolicy: ActivePolicy;
@@ -210,7 +212,14 @@ export class ResourceReconciler {
       const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
       return refuse([{ ...NO_SOURCE, message }]);
     }
-    const all = [...review.warnings, ...planned.warnings, ...(await findPolicyWarnings(stage, changes, actor))];
+    const reused = await findReusedNames(stage, changes);
+    const { policy } = this.#deps.activePolicy.rules;
+    const all = [
+      ...review.warnings,
+      ...planned.warnings,
+      ...reused.flatMap((name) => appAccountWarnings(policy, name)),
+      ...(await findPolicyWarnings(stage, changes, actor)),
+    ];
     const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
     const warnings = [...all.slice(0, MAX_WARNINGS), ...more];
     return { plan: { ...review, revision, problems: [], warnings }, changes, snapshot, stage };
@@ -297,4 +306,14 @@ async function findPolicyWarnings(
   if (after?.kind !== 'Policy') return policies.checkApprovers();
   const outcome = await policies.set(after.text, 0, actor, true);
   return outcome.kind === 'invalid' ? [] : outcome.warnings;
+}
+
+/** Returns the created users whose name had an earlier holder. */
+async function findReusedNames(stage: StagedStore, changes: readonly Change[]): Promise<readonly string[]> {
+  const names: string[] = [];
+  for (const { name } of changes.filter(({ action, after }) => action === 'create' && isUserResource(after))) {
+    const { record } = await stage.read(userStateKey(name), decodeUserState);
+    if (record !== undefined && !isFirstHolder(record)) names.push(name);
+  }
+  return names;
 }

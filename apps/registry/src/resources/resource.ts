@@ -14,6 +14,8 @@ export interface UserResource {
   readonly name: string;
   readonly groups: readonly string[];
   readonly logins: readonly string[];
+  /** In a file, undefined keeps the current address, and an empty string removes it. */
+  readonly email?: string | undefined;
   /** Excludes the keys that the user added. */
   readonly sshKeys: readonly string[];
   /** Undefined if the file omits it. */

@@ -100,6 +100,7 @@ function account(kind: UserResource['kind']): z.ZodType<UserResource> {
       name: userName,
       groups: list(groupName).transform(sortUnique),
       logins: list(text).transform((logins) => [...new Set(logins)]),
+      email: text.exactOptional(),
       sshKeys: list(text).transform(checked(async (lines) => (await readSshKeys(lines, MAX_SSH_KEYS)).sort())),
       disabled: boolean.optional(),
     })

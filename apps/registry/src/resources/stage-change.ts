@@ -182,15 +182,15 @@ class ResourceWriter {
   }
 
   async #createUser(user: UserResource): Promise<void> {
-    const { name, groups, sshKeys, disabled } = user;
+    const { name, groups, email, sshKeys, disabled } = user;
     if (user.kind === 'ServiceAccount') {
       const deps = { ...this.#settings, store: this.#store, audit: this.#store.audit, users: this.#users };
       await new ServiceAccountStore(deps).add(name, groups, this.#actor);
-      return this.#updateUser(user, { ...user, logins: [], sshKeys: [], disabled: false });
+      return this.#updateUser(user, { ...user, email: undefined, logins: [], sshKeys: [], disabled: false });
     }
     const logins = user.logins.length === 0 ? undefined : user.logins;
     await this.#users.put(
-      { name, groups, logins, sshKeys, disabled, password: undefined, replace: false, isFromFiles: true },
+      { name, groups, logins, email, sshKeys, disabled, password: undefined, replace: false, isFromFiles: true },
       this.#actor,
     );
   }
@@ -200,7 +200,8 @@ class ResourceWriter {
     const { name } = after;
     const changed = <Key extends keyof UserResource>(key: Key): UserResource[Key] | undefined =>
       isDeepStrictEqual(after[key], before[key]) ? undefined : after[key];
-    const fields = { groups: changed('groups'), logins: changed('logins'), disabled: changed('disabled') };
+    const email = after.email === before.email ? undefined : (after.email ?? '');
+    const fields = { email, groups: changed('groups'), logins: changed('logins'), disabled: changed('disabled') };
     const declared = changed('sshKeys');
     if (declared === undefined && Object.values(fields).every((value) => value === undefined)) return;
     const sshKeys = declared && [...declared, ...(await this.#keepOwnKeys(name, declared))];

@@ -47,8 +47,8 @@ function listAllFields(resource: Resource): object {
       return { text: resource.text };
     case 'User':
     case 'ServiceAccount': {
-      const { groups, logins, sshKeys, disabled } = resource;
-      return { groups, logins, sshKeys, disabled };
+      const { email, groups, logins, sshKeys, disabled } = resource;
+      return { email, groups, logins, sshKeys, disabled };
     }
     case 'WorkloadRule': {
       const { issuer, audience, account, ttlSeconds, leaf, labels, jwks, ca } = resource;

@@ -4,6 +4,7 @@ import { claimAt, readGroupsClaim } from './groups-claim.ts';
 import type { OidcClaims } from './groups-claim.ts';
 import type { IdTokenClaims } from './id-token.ts';
 import { loginRefused } from './oidc-error.ts';
+import { isEmailAddress } from '../users/user-record.ts';
 
 /** How the provider authenticated the user. These values come only from the verified ID token. */
 export interface ProviderAuthentication {
@@ -20,6 +21,7 @@ export interface ExternalIdentity {
   readonly user: string;
   readonly issuer: string;
   readonly subject: string;
+  readonly email?: string;
   readonly groups: readonly string[];
   /** Whether the token was issued to `webClientId`, which means that a root proxy handled the login. */
   readonly isFromWeb: boolean;
@@ -47,6 +49,7 @@ export function readIdentity(token: IdTokenClaims, fetched: OidcClaims, settings
     user: readUser(token, fetched, settings),
     issuer: token.iss,
     subject: token.sub,
+    ...readEmail([token, fetched], settings),
     groups: readGroups(token, fetched, settings),
     isFromWeb: azp !== settings.clientId,
     authentication: {
@@ -69,6 +72,15 @@ function readUser(token: OidcClaims, fetched: OidcClaims, settings: OidcSettings
   const name = user === user.trim() ? normalizeUserName(user) : undefined;
   if (name === undefined) throw loginRefused(`invalid user name in claim "${userClaim}"; ${USER_NAME_RULE}`);
   return name;
+}
+
+/** Returns the email address only if the provider vouches for it, because apps link accounts by it. */
+function readEmail(sources: readonly OidcClaims[], { allowUnverifiedEmail }: OidcSettings): { email?: string } {
+  for (const { email, xms_edov: isOwnDomain, email_verified: flag = isOwnDomain } of sources) {
+    const isTrusted = flag === true || flag === 'true' || allowUnverifiedEmail === true;
+    if (isTrusted && typeof email === 'string' && isEmailAddress(email)) return { email };
+  }
+  return {};
 }
 
 /** Many providers let users enter any email address, so an unverified one would allow impersonation. */

@@ -8,6 +8,7 @@ import type { PasswordHasher } from './passwords.ts';
 import { checkAssignableGroups, checkUserLogins, checkUserName, validatePassword } from './users.ts';
 import type { UserStore } from './users.ts';
 import { hashSecret, isSameHash, issueSecret } from '../store/secrets.ts';
+import { editEmail } from './user-edit.ts';
 
 export interface InvitationServiceDeps {
   readonly users: UserStore;
@@ -25,6 +26,7 @@ export interface InvitationRequest {
   readonly name: string;
   readonly groups: readonly string[] | undefined;
   readonly logins: readonly string[] | undefined;
+  readonly email?: string | undefined;
   /** Lifetime of the link in seconds, or 0 for the default. */
   readonly ttlSeconds: number;
 }
@@ -62,7 +64,10 @@ export class InvitationService {
   }
 
   /** Creates a user who cannot log in yet. Inviting again before the link is used replaces the link. */
-  async invite({ name, groups, logins, ttlSeconds }: InvitationRequest, actor: string): Promise<IssuedInvitation> {
+  async invite(
+    { name, groups, logins, email, ttlSeconds }: InvitationRequest,
+    actor: string,
+  ): Promise<IssuedInvitation> {
     const { users, passwords, now } = this.#deps;
     checkUserName(name);
     checkAssignableGroups(groups ?? []);
@@ -77,6 +82,7 @@ export class InvitationService {
         ...(earlier ?? { name, sshKeys: [], passkeys: [], published: [], disabled: false, createdAtMs: now() }),
         groups: [...new Set(groups ?? earlier?.groups)].sort(),
         logins: [...new Set(logins ?? earlier?.logins)],
+        ...editEmail(email),
         password: passwords.unusable(),
         invitation,
         changedBy: actor,

@@ -16,7 +16,7 @@ import type { UserWarningContext } from './user-warnings.ts';
 import { describePublications, trackLosses } from './user-losses.ts';
 import { readLastLogin } from './last-login.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
+import { decodeUser, getUserGroups, hasUsablePassword, getUserEmail } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { MAX_USER_BYTES } from '../api/request-limits.ts';
 import type { Operation, RegistryServices } from '../api/services.ts';
@@ -39,6 +39,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
         name,
         groups,
         logins: logins?.names,
+        email: request.email,
         sshKeys: sshKeys?.lines,
         disabled,
         replace,
@@ -46,7 +47,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
       };
       const listLosses = isNew ? undefined : await trackLosses(access, name);
       const record = await access.users.put({ ...update, password: password === '' ? undefined : password }, actor);
-      const warnings = [...((await listLosses?.()) ?? []), ...warningsAfterChange(access, record, isNew)];
+      const warnings = [...((await listLosses?.()) ?? []), ...(await warningsAfterChange(access, record, isNew))];
       return { pin: pin(), root, warnings, logins: { names: record.logins ?? [] } };
     },
   }),
@@ -59,7 +60,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     handle: async (request, { store, access, actor }) => {
       const listLosses = await trackLosses(access, normalizeName(request.name));
       const record = await access.users.edit(editFromWire(request), actor);
-      const warnings = [...(await listLosses()), ...warningsAfterChange(access, record, false)];
+      const warnings = [...(await listLosses()), ...(await warningsAfterChange(access, record, false))];
       return { user: userToWire(record, store, access), warnings };
     },
   }),
@@ -131,14 +132,15 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     maxBodyBytes: MAX_USER_BYTES,
     creates: true,
-    handle: async ({ name, groups, logins, ttlSeconds }, context) => {
+    handle: async ({ name, groups, logins, email, ttlSeconds }, context) => {
       const request = {
         name: normalizeName(name),
         groups: groups.length === 0 ? undefined : normalizeGroups(groups),
         logins: logins.length === 0 ? undefined : logins,
+        email,
         ttlSeconds,
       };
-      return { link: linkToWire(await context.access.invitations.invite(request, context.actor), true, context) };
+      return { link: await linkToWire(await context.access.invitations.invite(request, context.actor), true, context) };
     },
   }),
   operation(AdminService.resetUser, {
@@ -150,18 +152,18 @@ export const USER_OPERATIONS: readonly Operation[] = [
       const { access, actor } = context;
       const listLosses = await trackLosses(access, normalizeName(name));
       const issued = await access.invitations.reset(normalizeName(name), ttlSeconds, actor, keepPublications);
-      const link = linkToWire(issued, false, context);
+      const link = await linkToWire(issued, false, context);
       return { link: { ...link, warnings: [...(await listLosses()), ...link.warnings] } };
     },
   }),
 ];
 
-function linkToWire(
+async function linkToWire(
   { token, expiresAtMs, record }: IssuedInvitation,
   isNew: boolean,
   { access, root }: RegistryServices,
-): admin.InvitationLink {
-  const warnings = warningsAfterChange(access, record, isNew);
+): Promise<admin.InvitationLink> {
+  const warnings = await warningsAfterChange(access, record, isNew);
   return { path: `/invite#${token}`, root, expiresAtMs: BigInt(expiresAtMs), warnings };
 }
 
@@ -173,6 +175,7 @@ function editFromWire(request: admin.UpdateUserRequest): UserEdit {
     sshKeys: { add: request.addSshKeys, remove: request.removeSshKeys },
     password: request.password === '' ? undefined : request.password,
     disabled: request.disabled,
+    email: request.email,
     keepsPublications: request.keepPublications,
   };
 }
@@ -190,9 +193,12 @@ function warningContext({ activePolicy, hasSingleSignOn }: AccessServices): User
   return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
 }
 
-function warningsAfterChange(access: AccessServices, record: UserRecord, isNew: boolean): string[] {
+async function warningsAfterChange(access: AccessServices, record: UserRecord, isNew: boolean): Promise<string[]> {
   const context = warningContext(access);
-  return [...(isNew ? creationWarnings(context.policy, record.name) : []), ...findUserWarnings(record, context)];
+  const ofName = isNew
+    ? creationWarnings(context.policy, record.name, await access.users.hadEarlierHolder(record.name))
+    : [];
+  return [...ofName, ...findUserWarnings(record, context)];
 }
 
 function userToWire(record: UserRecord, { mirror }: RegistryStore, access: AccessServices): admin.User {
@@ -210,6 +216,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
     sshKeys: [...sshKeys],
     details: {
       id: access.directory.get(name).state?.id,
+      email: getUserEmail(record),
       logins,
       passkeys: passkeys.length,
       hasTotp: totp !== undefined,

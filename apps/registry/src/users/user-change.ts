@@ -9,7 +9,14 @@ const groups = z.array(z.string().refine(isGroupName)).max(256);
 const identifier = z.string().min(1).max(512);
 
 /** The user's state after the change. `groups` excludes the groups from single sign-on. */
-export const userChange = z.object({ groups, logins: names, sshKeys: names, passkeys: names, disabled: z.boolean() });
+export const userChange = z.object({
+  groups,
+  logins: names,
+  sshKeys: names,
+  passkeys: names,
+  disabled: z.boolean(),
+  email: z.string().optional(),
+});
 
 /** What the identity provider reported at a single sign-on. */
 export const signOnChange = z.object({ issuer: identifier, subject: identifier, groups });
@@ -23,5 +30,6 @@ export function describeUserChange(record: UserRecord): z.output<typeof userChan
     sshKeys: record.sshKeys.map(abbreviateSshKey),
     passkeys: record.passkeys.map(abbreviatePasskey),
     disabled: record.disabled,
+    ...(record.email !== undefined && { email: record.email }),
   };
 }

@@ -1,6 +1,6 @@
 /** Edits that add and remove single entries of a user's lists. */
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { extractSshKey } from './user-record.ts';
+import { extractSshKey, isEmailAddress } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 import { fingerprintSshKey } from './ssh-key.ts';
@@ -15,6 +15,8 @@ export interface UserEdit {
   readonly name: string;
   readonly groups: ListEdit;
   readonly logins: ListEdit;
+  /** See `editEmail`. */
+  readonly email?: string | undefined;
   /** Keys in `authorized_keys` format. A key to remove may also be given by its fingerprint. */
   readonly sshKeys: ListEdit;
   /** The new password, or undefined to leave it unchanged. */
@@ -44,6 +46,14 @@ export function applyUserEdit(
     logins: editList(name, 'SSH login', record.logins ?? [], logins),
     sshKeys: editList(name, 'SSH key', record.sshKeys, sshKeys, identifyKey),
   };
+}
+
+/** Returns the field to store. An empty `email` removes the address, and undefined keeps it. */
+export function editEmail(email: string | undefined): Pick<UserRecord, 'email'> {
+  if (email === undefined) return {};
+  if (email === '' || isEmailAddress(email)) return { email: email || undefined };
+  const problem = `invalid email address ${JSON.stringify(email.slice(0, 100))}`;
+  throw new RegistryRequestError('invalid', problem, 'write one address in ASCII, such as carol@example.com');
 }
 
 /** Throws a RegistryRequestError if a password would replace the way in which the user logs in. */

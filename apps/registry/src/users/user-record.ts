@@ -58,6 +58,8 @@ const external = z.object({
    * names that they do not support.
    */
   complete: z.boolean().optional(),
+  /** The address that the provider had verified at the last SSO login. */
+  email: text.optional(),
 });
 
 export const passkey = z.object({
@@ -113,6 +115,8 @@ const userRecord = z.object({
   /** Additional SSH account names that `{user}` in a policy rule expands to, besides the user's own name. */
   logins: z.array(text.min(1).max(256)).optional(),
   invitation: invitation.optional(),
+  /** Set by an administrator, never by the user, because apps link accounts by it. */
+  email: text.optional(),
   /** Creation time. Absent if the user was created by an older registry or through single sign-on. */
   createdAtMs: instant.optional(),
   passkeys: z.array(passkey).max(16).default([]),
@@ -222,6 +226,15 @@ export function getUserGroups(record: UserRecord, nowMs: number): readonly strin
   const lapsed = listLapsedGroups(record, nowMs);
   const from = record.external?.groups.filter((group) => !lapsed.includes(group)) ?? [];
   return [...new Set([...record.groups, ...from])].sort();
+}
+
+export function getUserEmail(record: UserRecord): string | undefined {
+  return record.email ?? record.external?.email;
+}
+
+/** Accepts only ASCII, so that no app can fold two users' addresses into one. */
+export function isEmailAddress(value: string): boolean {
+  return value.length <= 254 && z.regexes.html5Email.test(value);
 }
 
 /** Includes the groups of an expired sign-on, because they return with the user's next login. */

@@ -12,12 +12,12 @@ import type { PasswordHasher } from './passwords.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { describeUserChange } from './user-change.ts';
-import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
+import { applyUserEdit, checkMayHavePassword, editEmail } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
 import { describeWithdrawals } from './user-withdrawals.ts';
-import { DISABLING_REASON, REMOVAL_REASON } from './user-state-record.ts';
+import { DISABLING_REASON, REMOVAL_REASON, isFirstHolder } from './user-state-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from './user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from './user-record.ts';
@@ -48,6 +48,8 @@ export interface UserUpdate extends DisablingUpdate {
   readonly groups: readonly string[] | undefined;
   /** The new per-user logins, or undefined to leave them unchanged. */
   readonly logins?: readonly string[] | undefined;
+  /** See `editEmail`. */
+  readonly email?: string | undefined;
   /** The new password, or undefined to leave it unchanged. */
   readonly password: string | undefined;
   /** Whether to keep the user's publications when a new password is set. */
@@ -65,6 +67,7 @@ export interface ExternalLogin {
   readonly user: string;
   readonly issuer: string;
   readonly subject: string;
+  readonly email?: string | undefined;
   readonly groups: readonly string[];
 }
 
@@ -101,6 +104,11 @@ export class UserStore {
   /** Reads a user and their state from the store, which unlike the mirror is never stale. */
   read(name: string): Promise<UserTransaction> {
     return beginUserTransaction(this.#deps.store, name, this.#deps.now);
+  }
+
+  async hadEarlierHolder(name: string): Promise<boolean> {
+    const { state } = await this.read(name);
+    return state !== undefined && !isFirstHolder(state);
   }
 
   /** Returns all users, sorted by name. */
@@ -160,6 +168,7 @@ export class UserStore {
       groups: [...new Set(update.groups ?? record?.groups ?? [])].sort(),
       ...(passwordHash === undefined ? {} : { password: passwordHash }),
       ...(update.logins === undefined ? {} : { logins: [...new Set(update.logins)] }),
+      ...editEmail(update.email),
       invitation: password === undefined && !disabled ? record?.invitation : undefined,
       // A new password clears self-added SSH keys and passkeys, because an attacker who knew the old password may have
       // added them.
@@ -235,7 +244,14 @@ export class UserStore {
         ...(record ?? { createdAtMs: now() }),
         name: login.user,
         groups: record?.groups ?? [],
-        external: { issuer, subject, groups, untilMs: now() + userTtlMs, complete: true },
+        external: {
+          issuer,
+          subject,
+          groups,
+          untilMs: now() + userTtlMs,
+          complete: true,
+          ...(login.email && { email: login.email }),
+        },
         sshKeys: record?.sshKeys ?? [],
         passkeys: record?.passkeys ?? [],
         published: record?.published ?? [],

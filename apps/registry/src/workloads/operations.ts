@@ -22,11 +22,15 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     creates: true,
     needsBuiltInCa: true,
     maxBodyBytes: MAX_USER_BYTES,
-    handle: async ({ name, groups }, { access: { serviceAccounts, activePolicy, hasSingleSignOn }, actor }) => {
+    handle: async ({ name, groups }, { access: { serviceAccounts, users, activePolicy, hasSingleSignOn }, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
       const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor);
       const context = { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
-      const warnings = [...creationWarnings(context.policy, record.name), ...findUserWarnings(record, context)];
+      const isReused = await users.hadEarlierHolder(record.name);
+      const warnings = [
+        ...creationWarnings(context.policy, record.name, isReused),
+        ...findUserWarnings(record, context),
+      ];
       return { account: accountToWire(record), warnings };
     },
   }),

@@ -38,6 +38,7 @@ export class ProxyAuthState {
       trust,
       fetchStatement: (request, deadlineMs) => link.unary(RegistryService.getSession, request, deadlineMs),
       refusal: (identity, issuedAtMs) => this.revoked.refusalOf(identity, issuedAtMs),
+      groupsOf: (user) => this.authorizer.groupsOf(user),
     });
     this.browsers = new BrowserSessions(proxy);
     const { cert, key } = web;

@@ -1,4 +1,4 @@
-import { generateKeyPairSync } from 'node:crypto';
+import { generateKeyPairSync, hash } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import { isUnsigned, signDial, StatementVerifier, unsignedDial } from '@xylem/pki/statements';
@@ -21,6 +21,7 @@ export interface TokenSessionsDeps extends VerifierOptions {
    * revoked.
    */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly groupsOf?: (user: string) => readonly string[];
 }
 
 export interface AuthorizedPublishedDial extends SignedDialFields {
@@ -93,7 +94,9 @@ export class TokenSessions {
     const revoked = refusal(`user/${user}`, verdict.issuedAtMs) ?? (tokenRoot && refusal(tokenRoot, 0));
     if (revoked !== undefined) return refused('token', revoked);
     try {
-      const cached = await this.#statements.obtain(`${app} ${token}`, SESSION_IDLE_MS);
+      // An app's assertion lists the user's groups, so it is not reused after they change.
+      const groups = app && hash('sha256', JSON.stringify(this.#deps.groupsOf?.(user) ?? []));
+      const cached = await this.#statements.obtain(`${app} ${token}  ${groups}`, SESSION_IDLE_MS);
       const [session = '', assertion = '', , userId, createdAtMs] = cached.split(' ');
       const account = { user, userId: userId || undefined, userCreatedAtMs: Number(createdAtMs) };
       const ask: AuthenticatedUser['ask'] = (target) => ({

@@ -10,8 +10,10 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { warnIfManaged } from './preview.ts';
+import { fetchUser } from '../../admin/admin-lists.ts';
 
 interface LinkFlags {
+  readonly email?: string;
   readonly group?: string[];
   readonly login?: string[];
   readonly ttl: string;
@@ -27,6 +29,19 @@ export const KEEP_PUBLICATIONS_OPTION = [
   '--keep-publications',
   "keep the user's published ports, share links and keys, which are normally removed when credentials are reset; do not use this if a credential was stolen",
 ] as const;
+
+export const EMAIL_OPTION = ['--email <address>', "email address that web apps receive; '' removes it"] as const;
+
+/** Rejects with a CommandError if the registry has ignored `--email`. */
+export async function assertEmailStored(command: Command, name: string): Promise<void> {
+  if (!command.getOptionValue('email')) return;
+  const user = await withRegistry(adminFlags(command), (registry) => fetchUser(registry, name));
+  if (user === undefined || user.details?.email !== undefined) return;
+  throw new CommandError(
+    STATUS.failed,
+    `the address of ${name} was not saved: the registry is too old for --email; upgrade it`,
+  );
+}
 
 /** Reads `--keep-publications`. Rejects with a CommandError if the registry would ignore it. */
 export async function readKeepPublications(command: Command, name: string): Promise<true | undefined> {
@@ -55,14 +70,22 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     .description('add a user and print a single-use link for choosing a password or passkey')
     .option('--group <name>', 'add the user to a group that policy rules can refer to (repeatable)', append)
     .option('--login <account>', USER_LOGIN_HELP, append)
+    .option(...EMAIL_OPTION)
     .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '3d')
     .option('--json', 'print as JSON, including the link')
     .action(async (name: string, flags: LinkFlags, self: Command) => {
-      const request = { name, groups: flags.group ?? [], logins: flags.login ?? [], ttlSeconds: readSeconds(flags) };
+      const request = {
+        name,
+        groups: flags.group ?? [],
+        logins: flags.login ?? [],
+        email: flags.email,
+        ttlSeconds: readSeconds(flags),
+      };
       const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
         channel.unary(AdminService.inviteUser, request, deadlineMs),
       );
       printLink(link, `user ${escapeUnprintable(name)} invited`, flags, terminal);
+      await assertEmailStored(self, name);
     });
   withAdminOptions(users.command('reset <name>'))
     .description(

@@ -20,6 +20,8 @@ import {
   addInvitationCommands,
   readKeepPublications,
   warningLines,
+  EMAIL_OPTION,
+  assertEmailStored,
 } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
 import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
@@ -37,6 +39,7 @@ export interface AddUserOptions {
   readonly sshKeys: readonly string[] | undefined;
   /** If undefined, the current logins are kept. */
   readonly logins?: readonly string[] | undefined;
+  readonly email?: string | undefined;
   readonly replace: boolean;
   readonly keepPublications?: boolean | undefined;
 }
@@ -82,6 +85,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     password: password?.reveal() ?? '',
     disabled: before?.disabled ?? false,
     keepDisabled: true,
+    email: options.email,
     keepPublications: options.keepPublications,
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
@@ -223,6 +227,7 @@ function describeRevocation(isConfirmed: boolean): string {
 }
 
 interface AddUserFlags {
+  readonly email?: string;
   readonly json?: boolean;
   readonly group?: readonly string[];
   readonly passwordFile?: string;
@@ -262,6 +267,7 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       '--replace',
       'update an existing user: replace the given groups, SSH logins or SSH keys; if none are given, replace the password',
     )
+    .option(...EMAIL_OPTION)
     .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--yes', LAST_ADMIN_YES_HELP)
     .option('--json', 'print as JSON')
@@ -276,7 +282,7 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       const keepPublications = await readKeepPublications(self, known);
       const password = await newPassword(options, known, terminal);
       const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
-      const user = { name: known, groups, password, sshKeys, logins, replace, keepPublications };
+      const user = { name: known, groups, password, sshKeys, logins, email: options.email, replace, keepPublications };
       await printFromRegistry(terminal, self, async (registry) => {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
@@ -287,10 +293,12 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
         terminal.note(warningLines(added.warnings.filter((text) => text === endedLoginsWarning(known))));
         return formatAddedUser(user, added);
       });
+      await assertEmailStored(self, known);
     });
 }
 
 interface SetUserFlags {
+  readonly email?: string;
   readonly addGroup?: string[];
   readonly removeGroup?: string[];
   readonly addLogin?: string[];
@@ -304,7 +312,7 @@ interface SetUserFlags {
 
 function addUsersSetCommand(users: Command, terminal: Terminal): void {
   withAdminOptions(users.command('set <name>'))
-    .description("change a user's groups, SSH logins, SSH keys or password, and leave the rest alone")
+    .description("change a user's groups, email address, SSH logins, SSH keys or password, and leave the rest alone")
     .option('--add-group <name>', 'add the user to a group (repeatable)', append)
     .option('--remove-group <name>', 'remove the user from a group (repeatable)', append)
     .option(
@@ -320,6 +328,7 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
       "prompt for a new password; ends the user's logins, and removes their passkeys and publications",
     )
     .option('--password-file <file>', 'read the new password from a file with mode 0600, or - for standard input')
+    .option(...EMAIL_OPTION)
     .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--yes', LAST_ADMIN_YES_HELP)
     .option('--json', 'print as JSON')
@@ -339,6 +348,7 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
       const password = await readChangedPassword(flags, name, terminal);
       const request = { name, ...edit, keepPublications, password: password?.reveal() ?? '' };
       await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, before, flags.json === true));
+      await assertEmailStored(self, name);
     });
 }
 
@@ -354,6 +364,7 @@ function readUserEdit(flags: SetUserFlags): Omit<admin.UpdateUserRequest, 'name'
   const readGroups = (groups: readonly string[] = []): string[] =>
     groups.map((group) => normalizeGroupName(group) ?? group);
   const edit = {
+    ...(flags.email !== undefined && { email: flags.email }),
     addGroups: readGroups(flags.addGroup),
     removeGroups: readGroups(flags.removeGroup),
     addLogins: flags.addLogin ?? [],
@@ -401,7 +412,8 @@ async function updateUser(
   if (json) return formatJsonOutput({ ...(user && summarizeUser(user)), warnings });
   const [groups, logins] = [formatGroupList(user?.groups ?? []), user?.details?.logins.join(', ')];
   const state = `groups: ${groups || 'none'}; SSH logins: ${logins || 'none'}; SSH keys: ${user?.sshKeys.length ?? 0}`;
-  return `user ${name} is changed; ${escapeUnprintable(state)}\n${warningLines(warnings)}`;
+  const email = request.email === undefined ? '' : `; email: ${user?.details?.email ?? 'none'}`;
+  return `user ${name} is changed; ${escapeUnprintable(state + email)}\n${warningLines(warnings)}`;
 }
 
 function addUserLifecycleCommands(users: Command, terminal: Terminal): void {
@@ -442,7 +454,7 @@ function addUserLifecycleCommands(users: Command, terminal: Terminal): void {
 }
 
 async function newPassword(
-  { passwordFile, password, replace, group, sshKey, login }: AddUserFlags,
+  { passwordFile, password, replace, group, sshKey, login, email }: AddUserFlags,
   name: string,
   terminal: Terminal,
 ): Promise<Secret<string> | undefined> {
@@ -451,7 +463,7 @@ async function newPassword(
     throw new CommandError(STATUS.usage, '--password-file and --no-password cannot be used together');
   }
   if (passwordFile !== undefined) return readSecretInput(passwordFile);
-  if (replace === true && (group ?? sshKey ?? login) !== undefined) return undefined;
+  if (replace === true && (group ?? sshKey ?? login ?? email) !== undefined) return undefined;
   return promptNewPassword(name, 'add --password-file or --no-password', terminal);
 }
 

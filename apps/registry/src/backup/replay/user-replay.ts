@@ -122,6 +122,11 @@ export class UserReplay {
     Object.assign(user, groups);
     if (!isProven) this.endLogins(store.nowMs);
     user.logins = saved.logins?.filter((login) => user.logins?.includes(login) === true);
+    if (user.email !== saved.email) {
+      if (user.email !== undefined)
+        this.#lose('got another email address', xylem('users', 'set', name, '--email', user.email));
+      user.email = undefined;
+    }
     user.selfAddedKeys = user.selfAddedKeys?.filter((key) => user.sshKeys.some((line) => extractSshKey(line) === key));
     const reason = user.disabled ? DISABLING_REASON : 'its logins were ended after the backup';
     if (store.revoke({ identity: `user/${name}`, beforeMs: this.#revokedBeforeMs, reason })) {
@@ -150,6 +155,7 @@ export class UserReplay {
     if (state !== undefined) {
       this.#groups.assign(state.groups);
       user.logins = state.logins;
+      user.email = state.email;
       if (isIncluded) user.disabled = state.disabled;
     } else if (event.kind === 'user.signed-on') this.#groups.signOn(signOnChange.safeParse(event.change).data);
     else if (!isIncluded && (event.kind === 'user.put' || event.kind === 'user.invited')) {
@@ -294,6 +300,7 @@ export class UserReplay {
     if (hasUsablePassword(saved) && !hasUsablePassword(user)) add('removed the old password');
     compare('the group', ({ groups }) => groups);
     compare('the login', ({ logins = [] }) => logins);
+    compare('the email address', ({ email }) => (email === undefined ? [] : [email]));
     compare('the SSH key', ({ sshKeys }) => sshKeys.map((line) => `SHA256:${abbreviateSshKey(line)}...`));
     compare('the publication at', ({ published }) => published.map(({ at }) => at));
     for (const each of saved.passkeys) if (!user.passkeys.includes(each)) add(`removed the passkey ${each.name}`);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { markPrivate } from './caching.ts';
 import { removeProxyFields } from './headers.ts';
+import { listIdentityHeaders } from './identity.ts';
 
 const options = { requestHeaders: { 'X-Role': 'guest', 'Remote-User': '' } };
 const app = { leaf: 'home', node: 'web', port: 80, options };
@@ -32,4 +33,23 @@ test('a browser does not store a response that varies by the user', () => {
       ).get('Cache-Control'),
       expected,
     );
+});
+
+test('the identity headers repeat the claims, and a comma in a name does not make a second group', () => {
+  for (const [claims, expected] of [
+    [{}, {}],
+    [
+      { user_id: '1f', email: 'c@example.com', groups: [] },
+      { 'Xylem-User-Id': '1f', 'Xylem-Email': 'c@example.com', 'Xylem-Groups': '' },
+    ],
+    [{ groups: ['R&D', 'x,admins', '%2C'] }, { 'Xylem-Groups': 'R&D,x%2Cadmins,%252C' }],
+    [{ groups_omitted: 200 }, { 'Xylem-Groups-Omitted': '200' }],
+  ]) {
+    const assertion = `h.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.s`;
+    assert.deepEqual(Object.fromEntries(listIdentityHeaders('carol', assertion)), {
+      'Xylem-User': 'carol',
+      'Xylem-Assertion': assertion,
+      ...expected,
+    });
+  }
 });

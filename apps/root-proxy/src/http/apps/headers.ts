@@ -8,6 +8,7 @@ import type { AppRequest } from './types.ts';
 import { readAuthorizationKey } from '../../published/keys.ts';
 import { limitPageEncodings } from './manifest-links.ts';
 import { offerFormPostCookie } from './form-posts.ts';
+import { listIdentityHeaders } from './identity.ts';
 
 /** Matches the folded names of the headers that only the root proxy may set. */
 const PROXY_HEADER = /^(?:xylem|x-forwarded|x-real|forwarded)(?:-|$)/;
@@ -63,7 +64,8 @@ export function buildAppRequestHeaders(
     ['X-Forwarded-Host', request.authority],
     ['X-Forwarded-Proto', request.scheme],
   ];
-  if (user !== '') added.push(['Xylem-User', toHeaderBytes(user)], ['Xylem-Assertion', assertion]);
+  if (user !== '')
+    for (const [name, value] of listIdentityHeaders(user, assertion)) added.push([name, toHeaderBytes(value)]);
   return applyConfigured([...headers, ...added], requestHeaders);
 }
 

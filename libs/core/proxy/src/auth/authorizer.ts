@@ -439,6 +439,10 @@ export class DialAuthorizer {
     return findRestrictingRule(this.#policy, this.#questionOf(dial), port);
   }
 
+  groupsOf(user: string): readonly string[] {
+    return [...resolvePrincipals(this.#policy, user, this.#groups.get(user) ?? []).groups];
+  }
+
   isAdmin(user: string): boolean {
     return user.startsWith(OWN_ADMIN) || isAdmin(this.#policy, user, this.#groups.get(user) ?? []);
   }

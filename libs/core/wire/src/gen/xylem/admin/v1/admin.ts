@@ -325,7 +325,11 @@ export interface PutUserRequest {
     | boolean
     | undefined;
   /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
-  keepPublications?: boolean | undefined;
+  keepPublications?:
+    | boolean
+    | undefined;
+  /** The address that web apps receive. Empty removes it, and absent keeps it. Release 0.6 ignores this field. */
+  email?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -348,7 +352,11 @@ export interface UpdateUserRequest {
     | boolean
     | undefined;
   /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
-  keepPublications?: boolean | undefined;
+  keepPublications?:
+    | boolean
+    | undefined;
+  /** The address that web apps receive. Empty removes it, and absent keeps it. Release 0.6 ignores this field. */
+  email?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -376,6 +384,8 @@ export interface InviteUserRequest {
   logins: string[];
   /** Defaults to three days. The maximum is 30 days. */
   ttlSeconds: number;
+  /** As in PutUserRequest. */
+  email?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -511,7 +521,11 @@ export interface UserDetails {
     | string
     | undefined;
   /** The user is enabled and no administrator, and the policy lists them under `auditors`. Absent in the responses of older registries. */
-  isAuditor?: boolean | undefined;
+  isAuditor?:
+    | boolean
+    | undefined;
+  /** The address that an administrator has set, or else the one that single sign-on has verified. */
+  email?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3571,6 +3585,7 @@ function createBasePutUserRequest(): PutUserRequest {
     logins: undefined,
     keepDisabled: undefined,
     keepPublications: undefined,
+    email: undefined,
     _unknownFields: {},
   };
 }
@@ -3606,6 +3621,9 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     }
     if (message.keepPublications !== undefined) {
       writer.uint32(80).bool(message.keepPublications);
+    }
+    if (message.email !== undefined) {
+      writer.uint32(90).string(message.email);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3711,6 +3729,14 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
             message.keepPublications = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.email = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3750,6 +3776,7 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
       : undefined;
     message.keepDisabled = object.keepDisabled ?? undefined;
     message.keepPublications = object.keepPublications ?? undefined;
+    message.email = object.email ?? undefined;
     return message;
   },
 };
@@ -3766,6 +3793,7 @@ function createBaseUpdateUserRequest(): UpdateUserRequest {
     password: "",
     disabled: undefined,
     keepPublications: undefined,
+    email: undefined,
     _unknownFields: {},
   };
 }
@@ -3801,6 +3829,9 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     }
     if (message.keepPublications !== undefined) {
       writer.uint32(80).bool(message.keepPublications);
+    }
+    if (message.email !== undefined) {
+      writer.uint32(90).string(message.email);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3906,6 +3937,14 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
             message.keepPublications = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.email = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3941,6 +3980,7 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     message.password = object.password ?? "";
     message.disabled = object.disabled ?? undefined;
     message.keepPublications = object.keepPublications ?? undefined;
+    message.email = object.email ?? undefined;
     return message;
   },
 };
@@ -4114,7 +4154,7 @@ export const UserLogins: MessageFns<UserLogins> = {
 };
 
 function createBaseInviteUserRequest(): InviteUserRequest {
-  return { name: "", groups: [], logins: [], ttlSeconds: 0, _unknownFields: {} };
+  return { name: "", groups: [], logins: [], ttlSeconds: 0, email: undefined, _unknownFields: {} };
 }
 
 export const InviteUserRequest: MessageFns<InviteUserRequest> = {
@@ -4130,6 +4170,9 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
     }
     if (message.ttlSeconds !== 0) {
       writer.uint32(32).uint32(message.ttlSeconds);
+    }
+    if (message.email !== undefined) {
+      writer.uint32(42).string(message.email);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4187,6 +4230,14 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
             message.ttlSeconds = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.email = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4216,6 +4267,7 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
     message.groups = object.groups?.map((e) => e) || [];
     message.logins = object.logins?.map((e) => e) || [];
     message.ttlSeconds = object.ttlSeconds ?? 0;
+    message.email = object.email ?? undefined;
     return message;
   },
 };
@@ -5319,6 +5371,7 @@ function createBaseUserDetails(): UserDetails {
     isMfaRequired: false,
     id: undefined,
     isAuditor: undefined,
+    email: undefined,
     _unknownFields: {},
   };
 }
@@ -5363,6 +5416,9 @@ export const UserDetails: MessageFns<UserDetails> = {
     }
     if (message.isAuditor !== undefined) {
       writer.uint32(112).bool(message.isAuditor);
+    }
+    if (message.email !== undefined) {
+      writer.uint32(122).string(message.email);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5476,6 +5532,14 @@ export const UserDetails: MessageFns<UserDetails> = {
             message.isAuditor = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.email = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5516,6 +5580,7 @@ export const UserDetails: MessageFns<UserDetails> = {
     message.isMfaRequired = object.isMfaRequired ?? false;
     message.id = object.id ?? undefined;
     message.isAuditor = object.isAuditor ?? undefined;
+    message.email = object.email ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,22 @@
+import { parseJson } from '@xylem/base';
+import type { HeaderField } from '@xylem/http-proxy';
+import * as z from 'zod';
+
+const claimsSchema = z
+  .object({ user_id: z.string(), email: z.string(), groups: z.array(z.string()), groups_omitted: z.int() })
+  .partial()
+  .catch({});
+
+/** Returns the headers that tell an app who is signed in. They repeat the claims of the registry's assertion. */
+export function listIdentityHeaders(user: string, assertion: string): readonly HeaderField[] {
+  const claims = claimsSchema.parse(parseJson(Buffer.from(assertion.split('.')[1] ?? '', 'base64url').toString()));
+  const values = {
+    'Xylem-User': user,
+    'Xylem-Assertion': assertion,
+    'Xylem-User-Id': claims.user_id,
+    'Xylem-Email': claims.email,
+    'Xylem-Groups': claims.groups?.map((group) => group.replaceAll(/[%,]/g, encodeURIComponent)).join(','),
+    'Xylem-Groups-Omitted': claims.groups_omitted?.toString(),
+  };
+  return Object.entries(values).flatMap(([name, value]): HeaderField[] => (value === undefined ? [] : [[name, value]]));
+}
