@@ -109,6 +109,7 @@ export async function openServices(
   closers.push(() => addresses.close());
   closers.push(announceAddresses(attestor, replica, { addresses, mirror: store.mirror, signer, issuer }));
   await addresses.recordRoot();
+  void addresses.checkRoot((detail) => telemetry.log.warn(EVENT.policyWarning, { detail }));
   const inventory = new RegistryInventory(store);
   const { passwordCost } = overrides;
   const listAgents = (): ReturnType<RegistryInventory['list']> => inventory.list();

@@ -68,7 +68,7 @@ async function openBench(t: TestContext, kind: (typeof STORES)[number]): Promise
     passwords,
     activePolicy,
     audit: lines,
-    users: new UserStore({ ...deps, passwords, userTtlMs: 12 * HOUR_MS }),
+    users: new UserStore({ ...deps, passwords, hosts: ['root.example', 'www.example'], userTtlMs: 12 * HOUR_MS }),
     policies: new PolicyStore(deps),
     until: (holds) => until(activePolicy, holds),
   };

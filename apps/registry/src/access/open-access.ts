@@ -73,7 +73,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();
   const passwords = new PasswordHasher(passwordCost);
-  const policies = new PolicyStore({ store: records, audit, now });
+  const hosts = getWebUiHostNames(settings);
   const warn = (detail: string): void => telemetry.log.warn(EVENT.policyWarning, { detail });
   const activePolicy = new ActivePolicy(records.mirror, {
     now,
@@ -84,6 +84,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
   const { userTtlMs } = settings.authority;
   const users = new UserStore({
     store: records,
+    hosts,
     passwords,
     audit,
     now,
@@ -92,6 +93,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     onExternalUser: (name) => warnOfNameReuse(activePolicy, records, name, warn),
     releaseServiceAccount: (name, actor): Promise<void> => workloadRules.removeForAccount(name, actor),
   });
+  const policies = new PolicyStore({ store: records, hosts, audit, now, unpublish: users.unpublish.bind(users) });
   const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
   const receivers = new Receivers({ settings, store: records, audit, telemetry });
@@ -109,7 +111,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     directory,
     factors,
     requests,
-    publications: new PublicationService({ users, directory, activePolicy, hosts: getWebUiHostNames(settings) }),
+    publications: new PublicationService({ users, directory, activePolicy, hosts }),
     invitations: new InvitationService({ users, passwords, audit, now }),
     serviceAccounts: new ServiceAccountStore({ store: records, users, passwords, audit }),
     workloadRules,

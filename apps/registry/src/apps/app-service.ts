@@ -20,6 +20,7 @@ import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { findAppKey, putApp, removeApp } from './app-edits.ts';
 import { listAgentsWithoutAppRules } from '../policy/listed-nodes.ts';
+import { describePublishedHost } from '../policy/host-names.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -97,11 +98,6 @@ export class AppService {
     const host = readHost(text);
     return this.#edit(host, actor, (policy) => {
       if (findAppKey(policy, host) === undefined) throw missingAppError(host);
-      if (this.#deps.access.activePolicy.rules.published.has(host))
-        throw new RegistryRequestError(
-          'exists',
-          `the app hides a publication at ${host}, which would be served again if the app were removed; first run: xylem publish rm ${host}`,
-        );
       return removeApp(policy, host);
     });
   }
@@ -117,11 +113,7 @@ export class AppService {
         'exists',
         `${host} is already an app; to change it, run: xylem apps set ${host} NODE.SITE:PORT`,
       );
-    if (publisher !== undefined)
-      throw new RegistryRequestError(
-        'exists',
-        `${host} is published by ${publisher}; choose another host name, or first run: xylem publish rm ${host}`,
-      );
+    if (publisher !== undefined) throw new RegistryRequestError('exists', describePublishedHost(host, publisher));
     if (getWebUiHostNames(settings).includes(host) || `.${host}`.endsWith(`.${settings.domain}`))
       throw new RegistryRequestError(
         'exists',
@@ -156,7 +148,8 @@ export class AppService {
     return {
       ...unchanged,
       revokedKeys: listKeys().length === 0 ? keys : [],
-      warnings: outcome.warnings.filter((each) => !known.has(each)),
+      // `revokedKeys` replaces the warning about them.
+      warnings: outcome.warnings.filter((each) => !known.has(each) && !each.includes('revokes its keys')),
     };
   }
 

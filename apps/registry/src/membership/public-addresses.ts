@@ -3,28 +3,14 @@ import { MAX_ROOT_ADDRESSES, formatHostPort, parseAddress, quoteAddress } from '
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { AddressStatement } from '@xylem/pki/statements';
-import * as z from 'zod';
 import type { RegistrySettings } from '../config.ts';
-import { Collection, jsonDecoder } from '../store/collection.ts';
+import { Collection } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
+import { assertHostAvailable, findHostConflict } from '../policy/host-names.ts';
+import { ADDRESSES_ID, NO_ADDRESSES, decodeAddresses, toStatement } from './public-address-record.ts';
+import type { AddressRecord } from './public-address-record.ts';
 
-const addressRecord = z.object({
-  revision: z.int(),
-  /** The `root` of each registry, by its ID. */
-  roots: z.record(z.string(), z.string()),
-  announced: z.array(z.string()),
-  /** Previous addresses that are still announced as fallbacks, newest first. */
-  earlier: z.array(z.string()),
-  /** Earlier addresses that are no longer announced, newest first. */
-  retired: z.array(z.string()).default([]),
-});
-
-type AddressRecord = z.output<typeof addressRecord>;
-
-const ID = 'addresses';
-export const ADDRESSES_KEY = `${AUTHORITY_PREFIX}${ID}`;
-const EMPTY: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [], retired: [] };
 const MAX_RETIRED = 64;
 const RETRY_MS = 10_000;
 
@@ -34,23 +20,25 @@ const RETRY_MS = 10_000;
  */
 export class PublicAddresses {
   readonly #records: Collection<AddressRecord>;
+  readonly #store: RegistryStore;
   readonly #audit: AuditLog;
   readonly #settings: Pick<RegistrySettings, 'id' | 'root'>;
   #isClosed = false;
 
   constructor(store: RegistryStore, audit: AuditLog, settings: Pick<RegistrySettings, 'id' | 'root'>) {
-    this.#records = new Collection(store, AUTHORITY_PREFIX, jsonDecoder(addressRecord));
+    this.#records = new Collection(store, AUTHORITY_PREFIX, decodeAddresses);
+    this.#store = store;
     this.#audit = audit;
     this.#settings = settings;
   }
 
   /** The list in the mirror, which may lag. */
   get mirrored(): AddressStatement {
-    return toStatement(this.#records.peek(ID));
+    return toStatement(this.#records.peek(ADDRESSES_ID));
   }
 
   async read(): Promise<AddressStatement & { readonly retired: readonly string[] }> {
-    const { record = EMPTY } = await this.#records.read(ID);
+    const { record = NO_ADDRESSES } = await this.#records.read(ADDRESSES_ID);
     return { ...toStatement(record), retired: record.retired };
   }
 
@@ -75,8 +63,16 @@ export class PublicAddresses {
     }).catch(() => setTimeout(() => void this.recordRoot(), RETRY_MS).unref());
   }
 
+  /** Warns if `root` hides an app or a publication. A registry must start even then, so this never rejects. */
+  async checkRoot(warn: (detail: string) => void): Promise<void> {
+    const host = parseAddress(this.#settings.root ?? '')?.host;
+    const conflict = host && (await findHostConflict({ store: this.#store }, 'server', host).catch(() => undefined));
+    if (conflict) warn(`only the web UI is served at the server's address, but ${conflict}`);
+  }
+
   async add(text: string, isEarlier: boolean, actor: string): Promise<void> {
     const address = this.#readAddress(text);
+    if (!isEarlier) await assertHostAvailable({ store: this.#store }, 'server', parseAddress(address)?.host ?? '');
     await this.#update({ kind: 'address.added', actor, subject: address, details: { isEarlier } }, (record) => {
       if (toStatement(record)[isEarlier ? 'earlier' : 'current'].includes(address)) return undefined;
       const rest = without(record, address);
@@ -119,8 +115,8 @@ export class PublicAddresses {
     change: (record: AddressRecord) => AddressRecord | undefined,
   ): Promise<boolean> {
     return this.#records.update(
-      ID,
-      (record = EMPTY) => {
+      ADDRESSES_ID,
+      (record = NO_ADDRESSES) => {
         const changed = change(record);
         if (changed === undefined) return { result: false };
         // Base the revision on the clock, so that it keeps increasing after a restore.
@@ -139,7 +135,7 @@ export class PublicAddresses {
 
 /** Adds a retired address to a serialized address record, and returns the record serialized again. */
 export function addRetiredAddress(text: string | undefined, address: string): string {
-  const record = jsonDecoder(addressRecord)(text ?? '') ?? EMPTY;
+  const record = decodeAddresses(text ?? '') ?? NO_ADDRESSES;
   return JSON.stringify({ ...record, retired: [...new Set([address, ...record.retired])].slice(0, MAX_RETIRED) });
 }
 
@@ -147,10 +143,4 @@ function without({ roots, announced, earlier, ...rest }: AddressRecord, address:
   const isOther = (each: string): boolean => each !== address;
   const otherRoots = Object.fromEntries(Object.entries(roots).filter(([, root]) => isOther(root)));
   return { ...rest, roots: otherRoots, announced: announced.filter(isOther), earlier: earlier.filter(isOther) };
-}
-
-function toStatement({ revision, roots, announced, earlier }: AddressRecord = EMPTY): AddressStatement {
-  const current = new Set([...Object.values(roots), ...announced]);
-  const left = [...new Set(earlier)].filter((address) => !current.has(address));
-  return { revision, current: [...current], earlier: left.slice(0, MAX_ROOT_ADDRESSES) };
 }

@@ -12,9 +12,10 @@ import {
   redactPolicyText,
   findApproverWarnings,
   readPolicy,
+  describeLosses,
+  displacesPublication,
 } from '@xylem/policy';
-import type { KnownNames, Policy } from '@xylem/policy';
-import type { RegistryStore } from '../store/registry-store.ts';
+import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
 import { listPastLoginNames } from './name-reuse.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../store/audited-change.ts';
@@ -22,9 +23,11 @@ import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } fr
 import type { PolicyRecord, PolicyVersion } from './policy-record.ts';
 import { decodeUser, getUserGroups, toPolicyUser } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
+import { findHostConflict, listPublications, readApps } from './host-names.ts';
+import type { HostNameDeps } from './host-names.ts';
 
-export interface PolicyStoreDeps {
-  readonly store: RegistryStore;
+export interface PolicyStoreDeps extends HostNameDeps {
+  readonly unpublish: (user: string, actor: string, at: string) => Promise<void>;
   readonly audit: AuditLog;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
@@ -90,14 +93,36 @@ export class PolicyStore {
     const labels = new SiteLabelReader(this.#deps.store.mirror, () => undefined).read();
     const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves(), labels });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
-    const problems = findRedactedHeaders(outcome.policy);
-    if (problems.length > 0) return { kind: 'invalid', problems };
-    const warnings = [...outcome.warnings, ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now())];
-    if (checkOnly) return { kind: 'valid', warnings };
     const read = await this.#read();
+    const change: AppsChange = [readApps(read.record?.yaml), outcome.policy.apps];
+    const problems = [...findRedactedHeaders(outcome.policy), ...(await this.#findHostConflicts(change))];
+    if (problems.length > 0) return { kind: 'invalid', problems };
+    const publications = listPublications(users);
+    const warnings = [
+      ...describeLosses(change, publications),
+      ...outcome.warnings,
+      ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),
+    ];
+    if (checkOnly) return { kind: 'valid', warnings };
     if ((read.record?.version ?? 0) !== expected) throw conflict(read.record?.version ?? 0, expected);
+    // Remove each publication while an app hides it, so that a failure halfway neither exposes nor destroys a service.
+    const displaced = publications.filter(({ at, isApp }) => !isApp && displacesPublication(change, at));
+    const { unpublish } = this.#deps;
+    for (const { user, at } of displaced) if (change[0]?.has(at) === true) await unpublish(user, actor, at);
     const version = await this.#replace(read, yaml, actor);
+    for (const { user, at } of displaced)
+      await unpublish(user, actor, at).catch(() =>
+        warnings.push(`the app ${at} still hides a publication; run: xylem publish rm ${at}`),
+      );
     return { kind: 'set', version, warnings };
+  }
+
+  /** Checks only new apps, so that a conflict that an earlier release stored does not block other changes. */
+  async #findHostConflicts([before, after]: AppsChange): Promise<readonly string[]> {
+    const conflicts: (string | undefined)[] = [];
+    for (const host of after?.keys() ?? [])
+      if (before?.has(host) !== true) conflicts.push(await findHostConflict(this.#deps, 'app', host));
+    return conflicts.filter((each) => each !== undefined);
   }
 
   /** Returns a warning for each rule of the stored policy that lacks an approver. */

@@ -88,7 +88,7 @@ export class PublicationService {
     // Read the owner from the mirror, because the active policy lags and root proxies ask right after a revocation.
     const owner = user === undefined ? undefined : directory.get(user).record;
     const publication = owner?.published.find(({ at }) => at === place);
-    if (owner?.disabled !== false || publication === undefined) return undefined;
+    if (owner?.disabled !== false || publication === undefined || policy.apps?.has(place) === true) return undefined;
     return mayPublish(policy, this.#buildQuery(owner.name, publication), parsePort(place) ?? place)
       ? { ...publication, user: owner.name, loginAtMs: directory.findUnrevokedTime(owner.name) }
       : undefined;
@@ -270,17 +270,12 @@ export class PublicationService {
   }
 
   #check(user: string, at: string, places: readonly PublishLocation[], port: number): void {
-    const { policy, published } = this.#deps.activePolicy.rules;
-    checkPublishLocation(at, port, this.#deps.hosts);
+    const { published } = this.#deps.activePolicy.rules;
+    checkPublishLocation(at, port);
     if (!places.some((place) => matchesPublishLocation(place, parsePort(at) ?? at)))
       throw new RegistryRequestError(
         'denied',
         `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists the allowed locations, and run: xylem policy set FILE`,
-      );
-    if (policy.apps?.has(at) === true)
-      throw new RegistryRequestError(
-        'exists',
-        `${at} is taken by an app in the policy; choose another host name, or give the app a key: xylem apps share ${at}`,
       );
     const holder = published.get(at)?.user ?? user;
     if (holder !== user)
@@ -328,12 +323,11 @@ export function parsePublishedTarget(to: string): Target {
  * Throws a RegistryRequestError unless `at` is a valid public location for a service on `port`. The policy is not
  * checked.
  */
-export function checkPublishLocation(at: string, port: number, webUiHosts: readonly string[]): void {
+export function checkPublishLocation(at: string, port: number): void {
   const wanted = parsePort(at);
   // Validate the host name, because it is added to the shared browser certificate.
   const name = parseHostName(at);
   if (wanted === undefined && !name.ok) throw new RegistryRequestError('invalid', name.why);
-  if (webUiHosts.includes(at)) throw new RegistryRequestError('exists', `${at} is reserved for the Xylem web UI`);
   if (isUdp(wanted ?? 0) !== isUdp(port))
     throw new RegistryRequestError(
       'invalid',

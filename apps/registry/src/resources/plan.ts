@@ -1,7 +1,7 @@
 /** Compares the files with the deployment, and lists the changes in the order in which they are written. */
 import { isDeepStrictEqual } from 'node:util';
 import { listFirst } from '@xylem/base';
-import { findSharedAppHost } from '@xylem/policy';
+import { findSharedAppHost, displacesPublication } from '@xylem/policy';
 import { isDisabledByScim } from '../scim/records.ts';
 import { outlastsFiles } from '../users/disabling.ts';
 import { extractSshKey } from '../users/user-record.ts';
@@ -13,6 +13,7 @@ import type { Declaration } from './read-files.ts';
 import { NO_SOURCE, formatResource, getResourceId, isUserResource } from './resource.ts';
 import type { Problem, Resource, Source, PublicationResource } from './resource.ts';
 import type { OwnerRecord } from './resource-records.ts';
+import { readApps } from '../policy/host-names.ts';
 
 export interface PlanOptions {
   readonly owner: string;
@@ -60,6 +61,7 @@ export function planChanges(
   planner.handleUndeclared(declarations);
   if (options.isComplete === true) planner.checkUnowned(declarations);
   for (const each of all) if (each.resource.kind === 'Publication') planner.declare(each);
+  planner.displacePublications(declarations);
   planner.checkReferences(declarations);
   const { changes, outcome, problems, warnings } = planner;
   return { changes: changes.sort((a, b) => rank(a) - rank(b)), outcome, problems, warnings };
@@ -184,6 +186,25 @@ class Planner {
     if (deployed.some(([, { ownership }]) => ownership?.owner === this.#options.owner))
       this.warnings.push(`${problem}; ${remedy}`);
     else this.#report(NO_SOURCE, `${problem}; ${remedy}; to keep them outside the files, add --release once`);
+  }
+
+  /** Plans the removal of the publications that a new policy ends, so that the diff and `maxRemovals` cover them. */
+  displacePublications(declarations: ReadonlyMap<string, Declaration>): void {
+    const { before, after } = this.changes.find(({ kind, action }) => kind === 'Policy' && action !== 'adopt') ?? {};
+    if (after?.kind !== 'Policy') return;
+    const change = [readApps(before?.kind === 'Policy' ? before.text : ''), readApps(after.text)] as const;
+    for (const [id, { resource, instance }] of this.#deployment.resources) {
+      const { kind, name } = resource;
+      if (kind !== 'Publication' || !displacesPublication(change, name) || !this.outcome.delete(id)) continue;
+      const source = declarations.get(id)?.source;
+      if (source === undefined)
+        this.changes.push({ action: 'remove', kind, name, instance, written: {}, before: resource, source: NO_SOURCE });
+      else
+        this.#report(
+          source,
+          `Publication ${name}: adding or removing the app of that name ends it; delete it from the files`,
+        );
+    }
   }
 
   /** Checks cross-resource constraints against the final state, so that one run can move an SSH key to another user. */

@@ -302,7 +302,12 @@ async function findPolicyWarnings(
   actor: string,
 ): Promise<readonly string[]> {
   const { after } = changes.find(({ kind, action }) => kind === 'Policy' && action !== 'adopt') ?? {};
-  const policies = new PolicyStore({ store: stage, audit: stage.audit, now: Date.now });
+  const policies = new PolicyStore({
+    store: stage,
+    audit: stage.audit,
+    now: Date.now,
+    unpublish: async () => undefined,
+  });
   if (after?.kind !== 'Policy') return policies.checkApprovers();
   const outcome = await policies.set(after.text, 0, actor, true);
   return outcome.kind === 'invalid' ? [] : outcome.warnings;

@@ -110,6 +110,7 @@ class ResourceWriter {
   readonly #actor: string;
   readonly #settings: StageSettings;
   readonly #users: UserStore;
+  readonly #policies: PolicyStore;
   readonly #rules: WorkloadRuleStore;
 
   constructor(store: StagedStore, actor: string, settings: StageSettings) {
@@ -119,6 +120,7 @@ class ResourceWriter {
     const deps = { ...settings, store, audit: store.audit, now: Date.now };
     const releaseServiceAccount = (name: string): Promise<void> => this.#rules.removeForAccount(name, actor);
     this.#users = new PlannedUserStore({ ...deps, releaseServiceAccount });
+    this.#policies = new PolicyStore({ ...deps, unpublish: this.#users.unpublish.bind(this.#users) });
     this.#rules = new WorkloadRuleStore({ ...deps, users: this.#users });
   }
 
@@ -136,7 +138,8 @@ class ResourceWriter {
       case 'Labels':
         return this.#setLabels(after);
       case 'Publication':
-        if (before?.kind === 'Publication' && before.user !== after.user) await this.#unpublish(before);
+        if (before?.kind === 'Publication' && before.user !== after.user)
+          await this.#users.unpublish(before.user, this.#actor, before.name);
         return this.#publish(after);
     }
   }
@@ -145,7 +148,7 @@ class ResourceWriter {
     if (isUserResource(resource)) await this.#users.remove(resource.name, this.#actor);
     else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor);
     else if (resource.kind === 'Labels') await this.#setLabels({ ...resource, labels: [], nodes: [] });
-    else if (resource.kind === 'Publication') await this.#unpublish(resource);
+    else if (resource.kind === 'Publication') await this.#users.unpublish(resource.user, this.#actor, resource.name);
   }
 
   /** Rejects if somebody else has disabled the user since the run was planned. */
@@ -176,8 +179,7 @@ class ResourceWriter {
   }
 
   async #setPolicy(text: string): Promise<void> {
-    const policies = new PolicyStore({ store: this.#store, audit: this.#store.audit, now: Date.now });
-    const outcome = await policies.set(text, (await policies.get()).version, this.#actor);
+    const outcome = await this.#policies.set(text, (await this.#policies.get()).version, this.#actor);
     if (outcome.kind === 'invalid') throw new RegistryRequestError('invalid', outcome.problems.join('; '));
   }
 
@@ -245,7 +247,7 @@ class ResourceWriter {
 
   async #publish({ name: at, user, to, keys, passthrough }: PublicationResource): Promise<void> {
     const { leaf, node, port } = parsePublishedTarget(to);
-    checkPublishLocation(findSharedAppHost(at) ?? at, port, this.#settings.hosts);
+    checkPublishLocation(findSharedAppHost(at) ?? at, port);
     if (keys !== undefined) assertSupportsKeys(at);
     if (passthrough === true) assertSupportsPassthrough(at, keys !== undefined);
     // The publication's start time must not precede the user's last revocation, or the revocation would cancel the
@@ -261,11 +263,5 @@ class ResourceWriter {
       if (others.length < MAX_PUBLISHED) return [...others, added];
       throw new RegistryRequestError('invalid', `a user can have at most ${MAX_PUBLISHED} publications`, 'remove one');
     });
-  }
-
-  async #unpublish({ name: at, user }: PublicationResource): Promise<void> {
-    const { record } = await this.#users.read(user);
-    if (record?.published.some((each) => each.at === at) !== true) return;
-    await this.#users.changePublished(user, this.#actor, at, (own) => own.filter((each) => each.at !== at));
   }
 }

@@ -21,6 +21,7 @@ import type { UserRecord } from './user-record.ts';
 import { MAX_USER_BYTES } from '../api/request-limits.ts';
 import type { Operation, RegistryServices } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
+import { listPublications } from '../policy/host-names.ts';
 
 export const USER_OPERATIONS: readonly Operation[] = [
   operation(AdminService.putUser, {
@@ -217,6 +218,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
     details: {
       id: access.directory.get(name).state?.id,
       email: getUserEmail(record),
+      publications: listPublications([record]),
       logins,
       passkeys: passkeys.length,
       hasTotp: totp !== undefined,

@@ -5,7 +5,6 @@ import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import type { RegistryStore } from '../store/registry-store.ts';
 import { chooseChangedBy } from './disabling.ts';
 import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';
@@ -25,9 +24,10 @@ import { Collection } from '../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
 import { describeKeyChange } from './publication-keys.ts';
+import { findHostConflict } from '../policy/host-names.ts';
+import type { HostNameDeps } from '../policy/host-names.ts';
 
-export interface UserStoreDeps {
-  readonly store: RegistryStore;
+export interface UserStoreDeps extends HostNameDeps {
   readonly passwords: PasswordHasher;
   readonly audit: AuditLog;
   /** Lifetime of user credentials. */
@@ -284,26 +284,39 @@ export class UserStore {
   }
 
   /**
-   * Updates a user's publications. `subject` identifies the change in the audit log.
+   * Updates a user's publications. `subject` is the port or host name, or else identifies the change in the audit log.
    *
    * @param issuedAtMs The issue time of the user's login, if the change must not outlast a concurrent revocation.
    */
-  changePublished(
+  async changePublished(
     name: string,
     actor: string,
     subject: string,
     change: (published: readonly PublicationRecord[]) => PublicationRecord[],
     issuedAtMs = Infinity,
   ): Promise<UserRecord> {
+    const conflict = await findHostConflict(this.#deps, 'publication', subject);
     return this.change(name, (read) => {
       const record = requireValidUser(read, issuedAtMs);
       const published = change(record.published);
       const [before, after] = [record.published, published].map((all) => all.find(({ at }) => at === subject));
+      // Keys can still be revoked where an earlier release stored a conflict.
+      const isReduced =
+        after === undefined ||
+        (after.sinceMs === before?.sinceMs && (after.keys?.length ?? 0) <= (before.keys?.length ?? 0));
+      if (conflict !== undefined && !isReduced) throw new RegistryRequestError('exists', conflict);
       const keys = describeKeyChange(before, after);
       const details = { published: published.map(({ at }) => at).join(' '), ...keys.details };
       const entry = { kind: 'user.published', actor, subject, details, change: keys.change } as const;
       return { record: { ...record, published }, steps: [], entry };
     });
+  }
+
+  /** Removes a publication, if the user still has it. */
+  async unpublish(name: string, actor: string, at: string): Promise<void> {
+    const { record } = await this.read(name);
+    if (record?.published.some((each) => each.at === at) !== true) return;
+    await this.changePublished(name, actor, at, (own) => own.filter((each) => each.at !== at));
   }
 
   /**

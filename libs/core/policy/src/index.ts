@@ -15,6 +15,8 @@ export {
   formatSubject,
   formatTargetPattern,
 } from './file/grammar.ts';
+export { describeLosses, displacesPublication } from './diff/losses.ts';
+export type { AppsChange, PublicationSummary } from './diff/losses.ts';
 export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';

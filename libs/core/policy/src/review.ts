@@ -9,6 +9,8 @@ import type { PolicyProblem } from './file/document.ts';
 import { locatePolicyWarnings } from './file/locate-warnings.ts';
 import { readNewPolicy, readPolicy } from './file/read-policy.ts';
 import type { Policy } from './rules/types.ts';
+import { describeLosses } from './diff/losses.ts';
+import type { PublicationSummary } from './diff/losses.ts';
 
 export { diffAccess } from './diff/diff-state.ts';
 export type { AccessState } from './diff/diff-state.ts';
@@ -25,6 +27,7 @@ export interface PolicyReviewContext {
     readonly groups: readonly string[];
     readonly externalGroups: readonly string[];
     readonly disabled?: boolean;
+    readonly details?: { readonly publications: readonly Omit<PublicationSummary, 'user'>[] } | undefined;
   }[];
   readonly identities: readonly { readonly identity: string; readonly state: string }[];
   /** The trusted labels. Absent if the registry predates labels. */
@@ -61,6 +64,11 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
   if (activeText === undefined) return { errors: [], warnings, access: undefined };
   // If the active policy cannot be parsed, it denies everything, so compare with an empty policy.
   const active = readPolicy(activeText);
-  const access = diffPolicyAccess([active.ok ? active.policy : NO_POLICY, outcome.policy], users, Date.now());
-  return { errors: [], warnings, access };
+  const before = active.ok ? active.policy : NO_POLICY;
+  const publications = context.users.flatMap(
+    ({ name: user, details }) => details?.publications.map((each) => ({ ...each, user })) ?? [],
+  );
+  const losses = describeLosses([before.apps, outcome.policy.apps], publications);
+  const access = diffPolicyAccess([before, outcome.policy], users, Date.now());
+  return { errors: [], warnings: [...losses.map((message) => ({ line: 0, column: 0, message })), ...warnings], access };
 }

@@ -8,7 +8,8 @@ import {
   markCompromised,
   retireRoot,
 } from '../../ca/retired-roots.ts';
-import { ADDRESSES_KEY, addRetiredAddress } from '../../membership/public-addresses.ts';
+import { ADDRESSES_KEY } from '../../membership/public-address-record.ts';
+import { addRetiredAddress } from '../../membership/public-addresses.ts';
 import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../notifications/receiver-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';

@@ -4,7 +4,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { POLICY_KEY } from '@xylem/pki';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
   formatPolicyProblem,
   isRestrictingRule,
@@ -14,17 +14,20 @@ import {
   readPolicy,
   redactPolicyText,
   resolvePrincipals,
+  describeLosses,
+  displacesPublication,
 } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
-import { getUserGroups } from '../../users/user-record.ts';
+import { getUserGroups, decodeUser, encodeUser } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { BackupError } from '../archive.ts';
 import type { ReplayEvent } from './events.ts';
 import { listAllGroups, nameUsers } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
+import { listPublications } from '../../policy/host-names.ts';
 
 /** A policy that replaces the one in the backup. */
 export interface PolicyFile {
@@ -85,6 +88,20 @@ export class PolicyReplay {
       requireMfa: both.flatMap(({ requireMfa = [] }) => requireMfa),
       rules: both.flatMap(({ rules }) => rules),
     };
+  }
+
+  /** Removes the publications that the replacement policy ends. Call this after the users have been replayed. */
+  displacePublications(): void {
+    const store = this.#store;
+    const change = [
+      parse(store.getSaved(POLICY_KEY, decodePolicyRecord)?.yaml ?? '')?.apps,
+      this.#restored.apps,
+    ] as const;
+    for (const [key, user] of store.list(USERS_PREFIX, decodeUser)) {
+      for (const loss of describeLosses(change, listPublications([user]))) store.withdrawn.add(`policy: ${loss}`);
+      const published = user.published.filter(({ at }) => !displacesPublication(change, at));
+      if (published.length < user.published.length) store.put(key, encodeUser({ ...user, published }));
+    }
   }
 
   /** Reports a policy change that the restored policy lacks. Call this after the users have been replayed. */

@@ -76,6 +76,7 @@ export async function prepareBackup(
   replayGrants(store, selectEvents(history, 'grants'));
   replayWorkloads(store, selectEvents(history, 'workloads'));
   replayUsers(store, selectEvents(history, 'users'), policy);
+  if (policyFile !== undefined) policies.displacePublications();
   policies.report();
   replayScim(store, selectEvents(history, 'scim'));
   replayFleet(store, selectEvents(history, 'fleet'));

@@ -525,7 +525,20 @@ export interface UserDetails {
     | boolean
     | undefined;
   /** The address that an administrator has set, or else the one that single sign-on has verified. */
-  email?: string | undefined;
+  email?:
+    | string
+    | undefined;
+  /** Empty in the responses of older registries. */
+  publications: UserPublication[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A published port or host name, or with `is_app` the keys that the user has created for an app. */
+export interface UserPublication {
+  at: string;
+  to: string;
+  isApp: boolean;
+  keyNames: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5372,6 +5385,7 @@ function createBaseUserDetails(): UserDetails {
     id: undefined,
     isAuditor: undefined,
     email: undefined,
+    publications: [],
     _unknownFields: {},
   };
 }
@@ -5419,6 +5433,9 @@ export const UserDetails: MessageFns<UserDetails> = {
     }
     if (message.email !== undefined) {
       writer.uint32(122).string(message.email);
+    }
+    for (const v of message.publications) {
+      UserPublication.encode(v!, writer.uint32(130).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5540,6 +5557,14 @@ export const UserDetails: MessageFns<UserDetails> = {
             message.email = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.publications.push(UserPublication.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5581,6 +5606,114 @@ export const UserDetails: MessageFns<UserDetails> = {
     message.id = object.id ?? undefined;
     message.isAuditor = object.isAuditor ?? undefined;
     message.email = object.email ?? undefined;
+    message.publications = object.publications?.map((e) => UserPublication.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseUserPublication(): UserPublication {
+  return { at: "", to: "", isApp: false, keyNames: [], _unknownFields: {} };
+}
+
+export const UserPublication: MessageFns<UserPublication> = {
+  encode(message: UserPublication, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.at !== "") {
+      writer.uint32(10).string(message.at);
+    }
+    if (message.to !== "") {
+      writer.uint32(18).string(message.to);
+    }
+    if (message.isApp !== false) {
+      writer.uint32(24).bool(message.isApp);
+    }
+    for (const v of message.keyNames) {
+      writer.uint32(34).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UserPublication {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUserPublication();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.at = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.to = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isApp = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keyNames.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UserPublication>, I>>(base?: I): UserPublication {
+    return UserPublication.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UserPublication>, I>>(object: I): UserPublication {
+    const message = createBaseUserPublication();
+    message.at = object.at ?? "";
+    message.to = object.to ?? "";
+    message.isApp = object.isApp ?? false;
+    message.keyNames = object.keyNames?.map((e) => e) || [];
     return message;
   },
 };

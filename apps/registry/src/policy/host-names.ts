@@ -1,0 +1,85 @@
+/**
+ * A host name belongs to the server, to an app or to a publication. The stores of all three check a new claim here.
+ * Only an app may take a name over, from a publication, which then ends; see `displacesPublication`.
+ */
+import { formatTarget, parsePort } from '@xylem/base';
+import { parseHostPort } from '@xylem/net';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
+import { findSharedAppHost, readPolicy } from '@xylem/policy';
+import type { Policy, PublicationSummary } from '@xylem/policy';
+import { ADDRESSES_KEY, decodeAddresses, toStatement } from '../membership/public-address-record.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { decodeUser } from '../users/user-record.ts';
+import type { UserRecord } from '../users/user-record.ts';
+import { decodePolicyRecord } from './policy-record.ts';
+
+export interface HostNameDeps {
+  readonly store: RegistryStore;
+  /** The server's host names in this registry's configuration. */
+  readonly hosts?: readonly string[];
+}
+
+type HostOwner = 'server' | 'app' | 'publication';
+
+/** Saves parsing the policy again for each publication of a large `xylem apply`. */
+let lastRead: { readonly yaml: string; readonly apps: Policy['apps'] } | undefined;
+
+export function readApps(yaml = ''): Policy['apps'] {
+  if (lastRead?.yaml !== yaml) {
+    const outcome = readPolicy(yaml);
+    lastRead = { yaml, apps: outcome.ok ? outcome.policy.apps : undefined };
+  }
+  return lastRead.apps;
+}
+
+export function listPublications(users: readonly UserRecord[]): PublicationSummary[] {
+  return users.flatMap(({ name: user, published, disabled }) =>
+    (disabled ? [] : published).map(({ at, keys = [], ...target }) => {
+      const appHost = findSharedAppHost(at);
+      return {
+        at: appHost ?? at,
+        to: formatTarget(target),
+        user,
+        keyNames: keys.map(({ name }) => name),
+        isApp: appHost !== undefined,
+      };
+    }),
+  );
+}
+
+/** Returns why `claimant` cannot have a host name, or undefined if it can. */
+export async function findHostConflict(
+  { store, hosts = [] }: HostNameDeps,
+  claimant: HostOwner,
+  name: string,
+): Promise<string | undefined> {
+  const host = name.toLowerCase();
+  if (parsePort(host) !== undefined) return undefined;
+  if (claimant === 'server') {
+    const users = (await store.list(USERS_PREFIX, decodeUser)).flatMap(({ record }) => record ?? []);
+    const publication = listPublications(users).find(({ at, isApp }) => at === host && !isApp);
+    if (publication !== undefined) return describePublishedHost(host, publication.user);
+  } else {
+    const { current } = toStatement((await store.read(ADDRESSES_KEY, decodeAddresses)).record);
+    if (
+      [...hosts, ...current.map((address) => parseHostPort(address)?.host)].some((own) => own?.toLowerCase() === host)
+    )
+      return `${host} is reserved for the Xylem web UI; choose another host name`;
+  }
+  if (claimant === 'app') return undefined;
+  const { record } = await store.read(POLICY_KEY, decodePolicyRecord);
+  if (readApps(record?.yaml)?.has(host) !== true) return undefined;
+  const remedy = claimant === 'server' ? 'first run: xylem apps rm' : 'give the app a key: xylem apps share';
+  return `${host} is taken by an app in the policy; choose another host name, or ${remedy} ${host}`;
+}
+
+/** Rejects with a RegistryRequestError if the host name has another owner. */
+export async function assertHostAvailable(deps: HostNameDeps, claimant: HostOwner, host: string): Promise<void> {
+  const conflict = await findHostConflict(deps, claimant, host);
+  if (conflict !== undefined) throw new RegistryRequestError('exists', conflict);
+}
+
+export function describePublishedHost(host: string, user: string): string {
+  return `${host} is published by ${user}; choose another host name, or first run: xylem publish rm ${host}`;
+}

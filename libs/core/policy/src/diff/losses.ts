@@ -1,0 +1,38 @@
+/** Finds what a policy change destroys. Setting the earlier policy again does not restore it. */
+import { formatTarget } from '@xylem/base';
+import type { Policy } from '../rules/types.ts';
+
+/** A publication, or with `isApp` the keys that one user has created for the app at `at`. */
+export interface PublicationSummary {
+  readonly at: string;
+  readonly to: string;
+  readonly user: string;
+  readonly isApp: boolean;
+  readonly keyNames: string[];
+}
+
+export type AppsChange = readonly [before: Policy['apps'], after: Policy['apps']];
+
+/**
+ * Whether a change ends the publication at a host. A new app takes the name over. Earlier releases kept the publication
+ * hidden behind the app, so it must also end when the app is removed.
+ */
+export function displacesPublication([before, after]: AppsChange, host: string): boolean {
+  return (before?.has(host) ?? false) !== (after?.has(host) ?? false);
+}
+
+/** Returns a warning for each publication that the change removes, and for the keys of each app that loses them. */
+export function describeLosses(change: AppsChange, publications: readonly PublicationSummary[]): string[] {
+  return publications.flatMap(({ at, to, user, isApp, keyNames }) => {
+    const app = change[1]?.get(at);
+    const names = keyNames.join(', ');
+    if (isApp) {
+      if (app !== undefined && formatTarget(app) === to) return [];
+      const cause = app === undefined ? 'removing' : 'changing the upstream of';
+      return `${cause} the app ${at} permanently revokes its keys: ${names}`;
+    }
+    if (!displacesPublication(change, at)) return [];
+    const effect = `permanently removes the publication of ${to} by ${user} at that name`;
+    return `${app === undefined ? 'removing' : 'adding'} the app ${at} ${effect}${names && `, and its keys: ${names}`}`;
+  });
+}
