@@ -165,7 +165,7 @@ for (const kind of STORES) {
       assert.equal(await policies.initialise(POLICY, 'policy.file'), true);
       assert.equal(await policies.initialise('', 'policy.file'), false);
       await assert.rejects(
-        policies.set('', 0, ADMIN),
+        policies.set('rules: []', 0, ADMIN),
         isAccess('conflict', /version 0 is out of date: the current version is 1/),
       );
       for (let version = 1; version < MAX_HISTORY + 4; version += 1) {

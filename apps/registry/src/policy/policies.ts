@@ -14,6 +14,7 @@ import {
   readPolicy,
   describeLosses,
   displacesPublication,
+  findBlankPolicyProblem,
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
 import { listPastLoginNames } from './name-reuse.ts';
@@ -87,6 +88,8 @@ export class PolicyStore {
    * without administrators is accepted with a warning, because each registry's local administrator keeps access.
    */
   async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetPolicyResult> {
+    const blank = findBlankPolicyProblem(yaml);
+    if (blank !== undefined) return { kind: 'invalid', problems: [blank] };
     const users = await this.#users();
     const known = knownNames(users, this.#deps.now());
     const removedUsers = new Set(listPastLoginNames(this.#deps.store.mirror).filter((name) => !known.users.has(name)));

@@ -26,6 +26,8 @@ export interface ParsedFiles {
   readonly declarations: ReadonlyMap<string, Declaration>;
   readonly scope: (DeploymentDeclaration & { readonly source: Source }) | undefined;
   readonly problems: readonly Problem[];
+  /** The paths of the files that hold only whitespace, as a failed command leaves them. */
+  readonly emptyPaths: readonly string[];
 }
 
 /** Each document is parsed synchronously, so this limit bounds how long the event loop is blocked. */
@@ -52,7 +54,7 @@ const KINDS = Object.keys(SCHEMAS);
 export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
   const reader = new FileReader();
   for (const file of files) await reader.read(file);
-  return reader.finish();
+  return { ...reader.finish(), emptyPaths: files.flatMap(({ path, text }) => (text.trim() === '' ? path : [])) };
 }
 
 /** Removes the differences that editors and version control introduce. */
@@ -118,7 +120,7 @@ class FileReader {
     return !this.#isStopped && this.#declarations.size <= MAX_RESOURCES;
   }
 
-  finish(): ParsedFiles {
+  finish(): Omit<ParsedFiles, 'emptyPaths'> {
     if (this.#declarations.size > MAX_RESOURCES)
       this.#report(NO_SOURCE, `the files have more than ${MAX_RESOURCES} resources; divide them among several owners`);
     if (this.#documents > MAX_DOCUMENTS)

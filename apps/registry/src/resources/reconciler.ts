@@ -52,6 +52,8 @@ type Written = Pick<wire.ApplyResourcesResponse, 'finished' | 'skipped'>;
 
 const DEFAULT_OWNER = 'default';
 const OWNER_NAME = /^[A-Za-z0-9][\w./@-]{0,99}$/;
+const EMPTY_FILE =
+  'the file is empty, and this run would remove resources; if that is intended, delete the file or write a comment in it';
 const MAX_WARNINGS = 50;
 /** Limit on queued calls. Calls run one at a time, because each holds a copy of all records in memory. */
 const MAX_WAITING_CALLS = 8;
@@ -208,6 +210,8 @@ export class ResourceReconciler {
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
     const removes = changes.some(({ action }) => action === 'remove');
+    if (removes && files.emptyPaths.length > 0)
+      return refuse(files.emptyPaths.map((path) => ({ path, line: 1, message: EMPTY_FILE })));
     if (removes && !given.prune && review.warnings.includes(NO_ADMINISTRATOR)) {
       const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
       return refuse([{ ...NO_SOURCE, message }]);

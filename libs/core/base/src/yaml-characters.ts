@@ -19,6 +19,15 @@ export function removeByteOrderMarks(text: string): string {
   return text.includes('\ufeff') ? text.replaceAll(/^\ufeff+/gm, '') : text;
 }
 
+/** Whether YAML holds only comments, document markers and nulls, as the output of a failed pipeline does. */
+export function isBlankYaml(text: string): boolean {
+  return text
+    .split(/[\r\n]/)
+    .every((line) =>
+      (line.split('#', 1)[0] ?? '').split(/\s+/).every((word) => /^(?:---|\.\.\.|~|null)?$/i.test(word)),
+    );
+}
+
 /**
  * Finds a character that explains why a document is invalid. YAML reads a no-break space as a letter, so the error
  * that it causes is often reported on another line, or only by a schema.

@@ -17,7 +17,13 @@ export {
 } from './file/grammar.ts';
 export { describeLosses, displacesPublication } from './diff/losses.ts';
 export type { AppsChange, PublicationSummary } from './diff/losses.ts';
-export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
+export {
+  findBlankPolicyProblem,
+  formatPolicyProblem,
+  readCanonicalPolicy,
+  readNewPolicy,
+  readPolicy,
+} from './file/read-policy.ts';
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
 export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';

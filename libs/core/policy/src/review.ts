@@ -7,7 +7,7 @@ import { diffPolicyAccess } from './diff/diff-access.ts';
 import type { PolicyAccessDiff } from './diff/diff-access.ts';
 import type { PolicyProblem } from './file/document.ts';
 import { locatePolicyWarnings } from './file/locate-warnings.ts';
-import { readNewPolicy, readPolicy } from './file/read-policy.ts';
+import { readNewPolicy, readPolicy, findBlankPolicyProblem } from './file/read-policy.ts';
 import type { Policy } from './rules/types.ts';
 import { describeLosses } from './diff/losses.ts';
 import type { PublicationSummary } from './diff/losses.ts';
@@ -62,6 +62,8 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
   if (!outcome.ok) return { errors: outcome.problems, warnings: [], access: undefined };
   const warnings = locatePolicyWarnings(text, outcome.warningsWithPaths);
   if (activeText === undefined) return { errors: [], warnings, access: undefined };
+  const blank = findBlankPolicyProblem(text);
+  if (blank !== undefined) return { errors: [{ line: 1, column: 1, message: blank }], warnings: [], access: undefined };
   // If the active policy cannot be parsed, it denies everything, so compare with an empty policy.
   const active = readPolicy(activeText);
   const before = active.ok ? active.policy : NO_POLICY;

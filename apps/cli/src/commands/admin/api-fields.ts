@@ -31,6 +31,8 @@ export function buildApiRequest(args: readonly string[], flags: FieldFlags): Api
   if (!hasBody) for (const [key, value] of fields) url.searchParams.append(key.replace(/\[\]$/, ''), String(value));
   const built = hasBody && fields.length > 0 ? JSON.stringify(buildBody(fields)) : '';
   const body = flags.input === undefined ? built : readInputFile(flags.input, MAX_INPUT_BYTES);
+  if (flags.input !== undefined && body.trim() === '')
+    throw usage('--input is empty; check the command that produced it, or omit the option to send no body');
   return { method, url: url.pathname + url.search, body };
 }
 

@@ -16,6 +16,7 @@ import { checkPolicy } from './policy-check.ts';
 import { diffPolicy } from './policy-diff.ts';
 import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
+import { findBlankPolicyProblem } from '@xylem/policy';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
@@ -138,6 +139,9 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .option('--check', 'report errors and warnings without applying the policy')
     .action(async (file: string, options: { expect?: number; check?: boolean }, self: Command) => {
       const text = readInputFile(file);
+      // Registries before 0.7 would accept it.
+      const blank = findBlankPolicyProblem(text);
+      if (blank !== undefined) throw new CommandError(STATUS.usage, blank);
       const { expect: expected, check: checkOnly = false } = options;
       const from = file === '-' ? {} : { file };
       await printFromRegistry(terminal, self, async (registry) => {

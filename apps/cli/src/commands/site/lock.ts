@@ -47,6 +47,8 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
   const earlier = readEarlierRevoked(earlierFile, flags, terminal);
   const unsaved = await readUnsaved(config);
   const added = readRevoked(flags.revoked);
+  if (flags.revoked !== undefined && parseRevokedKeys(added).length === 0)
+    terminal.note(`warning: ${escapeUnprintable(flags.revoked)} lists no key, so no further key is revoked\n`);
   const revoked = earlier + unsaved.revoked + added;
   if (signers === undefined)
     throw new CommandError(STATUS.usage, 'add --signers FILE, with the lines that xylem login --sign-with KEY prints');

@@ -16,6 +16,7 @@ import {
   resolvePrincipals,
   describeLosses,
   displacesPublication,
+  findBlankPolicyProblem,
 } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
@@ -164,6 +165,8 @@ function indexTerms(
 }
 
 function replacePolicy(store: RestoredStore, { path, yaml }: PolicyFile, lastVersion: number): void {
+  const blank = findBlankPolicyProblem(yaml);
+  if (blank !== undefined) throw new BackupError(`${path}: ${blank}`);
   const outcome = readNewPolicy(yaml);
   if (!outcome.ok)
     throw new BackupError(`invalid policy ${path}: ${outcome.problems.map(formatPolicyProblem).join('; ')}`);

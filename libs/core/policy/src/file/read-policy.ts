@@ -1,5 +1,5 @@
 import { parseJson } from '@xylem/base';
-import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
+import { removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import { decodeSealRules } from '../compat/seal-rules.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
@@ -63,6 +63,12 @@ export function readPolicy(text: string, known?: KnownNames): ReadPolicyResult {
 /** Like `readPolicy`, but for a policy that is about to be stored. An ambiguous deny or record rule is an error. */
 export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResult {
   return read(text, known, true);
+}
+
+/** Returns why a text must not replace the policy. A blank policy that is already stored stays valid. */
+export function findBlankPolicyProblem(text: string): string | undefined {
+  if (!isBlankYaml(text)) return undefined;
+  return 'the policy is empty; check the file or the command that produced it; to deny everything on purpose, write "rules: []"';
 }
 
 function read(written: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
