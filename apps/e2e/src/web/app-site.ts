@@ -1,5 +1,7 @@
 /** A deployment whose administrator adds web apps, with the node `app.berlin`. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
@@ -16,8 +18,10 @@ export interface AppSite {
   readonly port: number;
   /** Runs `xylem` as the administrator, and resolves with its output and errors. */
   readonly xylem: (line: string, status?: number) => Promise<string>;
+  /** Adds a user with the given options of `users add`, and resolves with an access token. */
+  readonly addUser: (name: string, ...flags: readonly string[]) => Promise<string>;
   /** Opens an app in a new browser profile, by signing in or with a new share link. */
-  readonly enter: (browser: Browser, host: string, by: 'sign-in' | 'link') => Promise<Page>;
+  readonly enter: (browser: Browser, host: string, by: 'sign-in' | 'link', user?: string) => Promise<Page>;
 }
 
 /** @param ports The local ports behind ports 80, 81 and so on of the node. */
@@ -50,19 +54,30 @@ export async function startAppSite(...ports: readonly number[]): Promise<AppSite
     assert.equal(status, expected, `${line}: ${out}${err}`);
     return out + err;
   };
-  const enter: AppSite['enter'] = async (browser, host, by) => {
+  const enter: AppSite['enter'] = async (browser, host, by, user = 'tester') => {
     const page = await browser.newPage({ ignoreHTTPSErrors: true });
     page.setDefaultTimeout(120_000);
     const origin = `https://${host}:${port}`;
     const link = by === 'link' ? /https:\S+#\S+/.exec(await xylem(`apps share ${host} --for 7d`))?.[0] : undefined;
     await page.goto(link ?? origin, { waitUntil: 'commit' });
-    if (by === 'sign-in') {
-      await page.locator('[autocomplete^=username]').fill('tester');
-      await page.locator('[type=password]').fill('a long password');
-      await page.keyboard.press('Enter');
-    }
+    if (by === 'sign-in') await signIn(page, user);
     await page.waitForURL((url) => url.origin === origin && !url.pathname.startsWith('/.xylem/'));
     return page;
   };
-  return { deployment, port, xylem, enter };
+  const addUser: AppSite['addUser'] = async (name, ...flags) => {
+    const password = ['--password-file', join(deployment.directory, 'tester.password')];
+    const { out } = await deployment.administer('users', 'add', name, ...password, ...flags);
+    const directory = join(deployment.directory, name);
+    const where = ['--root', root, '--pin', /sha256:\w+/.exec(out)?.[0] ?? '', '--identity-dir', directory];
+    const { status, err } = await deployment.xylem(['login', '--user', name, ...password, ...where]);
+    assert.equal(status, 0, err);
+    return readFileSync(join(directory, 'access-token'), 'utf8').trim();
+  };
+  return { deployment, port, xylem, addUser, enter };
+}
+
+export async function signIn(page: Page, user: string): Promise<void> {
+  await page.locator('[autocomplete^=username]').fill(user);
+  await page.locator('[type=password]').fill('a long password');
+  await page.keyboard.press('Enter');
 }

@@ -2,16 +2,17 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
 import { startKeycloak } from '@xylem/e2e-kit/keycloak';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { openConnect } from '@xylem/harness';
 import { freeAddress, guardChild, installCondaPackage, startPebble } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { startAppSite } from './app-site.ts';
@@ -23,7 +24,7 @@ const ports = [];
 let site, browser, home;
 
 before(async () => {
-  while (ports.length < 4) ports.push(Number((await freeAddress()).split(':')[1]));
+  while (ports.length < 5) ports.push(Number((await freeAddress()).split(':')[1]));
   site = await startAppSite(...ports);
   browser = await openBrowser();
   home = site.deployment.directory;
@@ -82,13 +83,62 @@ test('JupyterLab runs a cell, and reloads from the cache of the browser', LIMIT,
   }
 });
 
-test('Gitea registers a user', LIMIT, async (t) => {
-  const config = `I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\nWORK_PATH = ${home}
-[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = ${ports[1]}\nDISABLE_SSH = true
+async function startGitea(t, port, settings = '') {
+  const file = join(home, `gitea-${port}`, 'app.ini');
+  mkdirSync(dirname(file));
+  const config = `I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\nWORK_PATH = ${dirname(file)}
+[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = ${port}\nDISABLE_SSH = true
 [database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n`;
-  writeFileSync(join(home, 'app.ini'), config);
-  await start(t, 'gitea=1.25', 'gitea', ['web', '--config', join(home, 'app.ini')]);
-  await answers(ports[1]);
+  writeFileSync(file, config + settings);
+  await start(t, 'gitea=1.25', 'gitea', ['web', '--config', file]);
+  await answers(port);
+}
+
+test(
+  "with the manual's recipe behind a shared Caddy, a user is herself in Gitea and nothing else",
+  LIMIT,
+  async (t) => {
+    const manual = readFileSync(new URL('../../../../docs/operate/web-apps.md', import.meta.url), 'utf8');
+    const gitea = await freeAddress();
+    await startGitea(t, gitea.split(':')[1], /```ini\n(.*?)```/s.exec(manual)[1]);
+    writeFileSync(
+      join(home, 'Caddyfile.shared'),
+      `{\nadmin off\ndefault_bind 127.0.0.1\nhttp_port ${ports[4]}\n}
+http://code.localhost {\nreverse_proxy ${gitea}\n}\nhttp://diary.localhost {\nrespond "dear diary"\n}`,
+    );
+    await start(t, 'caddy=2', 'caddy', ['run', '--config', 'Caddyfile.shared']);
+    await answers(ports[4]);
+    const token = await site.addUser('carol', '--email', 'carol@example.com');
+    await site.xylem('apps add code.localhost app.berlin:84 --exclusive --open-to carol');
+    await site.xylem('apps add diary.localhost app.berlin:84');
+    await site.enter(browser, 'code.localhost', 'sign-in');
+    await (await site.enter(browser, 'diary.localhost', 'sign-in')).getByText('dear diary').waitFor();
+
+    const page = await site.enter(browser, 'code.localhost', 'sign-in', 'carol');
+    await page.setExtraHTTPHeaders({
+      'Xylem-User': 'tester',
+      'X-WEBAUTH-USER': 'tester',
+      'X-Forwarded-Host': 'diary.localhost',
+    });
+    await page.goto(`https://code.localhost:${site.port}/user/settings`);
+    assert.equal(await page.locator('#username').inputValue(), 'carol');
+    await page.getByText('carol@example.com').waitFor();
+    assert.equal((await page.goto(`https://code.localhost:${site.port}/-/admin`)).status(), 403);
+    const asCarol = ['-sSkf', '--noproxy', '*', `-HXylem-Authorization: Bearer ${token}`];
+    await assert.rejects(programOutput('curl', [...asCarol, `https://diary.localhost:${site.port}`]), /403/);
+    for (const headers of [{ 'Proxy-Authorization': `Bearer ${token}` }, undefined])
+      await assert.rejects(openConnect(`127.0.0.1:${site.port}`, 'app.berlin:84', headers), /403/);
+    const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(home, 'carol')];
+    assert.equal((await site.deployment.xylem(['connect', 'app.berlin:84', ...login])).status, 77);
+    const guest = await site.enter(browser, 'code.localhost', 'link');
+    await guest.setExtraHTTPHeaders({ 'Xylem-User': 'carol', 'Xylem-Email': 'carol@example.com' });
+    await guest.goto(`https://code.localhost:${site.port}/user/settings`);
+    assert.match(guest.url(), /user\/login/);
+  },
+);
+
+test('Gitea registers a user', LIMIT, async (t) => {
+  await startGitea(t, ports[1]);
   await site.xylem('apps add git.localhost app.berlin:81');
   for (const by of WAYS) {
     const page = await site.enter(browser, 'git.localhost', by);

@@ -22,7 +22,8 @@ export function formatConnectRequest(
   headers: Readonly<Record<string, string>> = {},
 ): string {
   const extraHeaders = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
-  return `CONNECT ${authority} HTTP/1.1\r\nHost: ${authority}\r\n${formatAuthorizationHeader(proxyAddress)}${extraHeaders.join('')}\r\n`;
+  const login = 'Proxy-Authorization' in headers ? '' : formatAuthorizationHeader(proxyAddress);
+  return `CONNECT ${authority} HTTP/1.1\r\nHost: ${authority}\r\n${login}${extraHeaders.join('')}\r\n`;
 }
 
 /** Opens a connection to a node through HTTP CONNECT. Rejects with ConnectRefusedError on a non-200 status. */

@@ -1,0 +1,123 @@
+/** Who may open an app, and who they are inside it, with two PHP apps on one port. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { openConnect } from '@xylem/harness';
+import { freeAddress, guardChild, installDebianPackages, programPath } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { APP_POLICY, signIn, startAppSite } from './app-site.ts';
+
+const LIMIT = { timeout: 300_000 };
+const [PHOTOS, PRIVATE] = ['photos.localhost', 'private.localhost'];
+const SCRIPT = `<?php header('Cache-Control: max-age=600'); header('Vary: Xylem-User'); echo json_encode($_SERVER);`;
+const APPS = `apps:
+  ${PHOTOS}: { upstream: 'app.berlin:80', requestHeaders: { X-Role: guest, Remote-User: '' } }
+  ${PRIVATE}: app.berlin:80
+`;
+let site, php, carol;
+
+const bearer = (token) => `-HXylem-Authorization: Bearer ${token}`;
+const curl = (host, ...args) =>
+  programOutput('curl', ['-sSkf', '--noproxy', '*', ...args, `https://${host}:${site.port}`]);
+const visit = async (...args) => JSON.parse(await curl(PHOTOS, ...args));
+const connect = async (headers) =>
+  void (await openConnect(`127.0.0.1:${site.port}`, 'app.berlin:80', headers)).destroy();
+const runPolicy = (command, text) =>
+  site.deployment.xylem(['policy', command, '-', ...site.deployment.adminFlags], text);
+
+before(
+  async () => {
+    await installDebianPackages('php-cli');
+    const address = await freeAddress();
+    site = await startAppSite(Number(address.split(':')[1]));
+    const script = join(site.deployment.directory, 'index.php');
+    writeFileSync(script, SCRIPT);
+    php = spawn(programPath('php', 'php-cli'), ['-S', address, script], { stdio: 'ignore' });
+    guardChild(php);
+    await runPolicy('set', APP_POLICY + APPS);
+    carol = await site.addUser('carol', '--group', 'family', '--email', 'carol@example.com');
+    await site.xylem(`apps set ${PHOTOS} --open-to group:family`);
+  },
+  { timeout: 600_000 },
+);
+after(async () => {
+  php.kill();
+  await site.deployment.close();
+});
+
+test('a user of one app reaches neither its port nor another host there', LIMIT, async () => {
+  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+  await assert.rejects(curl(PRIVATE, bearer(carol)), /403/);
+  await assert.rejects(connect({ 'Proxy-Authorization': `Bearer ${carol}` }), /403/);
+  for (const args of [
+    [`-HX-Forwarded-Host: ${PRIVATE}`, `-HX.Forwarded.Host: ${PRIVATE}`, `-HForwarded: host=${PRIVATE}`],
+    ['-HConnection: Host, Xylem-User'],
+    ['-HHost: PHOTOS.localhost.:8443'],
+    ['-HConnection: Upgrade', '-HUpgrade: h2c'],
+  ]) {
+    const seen = await visit(bearer(carol), ...args);
+    assert.deepEqual([seen.HTTP_HOST, seen.HTTP_XYLEM_USER], [`${PHOTOS}:${site.port}`, 'carol'], args.join());
+    assert.doesNotMatch(JSON.stringify(seen), /private\.localhost|HTTP_UPGRADE/);
+  }
+  await assert.rejects(visit(bearer(carol), '--request-target', `https://${PRIVATE}/`), /error: 4\d\d/);
+  await site.xylem(`policy check carol ${PHOTOS}`);
+  await site.xylem(`policy check carol ${PRIVATE}`, 77);
+});
+
+test('an exclusive app closes its port to a broad rule', LIMIT, async () => {
+  assert.match(await site.xylem(`apps show ${PHOTOS}`), /^may reach the port directly.*: tester/m);
+  await connect();
+  await site.xylem(`apps set ${PHOTOS} --exclusive`);
+  await assert.rejects(connect(), /403/);
+  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+});
+
+test('a guest supplies no identity, and a failed pipeline does not revoke her key', LIMIT, async () => {
+  const { key } = JSON.parse(await site.xylem(`apps share ${PHOTOS} --json --name guest`));
+  assert.equal((await runPolicy('set', '')).status, 2);
+  assert.match((await runPolicy('diff', APP_POLICY)).err, /permanently revokes its keys: guest/);
+  const names = ['Xylem.User', 'Xylem_User', 'xylem_email', 'X_Role', 'X.Role', 'Remote_User'];
+  const seen = await visit(`-HXylem-Key: ${key.secret}`, ...names.map((name) => `-H${name}: forged value`));
+  assert.equal(seen.HTTP_X_ROLE, 'guest');
+  assert.ok(!Object.values(seen).includes('forged value'));
+});
+
+test("after a sign-out, Chromium does not show the previous user's page", LIMIT, async (t) => {
+  const browser = await openBrowser();
+  t.after(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
+  // Chromium caches nothing under a certificate that it does not trust, so this uses plain HTTP on loopback.
+  for (const user of ['tester', 'carol']) {
+    await page.goto(`http://127.0.0.1:${site.port}`);
+    await signIn(page, user);
+    await page.getByRole('button', { name: 'Sign out' }).waitFor();
+    await page.goto(`http://${PHOTOS}:${site.port}`);
+    assert.equal(JSON.parse(await page.getByText('HTTP_HOST').innerText()).HTTP_XYLEM_USER, user);
+    await page.goto(`http://127.0.0.1:${site.port}`);
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.locator('[type=password]').waitFor();
+  }
+});
+
+test('the app can tell a new user from a removed user of the same name', LIMIT, async () => {
+  const first = await visit(bearer(carol));
+  const { sub, user_id, email, groups } = JSON.parse(
+    Buffer.from(first.HTTP_XYLEM_ASSERTION.split('.')[1], 'base64url'),
+  );
+  assert.deepEqual([sub, email, groups], ['carol', 'carol@example.com', ['family']]);
+  assert.deepEqual([first.HTTP_XYLEM_USER_ID, first.HTTP_XYLEM_EMAIL], [user_id, email]);
+  await site.xylem('users set carol --add-group editors');
+  await eventually(async () => (await visit(bearer(carol))).HTTP_XYLEM_GROUPS, /^editors,family$/, LONG_WAIT);
+  await site.xylem('users rm carol');
+  assert.match(await site.xylem('users invite carol'), /an earlier user was also called carol/);
+  await site.xylem('users rm carol');
+  const second = await visit(bearer(await site.addUser('carol', '--group', 'family')));
+  assert.match(second.HTTP_XYLEM_USER_ID, /^\w{16,}$/);
+  assert.notEqual(second.HTTP_XYLEM_USER_ID, user_id);
+  assert.equal(second.HTTP_XYLEM_EMAIL, undefined);
+});
