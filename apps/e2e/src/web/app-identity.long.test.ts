@@ -64,6 +64,10 @@ test('a user of one app reaches neither its port nor another host there', LIMIT,
     assert.doesNotMatch(JSON.stringify(seen), /private\.localhost|HTTP_UPGRADE/);
   }
   await assert.rejects(visit(bearer(carol), '--request-target', `https://${PRIVATE}/`), /error: 4\d\d/);
+  const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(site.deployment.directory, 'carol')];
+  const { apps } = JSON.parse((await site.deployment.xylem(['ls', '--json', ...login])).out);
+  assert.deepEqual(apps, [{ url: `https://${PHOTOS}:${site.port}`, address: 'app.berlin:80' }]);
+  assert.match(await site.xylem(`access report --node ${PHOTOS}`), /covers app.berlin:80/);
   await site.xylem(`policy check carol ${PHOTOS}`);
   await site.xylem(`policy check carol ${PRIVATE}`, 77);
 });
@@ -111,6 +115,7 @@ test('the app can tell a new user from a removed user of the same name', LIMIT, 
   );
   assert.deepEqual([sub, email, groups], ['carol', 'carol@example.com', ['family']]);
   assert.deepEqual([first.HTTP_XYLEM_USER_ID, first.HTTP_XYLEM_EMAIL], [user_id, email]);
+  assert.match(await site.xylem('users set tester --email CAROL@example.com'), /carol has the same email address/);
   await site.xylem('users set carol --add-group editors');
   await eventually(async () => (await visit(bearer(carol))).HTTP_XYLEM_GROUPS, /^editors,family$/, LONG_WAIT);
   await site.xylem('users rm carol');

@@ -12,10 +12,16 @@ export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessRepo
   route: 'GET /v1/access-report',
   caller: 'auditor',
   viaRootProxy: 'any-login',
-  handle: (request, { accessReports, access, store }) => {
+  handle: async (request, { accessReports, access, store }) => {
     const [{ policy }, parsed] = [access.activePolicy.rules, parseTarget(request.target, 'optional')];
     // An app's host name selects its upstream, because every way to that port also leads to the app.
     const app = parsed.ok ? policy.apps?.get(findMeantApp(store.mirror, policy, parsed.target) ?? '') : undefined;
-    return accessReports.getPage(app === undefined ? request : { ...request, target: formatTarget(app) });
+    if (app === undefined) return accessReports.getPage(request);
+    const { summary, ...page } = await accessReports.getPage({ ...request, target: formatTarget(app) });
+    const message = `this report covers ${formatTarget(app)}, which is the app's upstream today, and every app there; a row for that port does not show app rules that deny; to test one user, run: xylem policy check USER ${request.target}`;
+    return {
+      ...page,
+      summary: summary && { ...summary, notices: [...summary.notices, { code: 'app-upstream', message }] },
+    };
   },
 });

@@ -5,7 +5,13 @@ import type { AccessCommand } from '@xylem/api';
 import { escapeUnprintable, parseDuration, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { findRequestableRules, formatAccessDuration, formatSubject, listRequestableRules } from '@xylem/policy';
+import {
+  findRequestableRules,
+  formatAccessDuration,
+  formatSubject,
+  listRequestableRules,
+  toAppHost,
+} from '@xylem/policy';
 import type { PolicyQuery, RequestableRule } from '@xylem/policy';
 import {
   LabelError,
@@ -156,6 +162,15 @@ function readParts(
   if (input.labels === undefined) {
     const candidates = readTargets(texts).map((target) => {
       const rules = findRulesForNamedNode(policy, { ...requester, ...target }, offered).filter(isChosen);
+      const upstream = rules.length === 0 ? policy.apps?.get(toAppHost(target) ?? '') : undefined;
+      if (
+        upstream !== undefined &&
+        findRulesForNamedNode(policy, { ...requester, ...upstream }, offered).some(isChosen)
+      )
+        throw new RegistryRequestError(
+          'denied',
+          `you can request only this app's whole port, ${formatRequestTarget(upstream)}`,
+        );
       if (rules.length === 0) throw noRule(formatRequestTarget(target));
       return { target, rules: selectFitting(rules, durationMs, formatRequestTarget(target)) };
     });

@@ -2,7 +2,7 @@ import { isNetworkHost, lineDiff, formatPort, formatTarget, listFirst } from '@x
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { formatExpiry, parseHostName, isExclusiveApp, listRuleApps } from '@xylem/policy';
+import { formatExpiry, parseHostName, listClosedUpstreams } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import type { access } from '@xylem/wire/access';
@@ -19,7 +19,7 @@ import { getResourceId } from '../resources/resource.ts';
 import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { findAppKey, putApp, removeApp } from './app-edits.ts';
-import { listAgentsWithoutAppRules } from '../policy/listed-nodes.ts';
+import { findOldAppAgents } from '../policy/listed-nodes.ts';
 import { describePublishedHost } from '../policy/host-names.ts';
 
 interface AppServiceDeps {
@@ -45,7 +45,8 @@ export class AppService {
     const all = [...(this.#deps.access.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
     const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
     const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
-    return { apps: records.map(([host, app]) => this.#describe(host, app, agents)), nextPageToken };
+    const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.access.activePolicy.rules.policy);
+    return { apps: records.map(([host, app]) => this.#describe(host, app, agents, old.get(host))), nextPageToken };
   }
 
   async get(text: string): Promise<admin.GetAppResponse> {
@@ -66,7 +67,8 @@ export class AppService {
     const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
       (recordedBy ?? sealedBy) === undefined ? user : [],
     );
-    const described = this.#describe(host, app, this.#listAgents([leaf]));
+    const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
+    const described = this.#describe(host, app, this.#listAgents([leaf]), old.get(host));
     const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
@@ -163,20 +165,7 @@ export class AppService {
       .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
   }
 
-  #findOldAgents(host: string, app: WebApp, agents: readonly access.KnownAgent[]): string {
-    const { rules } = this.#deps.access.activePolicy.rules.policy;
-    if (!rules.some((rule) => listRuleApps(rule).some((each) => each.host === host))) return '';
-    const old = listAgentsWithoutAppRules(this.#deps.store.mirror, app)
-      .filter((name) => agents.some(({ leaf, agent }) => leaf === app.leaf && agent === name))
-      .map((name) => `${app.leaf}/${name}`);
-    if (old.length === 0) return '';
-    const effect = isExclusiveApp(app)
-      ? 'nobody can open the app'
-      : 'only users who may reach its port can open the app';
-    return `the agent of ${listFirst(old, MAX_NAMED)} or its root proxy is older than 0.7, so ${effect} there; upgrade it`;
-  }
-
-  #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[]): admin.App {
+  #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[], rulesProblem = ''): admin.App {
     const {
       settings,
       acme,
@@ -196,7 +185,7 @@ export class AppService {
         }),
       ),
       upstreamProblem: findUpstreamProblem(app, agents),
-      rulesProblem: this.#findOldAgents(host, app, agents),
+      rulesProblem,
       ...describeCertificate(host, acme),
     };
   }
@@ -210,7 +199,7 @@ function warnOfPortRule(apps: ReadonlyMap<string, WebApp>, host: string): readon
   const others = sharing.flatMap(([name]) => (name === host ? [] : name));
   const opened = [
     others.length === 0 ? 'any app that is added there' : `the other apps there (${listFirst(others, MAX_NAMED)})`,
-    ...(sharing.some(([, each]) => isExclusiveApp(each))
+    ...(listClosedUpstreams(apps).has(formatTarget(app))
       ? []
       : ['direct connections, which can send any Host or Xylem-User header']),
   ];

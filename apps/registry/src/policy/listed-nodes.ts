@@ -2,10 +2,17 @@
  * Looks up what agents have reported about a node: its ports, host and kind, and whether a name such as `10-1-0-5` is a
  * node or an address.
  */
-import { matchesNetworkPattern, parseAddressLabel, isNetworkHost } from '@xylem/base';
+import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, formatTarget, listFirst } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { INVENTORY_PREFIX } from '@xylem/pki';
-import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, toAppHost } from '@xylem/policy';
+import { INVENTORY_PREFIX, IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import {
+  HostIndex,
+  KUBERNETES_NODE,
+  slicePolicyForLeaf,
+  toAppHost,
+  listClosedUpstreams,
+  listRuleApps,
+} from '@xylem/policy';
 import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema, rootReportSchema } from '../membership/address-record.ts';
@@ -71,13 +78,31 @@ export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }
 }
 
 /** Returns the agents that may serve a node or address, and that have not reported support for app rules. */
-export function listAgentsWithoutAppRules(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): readonly string[] {
+function listAgentsWithoutAppRules(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): readonly string[] {
   return listEntries(mirror, leaf)
     .filter(
       ({ nodes, addresses }) =>
         nodes.some(({ name }) => name === node) || (isNetworkHost(node) && addresses?.offersNetworks !== false),
     )
     .flatMap(({ agent, addresses }) => (addresses?.enforcesAppRules === true ? [] : agent));
+}
+
+/** Returns a warning for each app whose rules an agent is too old to enforce, by host name. */
+export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): ReadonlyMap<string, string> {
+  const closed = listClosedUpstreams(apps);
+  const warnings = new Map<string, string>();
+  for (const [host, app] of new Map(rules.flatMap(listRuleApps).map((each) => [each.host, each]))) {
+    const old = listAgentsWithoutAppRules(mirror, app)
+      .map((name) => `${app.leaf}/${name}`)
+      .filter((name) => mirror.decode(`${IDENTITIES_PREFIX}leaf/${name}`, decodeIdentity)?.revoked === undefined);
+    const who = closed.has(formatTarget(app)) ? 'nobody' : 'only users who may reach its port';
+    if (old.length > 0)
+      warnings.set(
+        host,
+        `the agent of ${listFirst(old, 10)} or its root proxy is older than 0.7, so ${who} can open ${host} there; upgrade it`,
+      );
+  }
+  return warnings;
 }
 
 /** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */

@@ -26,6 +26,7 @@ import { decodeUser, getUserGroups, toPolicyUser } from '../users/user-record.ts
 import type { UserRecord } from '../users/user-record.ts';
 import { findHostConflict, listPublications, readApps } from './host-names.ts';
 import type { HostNameDeps } from './host-names.ts';
+import { findOldAppAgents } from './listed-nodes.ts';
 
 export interface PolicyStoreDeps extends HostNameDeps {
   readonly unpublish: (user: string, actor: string, at: string) => Promise<void>;
@@ -103,6 +104,7 @@ export class PolicyStore {
     const publications = listPublications(users);
     const warnings = [
       ...describeLosses(change, publications),
+      ...findOldAppAgents(this.#deps.store.mirror, outcome.policy).values(),
       ...outcome.warnings,
       ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),
     ];

@@ -199,7 +199,12 @@ async function warningsAfterChange(access: AccessServices, record: UserRecord, i
   const ofName = isNew
     ? creationWarnings(context.policy, record.name, await access.users.hadEarlierHolder(record.name))
     : [];
-  return [...ofName, ...findUserWarnings(record, context)];
+  const email = record.email?.toLowerCase();
+  const other =
+    email &&
+    access.activePolicy.users.find((each) => each.name !== record.name && getUserEmail(each)?.toLowerCase() === email);
+  const ofEmail = other ? [`${other.name} has the same email address, so an app may give both users one account`] : [];
+  return [...ofName, ...ofEmail, ...findUserWarnings(record, context)];
 }
 
 function userToWire(record: UserRecord, { mirror }: RegistryStore, access: AccessServices): admin.User {

@@ -57,7 +57,9 @@ async function listNodes(
   const { nodes, notice } = selectNodes(response, selection);
   const names = new Set(nodes.map((node) => `${node.name}.${node.leaf}`));
   const apps = (response.apps?.entries ?? [])
-    .filter(({ address }) => names.has(address.replace(/:.*/, '')))
+    // An app rule grants no node, so only a label selector limits the apps to the listed nodes.
+    .filter(({ address }) => selection.selector.length === 0 || names.has(address.replace(/:.*/, '')))
+    .filter(({ address }) => leaf === '' || address.includes(`.${leaf}:`))
     .map(({ host, address }) => ({ url: addressAt(config, '', host), address: escapeUnprintable(address) }));
   if (format !== undefined) {
     const { text, warnings } = await format.format(config, nodes);

@@ -19,3 +19,11 @@ test('a policy change names the keys and publications that it destroys', () => {
     assert.match(describeLosses([apps(before), apps(after)], [publication]).join(), expected);
   }
 });
+
+test('a change of `exclusive` names the publications of that port', () => {
+  const exclusive = new Map([[at, { ...apps(80).get(at), options: { exclusive: 'true' } }]]);
+  const published = [{ at: '20000', to: 'web.home:80', user: 'alice', isApp: false, keyNames: [] }];
+  assert.match(describeLosses([apps(80), exclusive], published).join(), /at 20000 is suspended/);
+  assert.match(describeLosses([exclusive, undefined], published).join(), /at 20000 can be served again/);
+  assert.deepEqual(describeLosses([exclusive, exclusive], published), []);
+});

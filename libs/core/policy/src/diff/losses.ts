@@ -1,6 +1,7 @@
 /** Finds what a policy change destroys. Setting the earlier policy again does not restore it. */
 import { formatTarget } from '@xylem/base';
 import type { Policy } from '../rules/types.ts';
+import { listClosedUpstreams } from '../rules/apps.ts';
 
 /** A publication, or with `isApp` the keys that one user has created for the app at `at`. */
 export interface PublicationSummary {
@@ -21,8 +22,9 @@ export function displacesPublication([before, after]: AppsChange, host: string):
   return (before?.has(host) ?? false) !== (after?.has(host) ?? false);
 }
 
-/** Returns a warning for each publication that the change removes, and for the keys of each app that loses them. */
+/** Returns a warning for each publication that the change removes, suspends or resumes, and for the keys of each app that loses them. */
 export function describeLosses(change: AppsChange, publications: readonly PublicationSummary[]): string[] {
+  const [wasClosed, isClosed] = [listClosedUpstreams(change[0]), listClosedUpstreams(change[1])];
   return publications.flatMap(({ at, to, user, isApp, keyNames }) => {
     const app = change[1]?.get(at);
     const names = keyNames.join(', ');
@@ -31,7 +33,13 @@ export function describeLosses(change: AppsChange, publications: readonly Public
       const cause = app === undefined ? 'removing' : 'changing the upstream of';
       return `${cause} the app ${at} permanently revokes its keys: ${names}`;
     }
-    if (!displacesPublication(change, at)) return [];
+    if (!displacesPublication(change, at)) {
+      if (wasClosed.has(to) === isClosed.has(to)) return [];
+      const state = isClosed.has(to)
+        ? 'is suspended while an exclusive app closes'
+        : 'can be served again, because no exclusive app closes';
+      return `the publication at ${at} ${state} ${to}; to remove it, run: xylem publish rm ${at}`;
+    }
     const effect = `permanently removes the publication of ${to} by ${user} at that name`;
     return `${app === undefined ? 'removing' : 'adding'} the app ${at} ${effect}${names && `, and its keys: ${names}`}`;
   });

@@ -1,4 +1,4 @@
-import { listFirst } from '@xylem/base';
+import { listFirst, formatTarget } from '@xylem/base';
 import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts';
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
@@ -15,7 +15,7 @@ import { findUnrecordedClusterWarnings } from './kubernetes-warnings.ts';
 import { findSshPortWarnings } from './ssh-port-warnings.ts';
 import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
-import { isExclusiveApp } from '../rules/apps.ts';
+import { listClosedUpstreams } from '../rules/apps.ts';
 
 /** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
@@ -62,6 +62,7 @@ export function findPolicyWarnings(
     ...(known?.labels === undefined ? [] : labelWarnings(policy.rules, known.labels)),
     ...shadowWarnings(policy.rules),
     ...appWarnings(policy),
+    ...hostHeaderWarnings(policy),
     ...policy.rules.flatMap(expiryWarnings),
     ...findApproverWarnings(policy, known?.members ?? []),
     ...policy.rules.flatMap(findUnrecordedClusterWarnings),
@@ -225,10 +226,11 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
 
 /** Warns about apps that do not exist, and about restrictions on an app that a connection to its port would bypass. */
 function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
+  const closed = listClosedUpstreams(apps);
   return rules.flatMap((rule) =>
     (rule.apps ?? []).flatMap(({ host }) => {
       const app = apps?.get(host);
-      if (app !== undefined && (isExclusiveApp(app) || !isRestrictingRule(rule))) return [];
+      if (app !== undefined && (closed.has(formatTarget(app)) || !isRestrictingRule(rule))) return [];
       const problem =
         app === undefined
           ? `there is no app ${host}; check the spelling, or delete the name, because it would match a later app`
@@ -236,6 +238,20 @@ function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
       return { message: `rule ${rule.name}: ${problem}`, paths: [pathInRule(rule.name, 'apps')] };
     }),
   );
+}
+
+/** Warns about an app that reaches another app's site on their shared port, past that app's rules. */
+function hostHeaderWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
+  const named = new Set(rules.flatMap((rule) => rule.apps ?? []).map(({ host }) => host));
+  return [...(apps ?? [])].flatMap(([host, app]) => {
+    const sent = app.options?.hostHeader?.toLowerCase().replace(/:\d+$/, '') ?? host;
+    const other = sent !== host && (named.has(host) || named.has(sent)) ? apps?.get(sent) : undefined;
+    if (other === undefined || formatTarget(other) !== formatTarget(app)) return [];
+    return {
+      message: `app ${host}: its hostHeader leads its users to ${sent}, whatever the rules for that app say`,
+      paths: [],
+    };
+  });
 }
 
 /** Warns about allow rules that a single deny rule shadows completely. */

@@ -231,3 +231,16 @@ test('a report lists who has only an app, and leaves out an exclusive port', () 
   assert.deepEqual(report(80), ['alice port', 'carol photos.test']);
   assert.deepEqual(report(3000), ['alice git.test', 'alice wiki.test']);
 });
+
+test('a policy warns of the ways around an app rule', () => {
+  const rules = [{ name: 'no', deny: ['dave'], apps: ['a.example'] }];
+  for (const [options, expected] of [
+    [{}, /can bypass this rule/],
+    [{ exclusive: true }, /^$/],
+    [{ exclusive: true, hostHeader: 'A.example:80' }, /^app b.example: its hostHeader leads its users to a.example/],
+  ]) {
+    const apps = { 'a.example': 'web.home:80', 'b.example': { upstream: 'web.home:80', ...options } };
+    const { warnings } = readPolicy(JSON.stringify({ rules, apps }));
+    assert.match(warnings.filter((each) => each.includes('.example')).join(), expected);
+  }
+});

@@ -79,7 +79,12 @@ export function resolveApps(policy: Policy): Policy {
   return { ...policy, apps: new Map(apps), rules: [...rules, ...listReservations(policy)] };
 }
 
-export function isExclusiveApp(app: WebApp | undefined): boolean {
+/** Returns the targets that exclusive apps close, as `node.site:port`. */
+export function listClosedUpstreams(apps: Policy['apps']): ReadonlySet<string> {
+  return new Set([...(apps?.values() ?? [])].filter(isExclusiveApp).map((app) => formatTarget(app)));
+}
+
+function isExclusiveApp(app: WebApp | undefined): boolean {
   return app?.options?.exclusive === 'true';
 }
 

@@ -951,7 +951,7 @@ export interface AccessReportSummary {
 
 export interface AccessReportNotice {
   /**
-   * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca`,
+   * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca`, `app-upstream`,
    * `unknown-addresses`, `closed-nodes` or `locked-nodes`.
    */
   code: string;
