@@ -158,7 +158,8 @@ export async function promptUntil(prompt: string, note: Note, timeoutMs: number)
  * mode, because it would otherwise report nothing before Enter.
  */
 async function promptIfAttended(prompt: string, note: Note, timeoutMs: number): Promise<string | undefined> {
-  await dropPasted(note);
+  // Silence counts as consent here, so a refusal that was typed ahead must not be discarded.
+  if (/^no?$/i.test(await dropPasted(note))) return 'no';
   const terminal = new ReadStream(openSync(TERMINAL, 'r+')).setRawMode(true);
   note(prompt);
   try {
@@ -179,13 +180,14 @@ export async function readIfAttended(keyboard: Readable, echo: Note, timeoutMs: 
 
 /**
  * Discards lines pasted after the command and warns about them, so that the next pasted command is not taken as the
- * answer.
+ * answer. Returns the discarded text.
  */
-async function dropPasted(note: Note): Promise<void> {
+async function dropPasted(note: Note): Promise<string> {
   const first = takeWaiting();
   await sleep(PASTED_MS);
-  if (`${first}${takeWaiting()}`.trim() === '') return;
-  note('ignored the lines pasted after this command; run them again when it finishes\n');
+  const pasted = `${first}${takeWaiting()}`.trim();
+  if (pasted !== '') note('ignored the lines pasted after this command; run them again when it finishes\n');
+  return pasted;
 }
 
 /** Reads and returns any pending terminal input without blocking. */
