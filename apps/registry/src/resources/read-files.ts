@@ -1,6 +1,6 @@
 /** Parses resource files, and reports every problem with its file and line. */
 import { isRecord, quote } from '@xylem/base';
-import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
+import { removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
 import type * as z from 'zod';
@@ -26,7 +26,7 @@ export interface ParsedFiles {
   readonly declarations: ReadonlyMap<string, Declaration>;
   readonly scope: (DeploymentDeclaration & { readonly source: Source }) | undefined;
   readonly problems: readonly Problem[];
-  /** The paths of the files that hold only whitespace, as a failed command leaves them. */
+  /** The paths of the files that hold neither content nor a comment, as a failed command leaves them. */
   readonly emptyPaths: readonly string[];
 }
 
@@ -54,7 +54,10 @@ const KINDS = Object.keys(SCHEMAS);
 export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
   const reader = new FileReader();
   for (const file of files) await reader.read(file);
-  return { ...reader.finish(), emptyPaths: files.flatMap(({ path, text }) => (text.trim() === '' ? path : [])) };
+  return {
+    ...reader.finish(),
+    emptyPaths: files.flatMap(({ path, text }) => (isBlankYaml(text) && !text.includes('#') ? path : [])),
+  };
 }
 
 /** Removes the differences that editors and version control introduce. */

@@ -53,7 +53,7 @@ type Written = Pick<wire.ApplyResourcesResponse, 'finished' | 'skipped'>;
 const DEFAULT_OWNER = 'default';
 const OWNER_NAME = /^[A-Za-z0-9][\w./@-]{0,99}$/;
 const EMPTY_FILE =
-  'the file is empty, and this run would remove resources; if that is intended, delete the file or write a comment in it';
+  'the file is empty, and this run would remove every resource of some kind; if that is intended, delete the file or write a comment in it';
 const MAX_WARNINGS = 50;
 /** Limit on queued calls. Calls run one at a time, because each holds a copy of all records in memory. */
 const MAX_WAITING_CALLS = 8;
@@ -210,7 +210,13 @@ export class ResourceReconciler {
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
     const removes = changes.some(({ action }) => action === 'remove');
-    if (removes && files.emptyPaths.length > 0)
+    // A file may always have been empty, so it must not block an ordinary removal.
+    const kinds = new Set([...files.declarations.values()].map(({ resource }) => resource.kind));
+    if (
+      options.prune &&
+      files.emptyPaths.length > 0 &&
+      changes.some(({ action, kind }) => action === 'remove' && !kinds.has(kind))
+    )
       return refuse(files.emptyPaths.map((path) => ({ path, line: 1, message: EMPTY_FILE })));
     if (removes && !given.prune && review.warnings.includes(NO_ADMINISTRATOR)) {
       const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
@@ -219,6 +225,7 @@ export class ResourceReconciler {
     const reused = await findReusedNames(stage, changes);
     const { policy } = this.#deps.activePolicy.rules;
     const all = [
+      ...files.emptyPaths.map((path) => `${path} is empty; if that is intended, delete it or write a comment in it`),
       ...review.warnings,
       ...planned.warnings,
       ...reused.flatMap((name) => appAccountWarnings(policy, name)),

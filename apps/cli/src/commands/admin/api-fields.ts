@@ -30,9 +30,7 @@ export function buildApiRequest(args: readonly string[], flags: FieldFlags): Api
     throw usage('--input sends a whole body; use it with POST, PUT or PATCH, and without fields');
   if (!hasBody) for (const [key, value] of fields) url.searchParams.append(key.replace(/\[\]$/, ''), String(value));
   const built = hasBody && fields.length > 0 ? JSON.stringify(buildBody(fields)) : '';
-  const body = flags.input === undefined ? built : readInputFile(flags.input, MAX_INPUT_BYTES);
-  if (flags.input !== undefined && body.trim() === '')
-    throw usage('--input is empty; check the command that produced it, or omit the option to send no body');
+  const body = flags.input === undefined ? built : readContent(flags.input);
   return { method, url: url.pathname + url.search, body };
 }
 
@@ -54,7 +52,7 @@ function splitField(argument: string): readonly [key: string, text: string] {
 }
 
 function readTypedValue(text: string): string | number | boolean {
-  if (text.startsWith('@')) return readInputFile(text.slice(1), MAX_INPUT_BYTES).replace(/^(.*)\r?\n$/, '$1');
+  if (text.startsWith('@')) return readContent(text.slice(1)).replace(/^(.*)\r?\n$/, '$1');
   return parseScalar(text);
 }
 
@@ -74,4 +72,12 @@ function buildBody(fields: readonly (readonly [string, unknown])[]): object {
 
 function usage(message: string): CommandError {
   return new CommandError(STATUS.usage, message);
+}
+
+function readContent(file: string): string {
+  const text = readInputFile(file, MAX_INPUT_BYTES);
+  if (text.trim() !== '') return text;
+  throw usage(
+    `${file === '-' ? 'standard input' : file} is empty; check the command that produced it; to send an empty field, write -f NAME=`,
+  );
 }

@@ -195,7 +195,7 @@ function explainUnknownOutcome(error: unknown): never {
 function readDesired(paths: readonly string[], flags: DesiredFlags): resources.DesiredResources {
   const { owner = '', prune = false, release = false, takeOver = false, otherDeployment } = flags;
   if (flags.owner === '') throw new CommandError(STATUS.usage, '--owner is empty; give a name, or omit the option');
-  return { files: readResourceFiles(paths), owner, prune, release, takeOver, otherDeployment };
+  return { files: readResourceFiles(paths, prune), owner, prune, release, takeOver, otherDeployment };
 }
 
 function call<Response>(command: Command, run: (registry: Registry) => Promise<Response>): Promise<Response> {

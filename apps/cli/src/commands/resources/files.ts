@@ -13,13 +13,18 @@ const MAX_BYTES = 15_000_000;
 const RESOURCE_FILE = /\.(?:ya?ml|json)$/i;
 
 /** Reads files, directories with their subdirectories, and `-` for standard input. Throws a CommandError. */
-export function readResourceFiles(paths: readonly string[]): resources.ResourceFile[] {
+export function readResourceFiles(paths: readonly string[], isPruning = false): resources.ResourceFile[] {
   const seen = new Set<string>();
   let bytes = 0;
   return [...new Set(paths)]
     .flatMap((path) => (path === '-' ? path : listFiles(expandHome(path), seen)))
     .map((path) => {
       const text = readInputFile(path, MAX_BYTES);
+      if (isPruning && path === '-' && text.trim() === '')
+        throw new CommandError(
+          STATUS.usage,
+          'standard input contains no resources, so nothing was pruned; check the command that produced it',
+        );
       bytes += Buffer.byteLength(text);
       if (bytes <= MAX_BYTES) return { path: path === '-' ? '(standard input)' : path, text };
       throw new CommandError(STATUS.usage, 'the files are larger than 15 MB; divide them among several owners');
