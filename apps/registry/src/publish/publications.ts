@@ -45,6 +45,8 @@ interface ServedPublication extends UserPublication {
  */
 export class PublicationService {
   readonly #deps: PublicationServiceDeps;
+  #lastRemoval: Promise<void> = Promise.resolve();
+  #nextRemoval: Promise<void> | undefined;
 
   constructor(deps: PublicationServiceDeps) {
     this.#deps = deps;
@@ -154,7 +156,17 @@ export class PublicationService {
    * Removes the keys of apps that were removed or whose upstream has changed, so that a later app does not inherit the
    * keys.
    */
-  async removeObsoleteAppKeys(): Promise<void> {
+  removeObsoleteAppKeys(): Promise<void> {
+    // Concurrent removals would conflict, and leave a failure in the audit log.
+    this.#nextRemoval ??= this.#lastRemoval.then(() => {
+      this.#nextRemoval = undefined;
+      return this.#removeObsoleteAppKeys();
+    });
+    this.#lastRemoval = this.#nextRemoval.catch(() => undefined);
+    return this.#nextRemoval;
+  }
+
+  async #removeObsoleteAppKeys(): Promise<void> {
     const { activePolicy } = this.#deps;
     const { policy, published } = activePolicy.rules;
     if (activePolicy.isUnreadable) return;
