@@ -116,7 +116,7 @@ describe('temporary access', { timeout: 300_000 }, () => {
 
     await bob.getByRole('link', { name: 'Access', exact: true }).click();
     await bob.getByRole('link', { name: 'Request access', exact: true }).click();
-    await bob.getByLabel('Nodes, separated by spaces').fill('echo.berlin');
+    await bob.getByLabel('Nodes or apps, separated by spaces').fill('echo.berlin');
     await bob.getByLabel('Reason').fill('my own');
     await bob.getByRole('button', { name: 'Send request' }).click();
     await bob.getByText('no other user can approve it').waitFor();

@@ -67,8 +67,9 @@ test('a user of one app reaches neither its port nor another host there', LIMIT,
   const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(site.deployment.directory, 'carol')];
   const { apps } = JSON.parse((await site.deployment.xylem(['ls', '--json', ...login])).out);
   assert.deepEqual(apps, [{ url: `https://${PHOTOS}:${site.port}`, address: 'app.berlin:80' }]);
-  assert.match(await site.xylem(`access report --node ${PHOTOS}`), /covers app.berlin:80/);
-  await site.xylem(`policy check carol ${PHOTOS}`);
+  assert.match(await site.xylem(`access report --node ${PHOTOS}`), /carol.*only the app photos/);
+  assert.doesNotMatch(await site.xylem(`access report --node ${PRIVATE}`), /carol/);
+  await site.xylem(`policy check carol ${PHOTOS}:${site.port}`);
   await site.xylem(`policy check carol ${PRIVATE}`, 77);
 });
 
@@ -100,6 +101,7 @@ test("after a sign-out, Chromium does not show the previous user's page", LIMIT,
     await page.goto(`http://127.0.0.1:${site.port}`);
     await signIn(page, user);
     await page.getByRole('button', { name: 'Sign out' }).waitFor();
+    if (user === 'carol') await page.getByRole('link', { name: 'Show your apps' }).waitFor();
     await page.goto(`http://${PHOTOS}:${site.port}`);
     assert.equal(JSON.parse(await page.getByText('HTTP_HOST').innerText()).HTTP_XYLEM_USER, user);
     await page.goto(`http://127.0.0.1:${site.port}`);

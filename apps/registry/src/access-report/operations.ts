@@ -14,13 +14,16 @@ export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessRepo
   viaRootProxy: 'any-login',
   handle: async (request, { accessReports, access, store }) => {
     const [{ policy }, parsed] = [access.activePolicy.rules, parseTarget(request.target, 'optional')];
-    // An app's host name selects its upstream, because every way to that port also leads to the app.
-    const app = parsed.ok ? policy.apps?.get(findMeantApp(store.mirror, policy, parsed.target) ?? '') : undefined;
+    // An app's host name selects its upstream, because a rule for that port also leads to the app.
+    const host = parsed.ok ? findMeantApp(store.mirror, policy, parsed.target) : undefined;
+    const app = policy.apps?.get(host ?? '');
+    const isOtherApp = (name = ''): boolean => name !== host && policy.apps?.has(name) === true;
     if (app === undefined) return accessReports.getPage(request);
     const { summary, ...page } = await accessReports.getPage({ ...request, target: formatTarget(app) });
-    const message = `this report covers ${formatTarget(app)}, which is the app's upstream today, and every app there; a row for that port does not show app rules that deny; to test one user, run: xylem policy check USER ${request.target}`;
+    const message = `this report covers ${formatTarget(app)}, which is the app's upstream today; a row for that port does not show app rules that deny; to test one user, run: xylem policy check USER ${request.target}`;
     return {
       ...page,
+      rows: page.rows.filter((row) => !isOtherApp(row.app) && !isOtherApp(row.publishedAt.split('/')[0])),
       summary: summary && { ...summary, notices: [...summary.notices, { code: 'app-upstream', message }] },
     };
   },

@@ -97,7 +97,11 @@ function encodeRow({ row, isSample, ...part }: RowPart, whole: Period): admin.Ac
     kubernetesGroups: [...(rule.kubernetesGroups ?? [])],
     databaseRoles: [...(rule.databaseRoles ?? [])],
     databases: [...(rule.databases ?? [])],
-    conditions: row.conditions.map(({ kind, maxAgeMs, ports }) => ({
+    // Clients before 0.7 ignore `app`, but print the kind of an unknown condition.
+    conditions: [
+      ...(row.app === undefined ? [] : [{ kind: 'app-only', maxAgeMs: undefined, ports: [] }]),
+      ...row.conditions,
+    ].map(({ kind, maxAgeMs, ports }) => ({
       kind,
       maxAge: maxAgeMs === undefined ? '' : formatAccessDuration(maxAgeMs),
       ports: isDeepStrictEqual(ports, row.ports) ? [] : ports.map(formatPortRange),

@@ -2,7 +2,7 @@ import { isNetworkHost, lineDiff, formatPort, formatTarget, listFirst } from '@x
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { formatExpiry, parseHostName, listClosedUpstreams } from '@xylem/policy';
+import { formatExpiry, parseHostName, listClosedUpstreams, describeLosses } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import type { access } from '@xylem/wire/access';
@@ -20,7 +20,7 @@ import { decodeOwner, ownerKey } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { findAppKey, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
-import { describePublishedHost } from '../policy/host-names.ts';
+import { describePublishedHost, listPublications, readApps } from '../policy/host-names.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -139,6 +139,9 @@ export class AppService {
     const keys = listKeys();
     const earlier = await policies.set(yaml, version, actor, true);
     const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);
+    // `revokedKeys` replaces the warnings about them.
+    const shared = listPublications(activePolicy.users).filter(({ isApp }) => isApp);
+    for (const loss of describeLosses([undefined, readApps(text)], shared)) known.add(loss);
     const outcome = await policies.set(text, version, actor, owner !== undefined);
     if (outcome.kind === 'invalid')
       throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
@@ -150,8 +153,7 @@ export class AppService {
     return {
       ...unchanged,
       revokedKeys: listKeys().length === 0 ? keys : [],
-      // `revokedKeys` replaces the warning about them.
-      warnings: outcome.warnings.filter((each) => !known.has(each) && !each.includes('revokes its keys')),
+      warnings: outcome.warnings.filter((each) => !known.has(each)),
     };
   }
 

@@ -4,7 +4,7 @@
  */
 import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, formatTarget, listFirst } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { INVENTORY_PREFIX, IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import { INVENTORY_PREFIX, identityKey, decodeIdentity } from '@xylem/pki';
 import {
   HostIndex,
   KUBERNETES_NODE,
@@ -93,13 +93,16 @@ export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): 
   const warnings = new Map<string, string>();
   for (const [host, app] of new Map(rules.flatMap(listRuleApps).map((each) => [each.host, each]))) {
     const old = listAgentsWithoutAppRules(mirror, app)
-      .map((name) => `${app.leaf}/${name}`)
-      .filter((name) => mirror.decode(`${IDENTITIES_PREFIX}leaf/${name}`, decodeIdentity)?.revoked === undefined);
+      .filter(
+        (name) =>
+          decodeIdentity(mirror.get(identityKey(`leaf/${app.leaf}/agent/${name}`)) ?? '')?.revoked === undefined,
+      )
+      .map((name) => `${app.leaf}/${name}`);
     const who = closed.has(formatTarget(app)) ? 'nobody' : 'only users who may reach its port';
     if (old.length > 0)
       warnings.set(
         host,
-        `the agent of ${listFirst(old, 10)} or its root proxy is older than 0.7, so ${who} can open ${host} there; upgrade it`,
+        `the agent ${listFirst(old, 10)} or its root proxy is older than 0.7, so ${who} can open ${host} there; upgrade both`,
       );
   }
   return warnings;

@@ -28,7 +28,7 @@ export function creationWarnings(policy: Policy, user: string, isReused = false)
 export function appAccountWarnings({ apps }: Policy, user: string): string[] {
   if ((apps?.size ?? 0) === 0) return [];
   return [
-    `an earlier user was also called ${user}, and an app that identifies users by name gives the new user that account; remove the account in the app, or choose another name`,
+    `an earlier user was also called ${user}, and an app that identifies users by name gives the new user the earlier user's account; remove the account in the app, or choose another name`,
   ];
 }
 

@@ -64,8 +64,7 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: (asked, { access, store }) => {
       const { policy } = access.activePolicy.rules;
-      const app =
-        asked.app ?? (asked.isDefaultPort ? findMeantApp(store.mirror, policy, { ...asked, port: 0 }) : undefined);
+      const app = asked.app ?? findMeantApp(store.mirror, policy, { ...asked, port: 0 });
       if (app !== undefined && access.activePolicy.known && policy.apps?.has(app) !== true)
         throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };

@@ -95,7 +95,7 @@ function ScopeField({ scope, text, hasFocus, onInput }: ScopeFieldProps) {
   const earlier = text.replace(/[^\s,]*$/, '');
   return (
     <label>
-      {scope === 'nodes' ? 'Nodes, separated by spaces' : 'Every node with all of these labels'}
+      {scope === 'nodes' ? 'Nodes or apps, separated by spaces' : 'Every node with all of these labels'}
       <input
         list="requestable"
         value={text}

@@ -112,7 +112,11 @@ export function policyChangeConfirmation(activeVersion: bigint, warnings: readon
     warning: warnings.length > 0 ? warnings.join('\n') : undefined,
     consequences: [
       'The new policy applies to all users immediately. Open connections that it denies may be closed.',
-      ...(activeVersion > 0n ? [`Version ${activeVersion} stays in the history, where you can restore it.`] : []),
+      ...(activeVersion > 0n
+        ? [
+            `Version ${activeVersion} stays in the history, where you can restore it, but not any keys that this change revokes.`,
+          ]
+        : []),
     ],
   };
 }

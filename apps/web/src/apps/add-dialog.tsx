@@ -35,8 +35,8 @@ export function AddAppDialog({ onClose }: { readonly onClose: () => void }) {
     <Dialog title="Add an app" onClose={onClose}>
       <AccountForm verb="Add" onSubmit={submit}>
         <p class="dim">
-          First point the host name to {location.hostname} in DNS. Those whom you name here get this app and nothing
-          else. Everyone whom the policy allows on the node and port can open it too. To test its name and upstream, run{' '}
+          First point the host name to {location.hostname} in DNS. Users and groups under “Open to” get only this app.
+          Everyone whom the policy allows on the node and port can open it too. To test its name and upstream, run{' '}
           <code>xylem apps show</code>.
         </p>
         <Field label="Host name" name="host" placeholder="e.g. photos.example.com" required autofocus />

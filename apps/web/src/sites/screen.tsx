@@ -130,6 +130,14 @@ function SiteList({ found }: { readonly found: readonly Site[] }) {
 }
 
 function NoSites() {
+  if (session.value?.isAdmin === false && session.value.apps.length > 0)
+    return (
+      <Empty title="You have access to web apps">
+        <a class="button main" href="/apps">
+          Show your apps
+        </a>
+      </Empty>
+    );
   if (accessSummary.value.requestable.length > 0) return null;
   return (
     <Empty title="No site is connected yet">

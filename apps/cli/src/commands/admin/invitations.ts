@@ -39,7 +39,7 @@ export async function assertEmailStored(command: Command, name: string): Promise
   if (user === undefined || user.details?.email !== undefined) return;
   throw new CommandError(
     STATUS.failed,
-    `the address of ${name} was not saved: the registry is too old for --email; upgrade it`,
+    `the email address of ${name} was not saved: the registry is too old for --email; upgrade it`,
   );
 }
 

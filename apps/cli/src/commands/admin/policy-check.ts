@@ -57,9 +57,10 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
       text: formatJsonOutput({
         user,
         login: account,
-        ...(answer.app === undefined
-          ? { node, leaf, port: formatPort(answer.database?.port ?? port) }
-          : { app: answer.app }),
+        node,
+        leaf,
+        port: formatPort(answer.database?.port ?? port),
+        app: answer.app,
         allowed,
         rule,
         reason,

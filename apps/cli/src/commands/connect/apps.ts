@@ -201,13 +201,19 @@ async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs:
   if (portUserCount === undefined && 'openTo' in self.opts())
     throw new CommandError(
       STATUS.failed,
-      'the app is stored, but the registry is too old for --open-to, so nobody was given access; upgrade the registry',
+      'the registry is too old for --open-to and ignored it, but made all other changes; upgrade the registry',
     );
   const login =
     selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
   const findings = await checkApp(app, root, login);
   if (self.opts<JsonFlag>().json === true)
-    return formatJsonOutput({ ...app, users, userCount, portUsers, portUserCount, findings });
+    return formatJsonOutput({
+      ...app,
+      users,
+      userCount,
+      ...(portUserCount !== undefined && { portUsers, portUserCount }),
+      findings,
+    });
   const nobody = `nobody; to add someone: xylem apps set ${app.host} --open-to USER`;
   const lines = [
     `${app.url} leads to ${app.upstream}`,

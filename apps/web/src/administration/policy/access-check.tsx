@@ -16,7 +16,7 @@ export function AccessCheck() {
   const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);
   const check = async (): Promise<void> => {
     const [, login, address = ''] = /^(?:(.+)@)?(.*)$/.exec(target.value.trim()) ?? [];
-    const parsed = parseTarget(address, 'optional');
+    const parsed = parseTarget(/^https?:\/\/([^/:]+)/i.exec(address)?.[1] ?? address, 'optional');
     if (!parsed.ok) {
       verdict.value = parsed.problem;
       return;

@@ -63,11 +63,14 @@ export function describeAccounts(
 /** Lists the restrictions on a row's access, other than ports and times. */
 export function describeConditions({ conditions, deniedTargets, publishedKey, app }: Row): readonly string[] {
   const described = conditions.map(({ kind, maxAge, ports }) =>
-    [CONDITIONS.get(kind) ?? kind, maxAge && `within ${maxAge}`, ports.length > 0 ? `on port ${ports.join(',')}` : '']
+    [
+      kind === 'app-only' ? `only the app ${app}` : (CONDITIONS.get(kind) ?? kind),
+      maxAge && `within ${maxAge}`,
+      ports.length > 0 ? `on port ${ports.join(',')}` : '',
+    ]
       .filter((part) => part !== '')
       .join(' '),
   );
-  if (app) described.unshift(`only the app ${app}`);
   if (publishedKey) described.push(`key ${publishedKey}`);
   return [...described, ...deniedTargets.map((target) => `not ${target}`)];
 }

@@ -233,7 +233,7 @@ function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
       if (app !== undefined && (closed.has(formatTarget(app)) || !isRestrictingRule(rule))) return [];
       const problem =
         app === undefined
-          ? `there is no app ${host}; check the spelling, or delete the name, because it would match a later app`
+          ? `there is no app ${host}; check the spelling, or delete the name, because the rule would apply to any app added with it`
           : `a user who may reach the port of ${host} can bypass this rule; set exclusive: true for the app`;
       return { message: `rule ${rule.name}: ${problem}`, paths: [pathInRule(rule.name, 'apps')] };
     }),

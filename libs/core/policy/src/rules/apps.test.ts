@@ -238,9 +238,9 @@ test('a policy warns of the ways around an app rule', () => {
     [{}, /can bypass this rule/],
     [{ exclusive: true }, /^$/],
     [{ exclusive: true, hostHeader: 'A.example:80' }, /^app b.example: its hostHeader leads its users to a.example/],
-  ]) {
+  ] as const) {
     const apps = { 'a.example': 'web.home:80', 'b.example': { upstream: 'web.home:80', ...options } };
-    const { warnings } = readPolicy(JSON.stringify({ rules, apps }));
-    assert.match(warnings.filter((each) => each.includes('.example')).join(), expected);
+    const found = read(JSON.stringify({ rules, apps })).warnings;
+    assert.match(found.filter((each) => each.includes('.example')).join(), expected);
   }
 });

@@ -1028,7 +1028,7 @@ export interface AccessReportTarget {
 }
 
 export interface AccessReportCondition {
-  /** `mfa`, `mfa-at-login`, `recorded`, `sealed`, or `sign-on` if the user must first regain a group from the identity provider. */
+  /** `app-only`, `mfa`, `mfa-at-login`, `recorded`, `sealed`, or `sign-on` if the user must first regain a group from the identity provider. */
   kind: string;
   /** For `mfa`, how recent the second factor must be, such as `1h`. */
   maxAge: string;
