@@ -116,6 +116,7 @@ test('sealing is expected wherever a seal rule might match, and for a database',
     [[READER, on('web', 80)], {}, 'r0'],
     [[READER, on('web', 80)], { port: 0 }, undefined],
     [[READER, on('db')], { port: 0 }, 'r0'],
+    [[READER, RECORD], {}, 'r0'],
     [[READER, {}], { isDatabase: true }, 'r0'],
   ] as const)
     assert.equal(

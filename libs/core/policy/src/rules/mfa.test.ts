@@ -34,6 +34,7 @@ test('the strictest matching rule applies, even if another rule allows the dial 
 test('a factor is accepted up to its maximum age', () => {
   const { mfa } = evaluatePolicy(POLICY, dial('db', 5432));
   assert.equal(findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_000), undefined);
+  assert.equal(findMfaDenial(undefined, dial('db', 5432), 0, 1_600_000), undefined);
   const detail = findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_001) ?? '';
   assert.equal(readDenialReason({ detail }), 'mfa-required');
 });
