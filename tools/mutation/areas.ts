@@ -56,9 +56,12 @@ export const AREAS: Readonly<Record<string, { readonly sources: string[]; readon
     tests: ['libs/core/discovery/src/*/{claim-*,requests,greedy-discovery,root-discovery,registry-core}'],
   },
   policy: {
-    sources: ['libs/core/policy/src/rules/{decide,delegation,expiry,grant,mfa,pattern,principals}'],
+    sources: ['libs/core/policy/src/rules/{apps,decide,delegation,expiry,grant,mfa,pattern,principals}'],
     // The fastest tests come first.
-    tests: ['libs/core/policy/src/rules/{decide,delegation,expiry,grant,principals}', 'libs/core/policy/src/rules/*'],
+    tests: [
+      'libs/core/policy/src/rules/{apps,decide,delegation,expiry,grant,principals}',
+      'libs/core/policy/src/rules/*',
+    ],
   },
 };
 

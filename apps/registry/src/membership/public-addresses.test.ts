@@ -8,6 +8,7 @@ function createDeployment(text?: string) {
   const audited: string[] = [];
   const store = {
     read: async (key, decode) => ({ key, record: text && decode(text) }),
+    list: async () => [],
     commit: async ({ steps }) => Boolean((text = steps[0].value)),
   };
   const audit = { commit: ({ kind, details }) => audited.push(details?.isEarlier ? `${kind} earlier` : kind) };
