@@ -34,6 +34,10 @@ test('removals by xylem apply', { timeout: 300_000 }, async (t) => {
     const file = keep(12);
     assert.match(await type(`cat ${file} | xylem apply -`, [QUESTION, () => '\n']), /cancelled.*status 1/s);
     assert.match(await type(`xylem apply ${file}`, [QUESTION, () => '\u0003']), /status 130/);
+    assert.match(
+      await type(`echo ready; read line; xylem apply ${file}`, [/ready/, () => '\nn\n']),
+      /cancelled.*status 1/s,
+    );
     const mistyped: Step[] = [
       [QUESTION, () => 'ja\n'],
       [/yes or no\s+remove 2/, () => 'no\n'],

@@ -133,7 +133,7 @@ function NoSites() {
   if (session.value?.isAdmin === false && session.value.apps.length > 0)
     return (
       <Empty title="You have access to web apps">
-        <a class="button main" href="/apps">
+        <a class="button" href="/apps">
           Show your apps
         </a>
       </Empty>
