@@ -32,6 +32,8 @@ export interface ParsedFiles {
 
 /** Each document is parsed synchronously, so this limit bounds how long the event loop is blocked. */
 const MAX_DOCUMENT_CHARACTERS = 1_500_000;
+/** A failed command leaves no more than this, so longer files need not be scanned. */
+const MAX_EMPTY_CHARACTERS = 1_024;
 const MAX_RESOURCES = 50_000;
 /** Higher than `MAX_RESOURCES`, because `Group` documents and empty documents are not resources. */
 const MAX_DOCUMENTS = 100_000;
@@ -56,7 +58,9 @@ export async function readResourceFiles(files: readonly ResourceFile[]): Promise
   for (const file of files) await reader.read(file);
   return {
     ...reader.finish(),
-    emptyPaths: files.flatMap(({ path, text }) => (isBlankYaml(text) && !text.includes('#') ? path : [])),
+    emptyPaths: files.flatMap(({ path, text }) =>
+      text.length <= MAX_EMPTY_CHARACTERS && isBlankYaml(text) && !text.includes('#') ? path : [],
+    ),
   };
 }
 

@@ -21,11 +21,9 @@ export function removeByteOrderMarks(text: string): string {
 
 /** Whether YAML holds only comments, document markers and nulls, as the output of a failed pipeline does. */
 export function isBlankYaml(text: string): boolean {
-  return text
-    .split(/[\r\n]/)
-    .every((line) =>
-      (line.split('#', 1)[0] ?? '').split(/\s+/).every((word) => /^(?:---|\.\.\.|~|null)?$/i.test(word)),
-    );
+  for (const [, content] of text.matchAll(/#.*|(?:---|\.\.\.|~|null)(?!\S)|(\S)/gi))
+    if (content !== undefined) return false;
+  return true;
 }
 
 /**
