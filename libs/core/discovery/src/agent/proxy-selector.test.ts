@@ -20,7 +20,7 @@ function createAgent(kinds: Record<string, string>, config = {}) {
   const selector = new ProxySelector(agent, agent.planner);
   const update = (now: number) => {
     selector.update(now);
-    return [FIRST, SECOND, THIRD, 'stranger'].filter((id) => agent.pool.get(id));
+    return [FIRST, SECOND, THIRD, 'unlisted'].filter((id) => agent.pool.get(id));
   };
   return { ...agent, gossip, update };
 }
@@ -45,17 +45,17 @@ test('the selection follows the membership, and dials to other root proxies stop
   const { update, gossip, planner, effects } = createAgent({
     [SECOND]: 'seeking',
     [THIRD]: 'backoff',
-    stranger: 'claiming',
+    unlisted: 'claiming',
   });
-  assert.deepEqual(update(0), [FIRST, 'stranger']);
+  assert.deepEqual(update(0), [FIRST, 'unlisted']);
   planner.pump(0);
   gossip(
     2n,
     MEMBERS.filter(({ id }) => id === THIRD),
   );
-  assert.deepEqual([update(0), effects.at(-1).type], [[THIRD, 'stranger'], 'cancelDial']);
+  assert.deepEqual([update(0), effects.at(-1).type], [[THIRD, 'unlisted'], 'cancelDial']);
   gossip(3n, MEMBERS, 2);
-  assert.deepEqual(update(0), [FIRST, SECOND, 'stranger']);
+  assert.deepEqual(update(0), [FIRST, SECOND, 'unlisted']);
   assert.deepEqual(createAgent({}, { singleTunnel: true }).update(0), []);
   assert.deepEqual(createAgent({}).update(1e6), [], 'expired membership adds nothing');
   assert.deepEqual(createAgent({ [FIRST]: 'seeking' }).update(1e6), [FIRST], 'expired membership removes nothing');
@@ -64,8 +64,8 @@ test('the selection follows the membership, and dials to other root proxies stop
 test('only answered tunnels beyond the limit are closed, after an overlap, and non-members first', () => {
   for (const [kinds, closed] of [
     [{ [FIRST]: 'claiming', [SECOND]: 'claimed' }, undefined],
-    [{ [FIRST]: 'standby', [SECOND]: 'claimed', stranger: 'claiming' }, SECOND],
-    [{ [FIRST]: 'seeking', [SECOND]: 'claimed', stranger: 'standby' }, 'stranger'],
+    [{ [FIRST]: 'standby', [SECOND]: 'claimed', unlisted: 'claiming' }, SECOND],
+    [{ [FIRST]: 'seeking', [SECOND]: 'claimed', unlisted: 'standby' }, 'unlisted'],
   ]) {
     const { update, effects, deadlines } = createAgent(kinds);
     const all = Object.keys(kinds);
