@@ -1,6 +1,7 @@
 /** The resident process: what it serves, what it declines, and how it ends. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { checkHabits } from './habits.ts';
@@ -72,6 +73,22 @@ test('the resident process', { timeout: 600_000 }, async (suite) => {
       '77\n255\n255',
     );
     assert.match(await session, /255$/);
+  });
+
+  await suite.test('shares no connection with a user of the same name in another deployment', LIMIT, async (t) => {
+    const other = await JoinedDeployment.create({ certificateTtlMs: 3_600_000 });
+    t.after(() => other.close());
+    t.after(() => run('xylem profiles rm moved'));
+    await other.startRegistry();
+    const { addresses } = await other.startProxy('p1');
+    const replace = `xylem login --replace --root ${addresses.public} --user tester --password-file ${other.userDir}.password \
+      --pin $(grep -o 'sha256:[0-9a-f]*' ${other.userDir}/client.yaml)`;
+    for (const login of ['--profile moved', '--identity-dir ~/moved']) {
+      const script = `set -e; log-in ${login}; xylem ssh-config ${login} >entries 2>/dev/null
+        connect() { ssh -F entries ${SHARED} root@web.berlin echo reached 2>/dev/null || echo refused; }
+        connect; ${replace} ${login} >/dev/null 2>&1; connect`;
+      assert.equal(await run(script), 'reached\nrefused', login);
+    }
   });
 
   await suite.test("follows a change to the user's configuration", LIMIT, async () => {

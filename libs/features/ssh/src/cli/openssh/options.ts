@@ -6,9 +6,8 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { readLoginSignature } from '@xylem/api';
-import { readForeignFile, sshFileName } from '@xylem/platform';
+import { sshFileName } from '@xylem/platform';
 import type { ClientConfig } from '@xylem/client/profiles/config';
-import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { sshConfigPath, sshProxyCommand } from '@xylem/client/terminal/quoting';
 import { writeAccountCertificate } from './certificate-file.ts';
 import type { CachedSshLogin } from './certificate-file.ts';
@@ -150,12 +149,6 @@ export function controlOptions(
   path: string | undefined,
 ): readonly SshOption[] {
   if (path === undefined || path === 'none') return [];
-  const parts = [
-    resolve(identityDir),
-    readForeignFile(identityFiles(identityDir).ca),
-    hashUser(identityDir),
-    target,
-    path,
-  ];
+  const parts = [resolve(identityDir), hashUser(identityDir), target, path];
   return [['ControlPath', sshConfigPath(dirname(path), `xylem-${hash('sha256', parts.join('\n')).slice(0, 16)}-%r`)]];
 }

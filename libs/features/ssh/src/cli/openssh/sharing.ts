@@ -22,10 +22,10 @@ const FOREIGN_KEPT_MS = 30 * 86_400_000;
 /** The inode and path of a listening control socket. ssh binds it with a random suffix, which the kernel still shows. */
 const CONTROL_SOCKET = /^\S+ \S+ \S+ 00010000 \S+ \S+ +(\d+) (.+)\.[A-Za-z\d]{16}$/gm;
 
-/** Returns a value that changes with the user who is logged in, but not when that user logs in again. */
+/** Returns a value that changes with the user and with the deployment's CA, but not when the user logs in again. */
 export function hashUser(identityDir: string): string {
-  const certificate = readTextOrEmpty(identityFiles(identityDir).cert);
-  return hash('sha256', JSON.stringify(readUriSansFromPem(certificate))).slice(0, 16);
+  const { ca, cert } = identityFiles(identityDir);
+  return hash('sha256', JSON.stringify([readTextOrEmpty(ca), readUriSansFromPem(readTextOrEmpty(cert))])).slice(0, 16);
 }
 
 function hashMachine(): string {
@@ -36,11 +36,9 @@ function hashMachine(): string {
 }
 
 function recordsDirectory(identityDir: string): string {
-  // A profile's own directory can move or be removed.
+  // A profile's own directory can move or be removed, and a login to another deployment deletes `ssh`.
   const profile = profileAt(identityDir);
-  return profile === undefined
-    ? join(identityDir, 'ssh', 'connections')
-    : backgroundFile(`connections-${profile.name}`);
+  return profile === undefined ? join(identityDir, 'ssh-connections') : backgroundFile(`connections-${profile.name}`);
 }
 
 /** Records that the process carries a connection. `user` is from `hashUser`. */
