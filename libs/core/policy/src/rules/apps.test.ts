@@ -14,6 +14,7 @@ import { APP_RULES, CAPABILITIES } from './capabilities.ts';
 import { allowedSshLogins, evaluatePolicy, evaluatePolicyForAnyPort, mayPublish } from './decide.ts';
 import { formatDenial } from './explain.ts';
 import { evaluateGrant, listPrivileges } from './grant.ts';
+import { findMfaDenial } from './mfa.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy, PolicyQuery } from './types.ts';
 
@@ -119,6 +120,8 @@ test('denials and warnings name the app', () => {
   assert.match(deny(ask('dan', 80, 'photos.test')), /xylem access request photos.test --for/);
   assert.match(evaluatePolicy(policy, ask('carol', 80)).reason, /only the app photos.test, not web.home:80/);
   assert.match(evaluatePolicy(policy, ask('gina', 80, 'photos.test')).reason, /^rule over has expired/);
+  const careful = ask('eve', 80, 'notes.test');
+  assert.match(findMfaDenial(evaluatePolicy(policy, careful).mfa, careful, 0, nowMs), /: notes.test requires/);
   assert.deepEqual(
     warnings.map((warning) => warning.split(/;| at /)[0]),
     [

@@ -3,7 +3,7 @@ import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { formatAccessDuration } from './expiry.ts';
 import { matchesSubject, resolvePrincipals } from './principals.ts';
-import type { MfaRequirement, Policy, Rule } from './types.ts';
+import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';
 
 /** Prefix of every denial that verifying a second factor would resolve. Older clients match it, so it must not change. */
 const MFA_DENIAL = 'second factor required';
@@ -36,11 +36,11 @@ export function stricterMfa(found: MfaRequirement | undefined, { name, mfaMs }: 
  */
 export function findMfaDenial(
   mfa: MfaRequirement | undefined,
-  target: Target,
+  target: Target & Pick<PolicyQuery, 'app'>,
   verifiedAtMs: number,
   nowMs: number,
 ): string | undefined {
   if (mfa === undefined || nowMs - verifiedAtMs <= mfa.maxAgeMs) return undefined;
   const age = formatAccessDuration(mfa.maxAgeMs);
-  return `${MFA_DENIAL}: ${formatTarget(target)} requires verification within the last ${age} (rule ${mfa.rule} of the policy); ${MFA_REMEDY}`;
+  return `${MFA_DENIAL}: ${target.app ?? formatTarget(target)} requires verification within the last ${age} (rule ${mfa.rule} of the policy); ${MFA_REMEDY}`;
 }

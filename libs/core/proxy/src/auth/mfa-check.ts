@@ -16,5 +16,5 @@ export async function checkSecondFactor(
   app?: string,
 ): Promise<string | undefined> {
   const mfa = authorizer.mfaRequirement({ user, leaf, node, port, app });
-  return mfa && findMfaDenial(mfa, { leaf, node, port }, await lastMfaAt(mfa.maxAgeMs), Date.now());
+  return mfa && findMfaDenial(mfa, { leaf, node, port, app }, await lastMfaAt(mfa.maxAgeMs), Date.now());
 }
