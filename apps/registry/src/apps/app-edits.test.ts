@@ -34,3 +34,9 @@ test('an app rule is added and removed beside the rule for the port', () => {
   assert.deepEqual(list(put(both, { disallow: ['bob'], openTo: ['bob'] })), ['carol,bob a.example']);
   assert.doesNotMatch(removeApp(new YamlText(both), host).text, /carol|bob/);
 });
+
+test('exclusive is written as a boolean', () => {
+  const fields = { upstream: 'a.home:1', options: [{ name: 'exclusive', values: ['true'] }] };
+  for (const apps of ['', APPS, 'apps:\n  a.example: a.home:1\n'])
+    assert.match(put(`${apps}rules: []\n`, fields), /exclusive: true\b/);
+});

@@ -36,6 +36,8 @@ export function putApp(
       'invalid',
       error.issues.map(({ path: [option = 'app'], message }) => `${String(option)}: ${message}`).join('; '),
     );
+  // A string would be written in quotes.
+  if (wanted['exclusive'] === 'true') wanted['exclusive'] = true;
   const value = typeof before === 'string' && Object.keys(wanted).length === 1 ? wanted['upstream'] : wanted;
   let edited =
     Object.keys(policy.get(['apps']) ?? {}).length === 0
