@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isOfferedByOlderAgent } from './listed-nodes.ts';
+import { readNewPolicy } from '@xylem/policy';
+import { findReservation, isOfferedByOlderAgent } from './listed-nodes.ts';
 
 test('an agent that reports no address is of an older release', () => {
   const entry = (name: string, inUse: string) => {
@@ -10,4 +11,27 @@ test('an agent that reports no address is of an older release', () => {
   const mirror = { under: () => [entry('old', ''), entry('new', 'root.example:7200')] };
   const older = ['old', 'new', 'missing'].filter((node) => isOfferedByOlderAgent(mirror, { leaf: 'berlin', node }));
   assert.deepEqual(older, ['old']);
+});
+
+test("a second node is closed if every agent leads it to an exclusive app's upstream", () => {
+  const { policy } = readNewPolicy(`rules: []\napps: { git.test: { upstream: 'web.berlin:80', exclusive: true } }`);
+  const web = { node: 'web', dnsName: '', addresses: ['10-0-0-5'], isLocal: false, ports: [80], hostPorts: [3000] };
+  const agent = (change = {}, enforcesAppRules = true) => {
+    const hosts = [web, { ...web, node: 'twin', ...change }];
+    const nodes = hosts.map(({ node, ports }) => ({ name: node, ports }));
+    return JSON.stringify({ leaf: 'berlin', nodes, addresses: { hosts, machineAddresses: [], enforcesAppRules } });
+  };
+  for (const [what, entries, expected] of [
+    ['the same server', [agent()], 'exclusive.git.test'],
+    ['beside an agent without the port', [agent(), agent({ ports: [81] })], 'exclusive.git.test'],
+    ['another port', [agent({ hostPorts: [3001] })]],
+    ['another host', [agent({ addresses: ['10-0-0-6'] })]],
+    ['beside an older agent', [agent(), agent({}, false)]],
+    ['no agent', []],
+  ])
+    assert.equal(
+      findReservation({ under: () => entries }, policy, { leaf: 'berlin', node: 'twin', port: 80 })?.name,
+      expected,
+      what,
+    );
 });

@@ -13,7 +13,7 @@ import {
   listClosedUpstreams,
   listRuleApps,
 } from '@xylem/policy';
-import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
+import type { Policy, ReportedPorts, Rule, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema, rootReportSchema } from '../membership/address-record.ts';
 import type { StoreMirror } from '../store/mirror.ts';
@@ -106,6 +106,32 @@ export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): 
       );
   }
   return warnings;
+}
+
+/**
+ * Returns the rule of an exclusive app whose upstream is the same server as a node's port, at every agent that offers
+ * the port. Agents do not report the paths of Unix sockets, so those are not compared.
+ */
+export function findReservation(
+  mirror: Pick<StoreMirror, 'under'>,
+  { rules }: Policy,
+  { leaf, node, port }: Target,
+): Rule | undefined {
+  const reservations = rules.filter(({ reservedFor }) => reservedFor?.[0]?.leaf === leaf);
+  if (reservations.length === 0) return undefined;
+  const found = listEntries(mirror, leaf, node)
+    .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && ports.includes(port)))
+    .map(({ addresses }) => {
+      const aliases = new HostIndex(addresses?.enforcesAppRules === true ? [addresses] : []).listNodeAliases(
+        node,
+        port,
+      );
+      const names = new Set(
+        aliases.flatMap((alias) => (alias.isListedNode === true ? formatTarget({ ...alias, leaf }) : [])),
+      );
+      return reservations.find((rule) => listRuleApps(rule).some((app) => names.has(formatTarget(app))));
+    });
+  return found.includes(undefined) ? undefined : found[0];
 }
 
 /** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */

@@ -1,4 +1,12 @@
-import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
+import {
+  formatTarget,
+  isName,
+  isNetworkHost,
+  isPort,
+  isTargetHost,
+  normalizeGroupName,
+  normalizeUserName,
+} from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
@@ -15,7 +23,7 @@ import { listRestrictedNodes } from '../membership/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import type { Operation } from '../api/services.ts';
 import { MIB } from '../api/request-limits.ts';
-import { findMeantApp } from './listed-nodes.ts';
+import { findMeantApp, findReservation } from './listed-nodes.ts';
 
 export const POLICY_OPERATIONS: readonly Operation[] = [
   operation(AdminService.getPolicy, {
@@ -69,6 +77,11 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
         throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
       const answer = { ...checkPolicy(access.activePolicy, request), app };
+      const closing = answer.allowed && app === undefined ? findReservation(store.mirror, policy, request) : undefined;
+      if (closing !== undefined) {
+        const reason = `${formatTarget(request)} is closed to direct connections, because it leads to the upstream of the exclusive app ${closing.reservedFor?.[0]?.host}`;
+        return { allowed: false, rule: closing.name, reason, version: answer.version, logins: [], loginExpiries: [] };
+      }
       return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
     },
   }),
