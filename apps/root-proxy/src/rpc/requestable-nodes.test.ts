@@ -82,3 +82,23 @@ test('counts the requests that wait for an approver, except their own', () => {
   assert.equal(authorizer.countWaitingRequests('carol'), 1);
   assert.equal(authorizer.countWaitingRequests('bob'), undefined);
 });
+
+test('lists only the apps that the user could open after an approval', () => {
+  const { policy: withApp } = readPolicy(`apps: { git.test: 'web.berlin:80' }
+rules:
+  - { name: ask, allow: [alice, bob, eve], apps: [git.test], ${REQUESTABLE} }
+  - { name: a-port, allow: [alice, dan], sites: [berlin], nodes: [web], ${REQUESTABLE} }
+  - { name: always, allow: [bob], apps: [git.test] }
+  - { name: never, deny: [eve], sites: [berlin], nodes: [web] }
+`);
+  const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
+  const texts = { policy: '', rules: encodeDistributedPolicy(withApp) };
+  authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [] });
+  const list = (user: string, leaf = 'berlin', isDelegated = false) => {
+    const listed = { leaves: [{ leaf, nodes: [] }], absent: [], rootProxies: [] };
+    return withRequestableNodes(listed, isDelegated ? undefined : listed, user, authorizer).requestable.apps;
+  };
+  assert.deepEqual(list('alice'), [{ host: 'git.test', rule: 'ask', maxDurationMs: 3_600_000n }]);
+  for (const args of [['bob'], ['eve'], ['dan'], ['frank'], ['alice', 'oslo'], ['alice', 'berlin', true]])
+    assert.deepEqual(list(...args), [], args.join());
+});

@@ -10,6 +10,8 @@ type Authorizer = Pick<
   | 'listApprovedRequests'
   | 'mayRequestAny'
   | 'requestablePorts'
+  | 'apps'
+  | 'findRequestableAppRule'
   | 'labels'
   | 'approvedRequests'
   | 'findExpiry'
@@ -46,6 +48,7 @@ export function withRequestableNodes(
       expiring: [],
       expiringPrivileges: [],
       expiringNetworks: [],
+      apps: [],
     },
   };
   let roomBytes = MAX_ANSWER_BYTES - access.ListNodesResponse.encode(bare).finish().length - FRAMING_BYTES;
@@ -65,10 +68,11 @@ export function withRequestableNodes(
     access.ExpiringPrivilege,
   );
   const expiringNetworks = takeFitting(listNetworkEnds(response, user, authorizer), access.ExpiringNetwork);
+  const apps = takeFitting(all ? listRequestableApps(all, user, authorizer) : [], access.RequestableApp);
   const omitted = found.length - nodes.length - reachable.length;
   return {
     ...response,
-    requestable: { nodes, reachable, omitted, approved, expiring, expiringPrivileges, expiringNetworks },
+    requestable: { nodes, reachable, omitted, approved, expiring, expiringPrivileges, expiringNetworks, apps },
   };
 }
 
@@ -168,4 +172,17 @@ function listRequestableNodes(
       });
     }),
   );
+}
+
+function listRequestableApps(
+  { leaves, absent }: access.ListNodesResponse,
+  user: string,
+  authorizer: Authorizer,
+): readonly access.RequestableApp[] {
+  if (!authorizer.mayRequestAny(user)) return [];
+  const sites = new Set([...leaves, ...absent].map(({ leaf }) => leaf));
+  return [...authorizer.apps].flatMap(([host, app]) => {
+    const rule = sites.has(app.leaf) && authorizer.findRequestableAppRule({ ...app, user, app: host });
+    return rule ? { host, rule: rule.name, maxDurationMs: BigInt(rule.requestable.maxDurationMs) } : [];
+  });
 }

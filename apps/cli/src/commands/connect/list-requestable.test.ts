@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createAccessEndFormatter } from './list-requestable.ts';
+import { createAccessEndFormatter, formatRequestableTable } from './list-requestable.ts';
 import { formatNetworkTable } from './list-networks.ts';
 
 test('the end of access names the ports only if the node has others', () => {
@@ -31,4 +31,10 @@ test("the ends of an account, of the owner's opening and of a network are listed
     '2030-01-31T10:00:00Z (as root), 2030-01-31T12:00:00Z (site closes)',
   );
   assert.match(formatNetworkTable(response), /ACCESS ENDS\n\*\.lan .* 2030-01-31T10:00:00Z\n\*\.corp .*berlin\n$/);
+});
+
+test('requestable apps are listed, unless labels are selected', () => {
+  const apps = ['a.test', 'b.test'].map((host) => ({ host, rule: 'ask', maxDurationMs: 3_600_000n }));
+  assert.match(formatRequestableTable({ requestable: { apps } }, [], 1), /\na\.test +ask +1h\nand 1 more/);
+  assert.equal(formatRequestableTable({ requestable: { apps } }, [{ key: 'env', values: ['prod'] }], 1), '');
 });

@@ -26,6 +26,19 @@ export function describeRequestableNode(node: access.RequestableNode): object {
   };
 }
 
+/** Describes the requestable apps. Apps have no labels, so a selector matches none. */
+export function describeRequestableApps(
+  { requestable }: access.ListNodesResponse,
+  selector: LabelSelector,
+): readonly Record<'host' | 'rule' | 'maxDuration', string>[] {
+  const apps = selector.length === 0 ? (requestable?.apps ?? []) : [];
+  return apps.map(({ host, rule, maxDurationMs }) => ({
+    host,
+    rule,
+    maxDuration: formatAccessDuration(Number(maxDurationMs)),
+  }));
+}
+
 export function toSeconds(ms: bigint | number): string {
   return formatExpiry(Math.floor(Number(ms) / 1_000) * 1_000);
 }
@@ -68,14 +81,31 @@ export function formatApprovedRequests({ requestable }: access.ListNodesResponse
     .join('');
 }
 
-/**
- * Returns the table of requestable nodes and a command to request them, or an empty string if there are no such nodes.
- */
+/** Returns the requestable nodes and apps and the commands to request them, or an empty string if there are none. */
 export function formatRequestableTable(
   response: access.ListNodesResponse,
   selector: LabelSelector,
   maxRows: number,
 ): string {
+  return [formatNodeTable(response, selector, maxRows), formatAppTable(response, selector, maxRows)]
+    .filter((table) => table !== '')
+    .join('\n');
+}
+
+function formatAppTable(response: access.ListNodesResponse, selector: LabelSelector, maxRows: number): string {
+  const apps = describeRequestableApps(response, selector);
+  if (apps.length === 0) return '';
+  const rows = apps
+    .slice(0, maxRows)
+    .map(({ host, rule, maxDuration }) => [host, rule, maxDuration].map(escapeUnprintable));
+  return [
+    ...formatColumns([['APP ON REQUEST', 'RULE', 'UP TO'], ...rows]),
+    ...(apps.length > rows.length ? [`and ${apps.length - rows.length} more; see: xylem ls --requestable`] : []),
+    'To request access: xylem access request APP --for DURATION --reason "..."\n',
+  ].join('\n');
+}
+
+function formatNodeTable(response: access.ListNodesResponse, selector: LabelSelector, maxRows: number): string {
   const nodes = selectRequestable(response, selector, 'all');
   const { omitted = 0 } = response.requestable ?? {};
   if (nodes.length + omitted === 0) return '';

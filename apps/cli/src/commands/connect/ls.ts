@@ -22,6 +22,7 @@ import type { CliFeature } from '@xylem/client/feature';
 import { formatNetworkTable } from './list-networks.ts';
 import {
   createAccessEndFormatter,
+  describeRequestableApps,
   describeRequestableNode,
   formatApprovedRequests,
   formatLoginEnd,
@@ -93,7 +94,9 @@ function listRequestable(
   if (response.requestable === undefined)
     throw new CommandError(STATUS.protocol, 'the root proxy does not list requestable nodes; upgrade it');
   const requestable = selectRequestable(response, selector, 'all').map(describeRequestableNode);
-  if (json === true) terminal.out(formatJsonOutput({ requestable, omitted: response.requestable.omitted }));
+  const apps = describeRequestableApps(response, selector);
+  const { omitted } = response.requestable;
+  if (json === true) terminal.out(formatJsonOutput({ requestable, omitted, ...(apps.length > 0 && { apps }) }));
   else terminal.out(formatRequestableTable(response, selector, Infinity) || 'no nodes are available on request\n');
 }
 

@@ -34,6 +34,7 @@ import {
   permitsConnection,
   mayPublish,
   toDenial,
+  findRequestableRules,
   findScopeDenial,
   findDialledApp,
   listRuleApps,
@@ -47,6 +48,7 @@ import type {
   Policy,
   RecordedChannel,
   RequestablePort,
+  RequestableRule,
   Rule,
   TargetAlias,
   WebApp,
@@ -400,6 +402,13 @@ export class DialAuthorizer {
   /** Returns the ports of a node on which an approved access request would give the user additional access. */
   requestablePorts(node: Omit<DialAccessRequest, 'port'>, offered: OfferedPorts): readonly RequestablePort[] {
     return listRequestablePorts(this.#policy, this.#questionOf({ ...node, port: 0 }), offered);
+  }
+
+  /** Returns an app rule under which the user may request the app, unless the app is already allowed or is denied. */
+  findRequestableAppRule(dial: DialAccessRequest): RequestableRule | undefined {
+    const query = this.#questionOf(dial);
+    const rule = findRequestableRules(this.#policy, query).find(({ apps }) => apps !== undefined);
+    return rule && evaluatePolicy(this.#policy, query).requestable ? rule : undefined;
   }
 
   /** Returns when the access to a target expires, in Unix milliseconds, or undefined if it does not. */

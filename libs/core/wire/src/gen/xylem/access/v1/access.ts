@@ -89,6 +89,16 @@ export interface RequestableNodes {
   expiringPrivileges: ExpiringPrivilege[];
   /** When the access to each listed network, or to a part of it, first ends. */
   expiringNetworks: ExpiringNetwork[];
+  /** The apps that the caller can request under an app rule, as far as they fit in the response. */
+  apps: RequestableApp[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RequestableApp {
+  host: string;
+  /** A rule under which the app can be requested, and the longest duration that this rule allows. */
+  rule: string;
+  maxDurationMs: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1130,6 +1140,7 @@ function createBaseRequestableNodes(): RequestableNodes {
     reachable: [],
     expiringPrivileges: [],
     expiringNetworks: [],
+    apps: [],
     _unknownFields: {},
   };
 }
@@ -1156,6 +1167,9 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     }
     for (const v of message.expiringNetworks) {
       ExpiringNetwork.encode(v!, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.apps) {
+      RequestableApp.encode(v!, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1237,6 +1251,14 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
             message.expiringNetworks.push(ExpiringNetwork.decode(reader, reader.uint32()));
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.apps.push(RequestableApp.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1269,6 +1291,107 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     message.reachable = object.reachable?.map((e) => RequestableNode.fromPartial(e)) || [];
     message.expiringPrivileges = object.expiringPrivileges?.map((e) => ExpiringPrivilege.fromPartial(e)) || [];
     message.expiringNetworks = object.expiringNetworks?.map((e) => ExpiringNetwork.fromPartial(e)) || [];
+    message.apps = object.apps?.map((e) => RequestableApp.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRequestableApp(): RequestableApp {
+  return { host: "", rule: "", maxDurationMs: 0n, _unknownFields: {} };
+}
+
+export const RequestableApp: MessageFns<RequestableApp> = {
+  encode(message: RequestableApp, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.rule !== "") {
+      writer.uint32(18).string(message.rule);
+    }
+    if (message.maxDurationMs !== 0n) {
+      if (BigInt.asUintN(64, message.maxDurationMs) !== message.maxDurationMs) {
+        throw new globalThis.Error("value provided for field message.maxDurationMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.maxDurationMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RequestableApp {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRequestableApp();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rule = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.maxDurationMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RequestableApp>, I>>(base?: I): RequestableApp {
+    return RequestableApp.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RequestableApp>, I>>(object: I): RequestableApp {
+    const message = createBaseRequestableApp();
+    message.host = object.host ?? "";
+    message.rule = object.rule ?? "";
+    message.maxDurationMs = (object.maxDurationMs !== undefined && object.maxDurationMs !== null)
+      ? BigInt(object.maxDurationMs)
+      : 0n;
     return message;
   },
 };
