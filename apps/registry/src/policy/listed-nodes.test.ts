@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readNewPolicy } from '@xylem/policy';
-import { findReservation, isOfferedByOlderAgent } from './listed-nodes.ts';
+import { findOldAppAgents, findReservation, isOfferedByOlderAgent } from './listed-nodes.ts';
 
 test('an agent that reports no address is of an older release', () => {
   const entry = (name: string, inUse: string) => {
@@ -34,4 +34,18 @@ test("a second node is closed if every agent leads it to an exclusive app's upst
       expected,
       what,
     );
+});
+
+test("a site's inventory is read once to find the older agents of all its apps", (t) => {
+  const apps = { 'a.test': 'old.berlin:80', 'b.test': 'new.berlin:80', 'c.test': 'old.berlin:81' };
+  const { policy } = readNewPolicy(
+    JSON.stringify({ apps, rules: [{ name: 'r', allow: ['a'], apps: Object.keys(apps) }] }),
+  );
+  const entries = ['old', 'new'].map((name) => {
+    const addresses = { hosts: [], machineAddresses: [], enforcesAppRules: name === 'new' };
+    return JSON.stringify({ leaf: 'berlin', agent: name, nodes: [{ name }], addresses });
+  });
+  const under = t.mock.fn(() => entries);
+  assert.deepEqual([...findOldAppAgents({ under, get: () => undefined }, policy).keys()], ['a.test', 'c.test']);
+  assert.equal(under.mock.callCount(), 1);
 });

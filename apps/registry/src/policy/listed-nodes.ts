@@ -78,21 +78,24 @@ export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }
 }
 
 /** Returns the agents that may serve a node or address, and that have not reported support for app rules. */
-function listAgentsWithoutAppRules(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): readonly string[] {
-  return listEntries(mirror, leaf)
+function listAgentsWithoutAppRules(entries: ReturnType<typeof listEntries>, node: string): readonly string[] {
+  return entries
+    .filter(({ addresses }) => addresses?.enforcesAppRules !== true)
     .filter(
       ({ nodes, addresses }) =>
         nodes.some(({ name }) => name === node) || (isNetworkHost(node) && addresses?.offersNetworks !== false),
     )
-    .flatMap(({ agent, addresses }) => (addresses?.enforcesAppRules === true ? [] : agent));
+    .map(({ agent }) => agent);
 }
 
 /** Returns a warning for each app whose rules an agent is too old to enforce, by host name. */
 export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): ReadonlyMap<string, string> {
   const closed = listClosedUpstreams(apps);
   const warnings = new Map<string, string>();
-  for (const [host, app] of new Map(rules.flatMap(listRuleApps).map((each) => [each.host, each]))) {
-    const old = listAgentsWithoutAppRules(mirror, app)
+  const named = rules.flatMap(listRuleApps);
+  const sites = new Map([...new Set(named.map(({ leaf }) => leaf))].map((leaf) => [leaf, listEntries(mirror, leaf)]));
+  for (const [host, app] of new Map(named.map((each) => [each.host, each]))) {
+    const old = listAgentsWithoutAppRules(sites.get(app.leaf) ?? [], app.node)
       .filter(
         (name) =>
           decodeIdentity(mirror.get(identityKey(`leaf/${app.leaf}/agent/${name}`)) ?? '')?.revoked === undefined,
