@@ -9,7 +9,7 @@ import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distri
 import { readCanonicalPolicy, readNewPolicy } from '../file/read-policy.ts';
 import { listAccess } from '../report/list-access.ts';
 import { resolveRequest } from './approvals.ts';
-import { findDialledApp } from './apps.ts';
+import { findDialledApp, listRuleApps, toAppHost } from './apps.ts';
 import { APP_RULES, CAPABILITIES } from './capabilities.ts';
 import { allowedSshLogins, evaluatePolicy, evaluatePolicyForAnyPort, mayPublish } from './decide.ts';
 import { formatDenial } from './explain.ts';
@@ -246,4 +246,31 @@ test('a policy warns of the ways around an app rule', () => {
     const found = read(JSON.stringify({ rules, apps })).warnings;
     assert.match(found.filter((each) => each.includes('.example')).join(), expected);
   }
+});
+
+test('exclusive apps with long, similar names get distinct and valid rule names', () => {
+  const stem = 'a'.repeat(44);
+  const apps = [1, 2, 3].map((port) => `${stem}--${port}.test: { upstream: 'web.home:${port}', exclusive: true }`);
+  const { rules } = distribute(read(`rules: []\napps: { ${apps.join(', ')} }`).policy);
+  assert.deepEqual(
+    rules.map(({ name }) => name),
+    ['', '-2', '-3'].map((suffix) => `exclusive.${stem}${suffix}`),
+  );
+});
+
+test('a name with a port is no app, and neither is an unknown name in a rule', () => {
+  assert.deepEqual(
+    [0, 80].map((port) => toAppHost({ node: 'git', leaf: 'test', port })),
+    ['git.test', undefined],
+  );
+  assert.deepEqual(
+    listRuleApps(policy.rules[1]).map(({ host }) => host),
+    ['photos.test', 'far.test'],
+  );
+});
+
+test('a rule that must be requested neither restricts its app nor is explained as access', () => {
+  const { apps } = read(TEXT.replace('requestable:', 'mfa: 5m, requestable:')).policy;
+  assert.equal(apps.get('photos.test').isRestricted, undefined);
+  assert.doesNotMatch(evaluatePolicy(policy, ask('dan', 80)).reason, /rule ask allows/);
 });
