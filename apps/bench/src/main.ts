@@ -7,7 +7,7 @@ import { parseArgs } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import { Rig, REPOSITORY } from '@xylem/harness';
 import type { RigOptions } from '@xylem/harness';
-import { installOpenSsh10 } from '@xylem/testkit';
+import { installDebianPackages, installOpenSsh10 } from '@xylem/testkit';
 import { benchAccessReport } from './access-report.ts';
 import { DEFAULT_TUNNELS, TUNNEL_CATALOG } from './catalog.ts';
 import { benchConsole } from './console.ts';
@@ -37,6 +37,7 @@ import { benchFailover } from './survive.ts';
 import { buildTailscale } from './tailscale/build.ts';
 import { benchTailscale } from './tailscale/compare.ts';
 import { benchThroughput } from './throughput.ts';
+import { benchWeb } from './web/measure.ts';
 
 const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   throughput: benchThroughput,
@@ -54,6 +55,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   database: benchDatabase,
   start: benchStartup,
   ssh: benchSsh,
+  web: benchWeb,
   survive: benchSurvival,
   storm: benchStorm,
   console: benchConsole,
@@ -95,6 +97,9 @@ const USAGE = `Usage: npm run bench -- <name> [options]
   ssh         SSH commands and Ansible at 0, 40 and 150 ms, beside direct ssh and Tailscale (needs micromamba, ansible,
               nft, and the same as distance and tailscale)
               [--rounds 3] [--rest 15]
+  web         a gallery, a click and transfers in Chromium at 0, 40 and 100 ms, and requests per second, beside nginx
+              over ssh -R (needs Chromium, sshd, and the same as distance; installs nginx and h2load)
+              [--rounds 3] [--rest 30] [--rtt 0,40,100]
   survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
               followed by storm [--mib 1024]
   storm       recovery of 2,000 connections of one client, with every process on one core (needs taskset)
@@ -124,6 +129,7 @@ const SYNTAX = {
     only: { type: 'string', default: DEFAULT_TUNNELS.join(',') },
     rounds: { type: 'string', default: '3' },
     rest: { type: 'string' },
+    rtt: { type: 'string', default: '0,40,100' },
     mib: { type: 'string' },
     dials: { type: 'string', default: '1000' },
     agents: { type: 'string', default: '500' },
@@ -150,7 +156,8 @@ const flags = tokens.flatMap((token) =>
 const options: BenchOptions = {
   only: values.only.split(','),
   rounds: Number(values.rounds),
-  restMs: Number(values.rest ?? (command === 'tailscale' ? 12 : 15)) * 1_000,
+  restMs: Number(values.rest ?? { tailscale: 12, web: 30 }[command] ?? 15) * 1_000,
+  roundTripsMs: values.rtt.split(',').map(Number),
   mib: Number(values.mib ?? (['recorded', 'recordings', 'survive'].includes(command) ? 1_024 : 192)),
   dials: Number(values.dials),
   agents: Number(values.agents),
@@ -177,7 +184,8 @@ function closeRigs(): Promise<unknown> {
 async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Promise<void> {
   if (['ssh', 'start', 'tailscale'].includes(name)) buildTailscale();
   if (name === 'ssh') await installOpenSsh10();
-  if (['distance', 'idle', 'trips', 'names', 'ssh', 'start', 'tailscale'].includes(name)) {
+  if (name === 'web') await installDebianPackages('nginx-light', 'nghttp2-client');
+  if (['distance', 'idle', 'trips', 'names', 'ssh', 'start', 'tailscale', 'web'].includes(name)) {
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }

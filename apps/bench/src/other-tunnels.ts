@@ -195,7 +195,7 @@ function haproxyCommands({ tunnel, users, node, linkHost, files }: TunnelLayout)
 }
 
 /** Creates a P-256 key and a certificate for localhost, and returns their paths. */
-function createSelfSigned(files: DeploymentFiles): { readonly cert: string; readonly key: string } {
+export function createSelfSigned(files: DeploymentFiles): { readonly cert: string; readonly key: string } {
   const [cert, key] = [join(files.root, 'cert.pem'), join(files.root, 'key.pem')];
   const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', key];
   const names = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost'];

@@ -13,6 +13,7 @@ export interface BenchOptions {
   readonly only: readonly string[];
   readonly rounds: number;
   readonly restMs: number;
+  readonly roundTripsMs: readonly number[];
   readonly mib: number;
   readonly dials: number;
   readonly agents: number;

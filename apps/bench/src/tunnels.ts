@@ -112,7 +112,7 @@ async function startProcesses(
 }
 
 /** Returns the version of the first program, or undefined if any of the programs is not installed. */
-function readVersion(programs: readonly BenchCommand[]): string | undefined {
+export function readVersion(programs: readonly BenchCommand[]): string | undefined {
   const results = programs.map(([program, ...args]) => spawnSync(program, args, { encoding: 'utf8' }));
   if (results.some(({ error }) => error !== undefined)) return undefined;
   const text = results.map(({ stdout, stderr }) => stdout + stderr).join('\n');

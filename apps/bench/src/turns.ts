@@ -1,20 +1,19 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { BenchTunnel } from './tunnels.ts';
 
 /** Measures tunnels in turn so that each has an idle period while the others are measured. */
-export class Turns {
-  readonly #tunnels: readonly BenchTunnel[];
+export class Turns<Tunnel> {
+  readonly #tunnels: readonly Tunnel[];
   readonly #restMs: number;
-  readonly #usedAt = new Map<BenchTunnel, number>();
+  readonly #usedAt = new Map<Tunnel, number>();
 
-  constructor(tunnels: readonly BenchTunnel[], restMs: number) {
+  constructor(tunnels: readonly Tunnel[], restMs: number) {
     this.#tunnels = tunnels;
     this.#restMs = restMs;
     for (const tunnel of tunnels) this.#usedAt.set(tunnel, performance.now());
   }
 
   /** Measures each tunnel once it has been idle for `restMs`. */
-  async each(measure: (tunnel: BenchTunnel) => Promise<void> | void, restMs = this.#restMs): Promise<void> {
+  async each(measure: (tunnel: Tunnel) => Promise<void> | void, restMs = this.#restMs): Promise<void> {
     for (const tunnel of this.#tunnels) {
       const idleMs = performance.now() - (this.#usedAt.get(tunnel) ?? 0);
       await delay(Math.max(0, restMs - idleMs));

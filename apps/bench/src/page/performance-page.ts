@@ -20,6 +20,7 @@ const SHOWN = new Set([
   'distance',
   'tailscale',
   'ssh',
+  'web',
   'start',
   'fleet',
   'outage',

@@ -38,4 +38,4 @@ export type { WineProcess } from './wine.ts';
 export { LocalWorkloadIssuer } from './workload-issuer.ts';
 export { startPgBouncer } from './pgbouncer.ts';
 export { FIDO_PROVIDER, SshKeys } from './ssh-keys.ts';
-export { startCachingNginx } from './caching-nginx.ts';
+export { startCachingNginx, startNginx } from './nginx.ts';
