@@ -100,7 +100,7 @@ async function forwardRequest(
     throw untrustedOriginError(origin, url.hostname);
   const route = {
     poolKey: formatTarget(node),
-    dial: () => dialler.open(node),
+    dial: async () => ({ stream: await dialler.open(node) }),
     // An OPTIONS request without a path is about the server as a whole (RFC 9112, 3.2.4).
     target: rest === '' && exchange.method === 'OPTIONS' ? '*' : rest.replace(/^\/?/, '/'),
   };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FairShares, MemoryCharge, memoryBudgetBytes } from '@xylem/connection';
-import { admitDial, principalOf } from './dial-capacity.ts';
+import { admitDial, principalOf, hasRoomForIdle } from './dial-capacity.ts';
 
 test("users have a reserve of memory, but at a tunnel's limit only its own visitors make room", (t) => {
   const memory = new MemoryCharge();
@@ -22,4 +22,12 @@ test("users have a reserve of memory, but at a tunnel's limit only its own visit
     const { outcome = 'admitted' } = admitDial(shares, principal, proxy, limit === 'tunnel' ? 'is full' : undefined);
     assert.deepEqual([outcome, evict.mock.callCount()], expected, JSON.stringify([limit, only, proxy]));
   }
+});
+
+test('a root proxy may keep idle connections only while the agent is far from its limits', (t) => {
+  const memory = new MemoryCharge();
+  t.after(() => memory.set(0));
+  assert.deepEqual([hasRoomForIdle(36, 100), hasRoomForIdle(37, 100)], [true, false]);
+  memory.set(Math.ceil(0.8 * memoryBudgetBytes()));
+  assert.equal(hasRoomForIdle(0, 100), false);
 });

@@ -1,9 +1,17 @@
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { DialRequester } from '@xylem/agent/trust/dial-admission';
-import { checkMemoryBudget } from '@xylem/connection';
+import { checkMemoryBudget, isMemoryLow } from '@xylem/connection';
 import type { FairShares, Principal, Share } from '@xylem/connection';
 import { checkDescriptorReserve } from '@xylem/net';
+
+/** The number of further connections that must fit before a root proxy may keep idle ones. */
+const IDLE_HEADROOM = 64;
+
+export function hasRoomForIdle(connections: number, limit: number): boolean {
+  const hasDescriptors = checkDescriptorReserve('dial', 2 * IDLE_HEADROOM) === undefined;
+  return connections + IDLE_HEADROOM <= limit && hasDescriptors && !isMemoryLow();
+}
 
 export function principalOf({ user, login, only }: Pick<DialRequester, 'user' | 'login' | 'only'>): Principal {
   return only === undefined ? { name: `user ${user}`, isAnonymous: false } : { name: login, isAnonymous: true };

@@ -32,7 +32,7 @@ import type { FenceMark, PingRunner } from '@xylem/discovery';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
-import { admitDial, principalOf } from './dial-capacity.ts';
+import { admitDial, principalOf, hasRoomForIdle } from './dial-capacity.ts';
 import type { SpareLanePool } from './lanes.ts';
 import type { OpenConnections } from './open-connections.ts';
 import { SealedLaneSet } from './sealed-lane-set.ts';
@@ -409,7 +409,8 @@ export class TunnelDialHandler {
   }
 
   #answer(lane: Lane, outcome: DialOutcome, fields: Partial<carry.Outcome>): void {
-    const value = { code: outcomeToWire(outcome), detail: '', via: [this.#deps.agent], ...fields };
+    const hasRoom = hasRoomForIdle(this.size, this.#deps.maxConnectionsPerTunnel);
+    const value = { code: outcomeToWire(outcome), detail: '', via: [this.#deps.agent], hasRoom, ...fields };
     lane.send({ $case: 'outcome', value });
   }
 

@@ -223,10 +223,7 @@ export class ProxyHttpServer {
     return this.#options.apps.isApp(serverName);
   }
 
-  /**
-   * Selects HTTP/2 for apps whose upstream uses HTTP/2, and for clients that offer nothing else, such as gRPC clients.
-   * Other apps get HTTP/1.1, which preserves the case of header names and supports connection-based authentication.
-   */
+  /** Selects HTTP/2 for apps that prefer it, and for their clients that offer nothing else, such as gRPC clients. */
   #selectProtocol(serverName: string, offered: readonly string[]): string | undefined {
     const http1 =
       offered.find((protocol) => protocol === 'http/1.1') ?? offered.find((protocol) => protocol === 'http/1.0');

@@ -25,6 +25,7 @@ function createProxy(t: TestContext, { perLeaf = {}, perUser = {}, pending = 0, 
     maxOpen: 1_000,
     authorizer: {},
     sealed: { evictIdle },
+    evictPooled: () => false,
     count: () => state,
     ...options,
   });
@@ -121,4 +122,12 @@ test('an idle sealed lane gives way if it counts against the limit that was reac
     assert.deepEqual([dial().kind, state.idle.map(({ request }) => request.leaf).join(' ')], ['granted', expected]);
     useMemory(0);
   }
+});
+
+test('idle connections to apps give way before a dial is refused for lack of memory', (t) => {
+  let share = 1.15;
+  const evictPooled = () => useMemory((share -= 0.1)) ?? true;
+  const { dial, useMemory } = createProxy(t, { evictPooled });
+  useMemory(share);
+  assert.deepEqual([dial(VISITOR).kind, share.toFixed(2)], ['granted', '0.95']);
 });

@@ -17,6 +17,8 @@ export interface DialAdmissionOptions {
   readonly requiredAudit: AuditLog | undefined;
   readonly authorizer: { readonly problem: string | undefined };
   readonly sealed: SealedRoutes;
+  /** Closes the oldest matching connection that is idle in a web app's pool, and reports whether there was one. */
+  readonly evictPooled: (matches: (request: RouterDialRequest) => boolean) => boolean;
   readonly count: () => { readonly open: number; readonly pending: number };
 }
 
@@ -37,12 +39,15 @@ export class DialAdmission {
 
   /** @param isAllowed Checks the policy, so that no connection is evicted for a dial that will be denied. */
   admit(request: RouterDialRequest, isAllowed: () => boolean): Admitted | Refusal {
-    const { sealed, count } = this.#options;
+    const { sealed, count, evictPooled } = this.#options;
     const principal = principalOf(request);
     if (isMemoryLow()) sealed.evictIdle(() => true);
     let result = this.check(request);
-    while (result.kind === 'refused' && result.sharesLimit && sealed.evictIdle(result.sharesLimit))
-      result = this.check(request);
+    const evictIdle = ({ sharesLimit, limit }: Refusal): boolean =>
+      sharesLimit === undefined
+        ? limit === 'resources' && evictPooled(() => true)
+        : evictPooled(sharesLimit) || sealed.evictIdle(sharesLimit);
+    while (result.kind === 'refused' && evictIdle(result)) result = this.check(request);
     let reserved: Share | undefined;
     if (result.kind === 'refused' && result.limit === 'resources') {
       if (checkDescriptorReserve('reservedDial', count().pending) === undefined)

@@ -106,6 +106,7 @@ export class NextHopDialler {
       return { outcome: 'tunnel-lost', detail: `the connection to ${other} was lost before it responded` };
     }
     pending.response = response;
+    if (route.kind === 'tunnel') route.tunnel.hasRoom = response.hasRoom === true;
     if (outcome === 'connected' && seal !== undefined && response.sealed !== true) {
       // An older agent or peer connected without sealing. Treat the dial as unsealed, which the policy may forbid.
       pending.request = { ...request, seal: undefined };
@@ -132,6 +133,7 @@ export class NextHopDialler {
     return lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS, relay, {
       isSealed: request.seal !== undefined,
       principal: principalOf(request).name,
+      spareLanes: request.resume === undefined && route.tunnel.allowsIdle ? request.spareLanes : undefined,
     });
   }
 

@@ -92,6 +92,8 @@ export class DialRouter implements ConnectionOwner {
   readonly #starts = new FairScheduler(START_BUDGET);
   readonly #pending = new Map<string, PendingDial>();
   readonly #open = new Map<string, OpenConnection>();
+  /** The open connections that wait in a pool, oldest first, each with the function that removes it from its pool. */
+  readonly #pooled = new Map<OpenConnection, () => void>();
   /** Byte totals of closed connections. */
   readonly #ended = { upBytes: 0, downBytes: 0 };
   #whenIdle: (() => void)[] = [];
@@ -106,7 +108,14 @@ export class DialRouter implements ConnectionOwner {
     this.#recorder = recorder;
     this.sealed = new SealedRoutes({ peers: deps.peers, tracing, recorder });
     const count = () => ({ open: this.#open.size, pending: this.#pending.size });
-    this.#admission = new DialAdmission({ ...limits, self, authorizer: deps.authorizer, sealed: this.sealed, count });
+    this.#admission = new DialAdmission({
+      ...limits,
+      self,
+      authorizer: deps.authorizer,
+      sealed: this.sealed,
+      count,
+      evictPooled: (matches) => this.#evictPooled(matches),
+    });
     this.#stopWatching = watchForStalls({ tunnels: deps.tunnels, pending: this.#pending, open: this.#open });
     this.#nextHop = new NextHopDialler(deps, this.sealed.tickets);
     this.#finder = new RouteFinder(self, deps, this.#nextHop);
@@ -374,6 +383,23 @@ export class DialRouter implements ConnectionOwner {
     return connections.length + waiting.length;
   }
 
+  /** Marks a connection as idle in a pool, so that it gives way to new dials. Without `onEvicted`, it is in use. */
+  setPooled(open: OpenConnection, onEvicted: (() => void) | undefined): void {
+    if (onEvicted !== undefined && this.#open.has(open.dial.id)) this.#pooled.set(open, onEvicted);
+    else this.#pooled.delete(open);
+  }
+
+  #evictPooled(matches: (request: RouterDialRequest) => boolean): boolean {
+    for (const [open, onEvicted] of this.#pooled) {
+      if (!matches(open.dial.request)) continue;
+      open.cut('cancelled', 'the idle connection was closed to make room for another');
+      onEvicted();
+      this.#remove(open);
+      return true;
+    }
+    return false;
+  }
+
   /** Moves a resumed connection to the route and lane of `next`. */
   transferRoute(open: OpenConnection, next: OpenConnection): void {
     this.#reportTrafficOf(open);
@@ -425,10 +451,11 @@ export class DialRouter implements ConnectionOwner {
     this.#ended.downBytes += end.downBytes;
   }
 
-  #remove({ dial, route }: OpenConnection): void {
-    dial.releaseQuota();
-    releaseRoute(route);
-    this.#open.delete(dial.id);
+  #remove(open: OpenConnection): void {
+    if (!this.#open.delete(open.dial.id)) return;
+    this.#pooled.delete(open);
+    open.dial.releaseQuota();
+    releaseRoute(open.route);
     this.#notifyIfIdle();
   }
 

@@ -14,3 +14,31 @@ test('a user who waits for a lane does not queue behind all visitors', async () 
     [0, 2, 3, 1],
   );
 });
+
+test('spare lanes are requested once, and kept for two minutes while the tunnel allows it', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  t.mock.method(performance, 'now', Date.now);
+  for (const [allowsIdle, seconds, expected] of [
+    [true, 110, 8],
+    [true, 130, 0],
+    [false, 30, 4],
+  ]) {
+    const [pool, lanes] = [new AgentLanePool(), []];
+    const send = () =>
+      lanes.push({
+        isOpen: true,
+        idle() {},
+        close() {
+          this.isOpen = false;
+        },
+      });
+    const tunnel = { hello: { leaf: 'berlin', agent: 'a1' }, send, allowsIdle };
+    pool.tunnelOpened(tunnel);
+    const taken = [9, 0].map((spareLanes) => pool.take(tunnel, 60_000, undefined, { spareLanes }));
+    assert.equal(lanes.length, 10);
+    for (const lane of lanes) pool.opened('berlin', 'a1', lane, false);
+    for (const lane of await Promise.all(taken)) lane.close();
+    for (let second = 0; second < seconds; second += 1) t.mock.timers.tick(1_000);
+    assert.equal(lanes.filter(({ isOpen }) => isOpen).length, expected);
+  }
+});

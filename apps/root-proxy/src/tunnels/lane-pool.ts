@@ -6,6 +6,9 @@ import type { Tunnel } from './tunnel.ts';
 interface Agent {
   tunnels: number;
   readonly idle: IdleLanePool;
+  /** The number of requested lanes that have not arrived, and the time of the latest request. */
+  requested: number;
+  requestedAt: number;
   /**
    * Dials that are waiting for a lane, in one queue per user or publication. The queues are served round-robin, so that
    * a long queue does not delay the others.
@@ -15,6 +18,15 @@ interface Agent {
 
 /** Maximum number of idle lanes per agent. Each uses about 50 KB, and excess lanes are closed. */
 const MAX_FREE = 256;
+/** A requested lane that takes longer than this is no longer counted on. */
+const REQUEST_MS = 1_500;
+
+interface LaneDemand {
+  readonly isSealed?: boolean;
+  readonly principal?: string;
+  /** How many lanes should be ready besides the one that is taken. */
+  readonly spareLanes?: number | undefined;
+}
 
 /** Pools the idle lanes of leaf agents. An agent opens a new lane when a dial finds none. */
 export class AgentLanePool {
@@ -25,7 +37,13 @@ export class AgentLanePool {
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
-    const agent: Agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanePool(), waiting: new Map() };
+    const agent: Agent = this.#agents.get(name) ?? {
+      tunnels: 0,
+      idle: new IdleLanePool(),
+      requested: 0,
+      requestedAt: 0,
+      waiting: new Map(),
+    };
     agent.tunnels += 1;
     this.#agents.set(name, agent);
   }
@@ -50,20 +68,35 @@ export class AgentLanePool {
     tunnel: Tunnel,
     withinMs: number,
     relay?: Pick<Peer, 'watch'>,
-    { isSealed = false, principal = '' } = {},
+    { isSealed = false, principal = '', spareLanes }: LaneDemand = {},
   ): Promise<Lane | undefined> {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
+    const request = (): void => {
+      agent.requested += 1;
+      agent.requestedAt = performance.now();
+      tunnel.send({ $case: 'laneWanted', value: isSealed ? { sealed: true } : {} });
+    };
+    if (performance.now() - agent.requestedAt > REQUEST_MS) agent.requested = 0;
+    if (spareLanes !== undefined) {
+      agent.idle.keepWarm(() => tunnel.allowsIdle);
+      const needed = [...agent.waiting.values()].reduce((total, { size }) => total + size, 1 + spareLanes);
+      for (let missing = needed - agent.idle.size - agent.requested; missing > 0; missing -= 1) request();
+    }
     for (let lane = agent.idle.take(); lane !== undefined; lane = agent.idle.take()) {
       if (!lane.hasPendingMessage) return lane;
       lane.fail('protocol-error', 'unexpected message from the agent on an idle lane');
     }
-    tunnel.send({ $case: 'laneWanted', value: isSealed ? { sealed: true } : {} });
+    const isRequested = spareLanes !== undefined && agent.requested > 0;
+    if (!isRequested) request();
+    // The agent does not report a lane that it failed to open.
+    const again = isRequested ? setTimeout(request, 2 * REQUEST_MS) : undefined;
     const queue = agent.waiting.get(principal) ?? new Set();
     agent.waiting.set(principal, queue);
     return new Promise((resolve) => {
       const settle = (opened: Lane | undefined): void => {
         clearTimeout(late);
+        clearTimeout(again);
         unwatch?.();
         if (queue.delete(settle) && queue.size === 0) agent.waiting.delete(principal);
         resolve(opened);
@@ -83,6 +116,8 @@ export class AgentLanePool {
 
   /** Adds a lane that an agent has opened. */
   opened(leaf: string, agent: string, lane: Lane, arrivedViaPeer: boolean): void {
+    const known = this.#agents.get(`${leaf}/${agent}`);
+    if (known !== undefined && known.requested > 0) known.requested -= 1;
     if (arrivedViaPeer) this.#viaPeer.add(lane);
     this.#put(`${leaf}/${agent}`, lane);
   }

@@ -6,6 +6,7 @@ import { Liveness, MAX_IDLE_MS, PingRunner, splitStatement } from '@xylem/discov
 import type { LivenessConfig, PingHost, ProxyRecord, MembershipSnapshot } from '@xylem/discovery';
 import { ArrivalWatch } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
+import { isMemoryLow } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { stopKeepalives, WebSocketStream } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
@@ -91,6 +92,8 @@ export class Tunnel implements PingHost {
   hasClaim = false;
   /** A draining tunnel is used only if there is no better route to the leaf cluster. */
   isDraining = false;
+  /** Whether the agent's latest answer to a dial said that it is far from its limits. Older agents never say so. */
+  hasRoom = true;
   /** Until this time, the status reports that another running agent has the same name as this tunnel's agent. */
   contestedUntil = 0;
   #unresponsiveUntil = 0;
@@ -178,6 +181,12 @@ export class Tunnel implements PingHost {
   /** Whether the agent recently failed to respond to a dial or would refuse one, so that other routes are preferred. */
   get isUnresponsive(): boolean {
     return this.#isStalled || this.clock.isWrong || now() < this.#unresponsiveUntil;
+  }
+
+  /** Whether idle connections and spare lanes may be kept for later requests. They cost memory and keepalives. */
+  get allowsIdle(): boolean {
+    const isUsable = !this.#ended && !this.isDraining && !this.isUnresponsive;
+    return isUsable && this.hasRoom && this.#hello.metered !== true && !isMemoryLow();
   }
 
   /**

@@ -7,6 +7,8 @@ const IDLE_TIMEOUT_MS = 60_000;
  */
 const RESERVE_LANES = 4;
 const SURPLUS_TIMEOUT_MS = 20_000;
+/** The number of lanes that stay open for a web app's next page, and for how long. */
+const WARM = { lanes: 48, ms: 120_000 } as const;
 const SWEEP_INTERVAL_MS = 5_000;
 
 interface Idle {
@@ -20,6 +22,7 @@ export class IdleLanePool {
   #lanes: Idle[] = [];
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
+  #isWarm = (): boolean => false;
 
   get size(): number {
     return this.#lanes.length;
@@ -45,6 +48,12 @@ export class IdleLanePool {
     this.#timer ??= setTimeout(() => this.#closeExpired(), SURPLUS_TIMEOUT_MS).unref();
   }
 
+  /** Keeps more lanes, and for longer, during the next two minutes and while `isAffordable` holds. */
+  keepWarm(isAffordable: () => boolean): void {
+    const until = performance.now() + WARM.ms;
+    this.#isWarm = () => performance.now() < until && isAffordable();
+  }
+
   /** Closes all idle lanes, and any that are returned later. */
   close(): void {
     this.#closed = true;
@@ -56,7 +65,8 @@ export class IdleLanePool {
     const open = this.#lanes.filter(({ lane }) => lane.isOpen);
     for (const [index, { lane, since }] of open.entries()) {
       const timeoutMs = index < open.length - RESERVE_LANES ? SURPLUS_TIMEOUT_MS : IDLE_TIMEOUT_MS;
-      if (performance.now() - since >= timeoutMs) lane.close();
+      const isWarm = index >= open.length - WARM.lanes && this.#isWarm();
+      if (performance.now() - since >= (isWarm ? WARM.ms : timeoutMs)) lane.close();
     }
     this.#lanes = this.#lanes.filter(({ lane }) => lane.isOpen);
     this.#timer =

@@ -15,7 +15,7 @@ export { PreambleEndpoint } from './preamble-endpoint.ts';
 export { IdleLanePool } from './idle-lanes.ts';
 export { reclaimWhenQuiet } from './reclaim.ts';
 export { HttpConnectionPool } from './http-pool.ts';
-export { Lane, PeerTimeoutError } from './lane.ts';
+export { Lane, MAX_EARLY_DATA_BYTES, PeerTimeoutError } from './lane.ts';
 export type { LaneMessage, DialTransport } from './lane.ts';
 export { UNKNOWN_CONNECTION, RESUME_TIMEOUT_MS, ResumableConnections } from './resumable/resumable-connections.ts';
 export type { ResumableSnapshot } from './resumable/resumable-connections.ts';

@@ -24,7 +24,7 @@ async function startProxy(t: TestContext, serve: RequestListener, timeoutMs?: nu
   t.after(() => forwarder.close());
   const proxy = createServer((incoming, response) => {
     const exchange = new Http1Exchange(incoming, response);
-    const dial = () => Promise.resolve(connect(upstreamPort, '127.0.0.1'));
+    const dial = () => Promise.resolve({ stream: connect(upstreamPort, '127.0.0.1') });
     forwarder
       .forward(exchange, { poolKey: 'one', dial, target: exchange.target })
       .catch(({ status, failure }: ForwardingError) => exchange.fail({ status, text: failure, headers: [] }));
@@ -50,7 +50,7 @@ test('a connection that NTLM authenticated is used by its own client only', asyn
   assert.equal(await send({ ...proxy, agent }), own);
 });
 
-test('only an idempotent request is repeated after a pooled connection fails', async (t) => {
+test('only a safe request is repeated after a pooled connection fails', async (t) => {
   const used = new WeakSet<object>();
   const proxy = await startProxy(t, ({ socket }, response) => {
     if (used.has(socket)) return void socket.end();

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { quote } from '@xylem/base';
-import { ForwardingError } from './forwarding-error.ts';
+import { ForwardingError, LateDialError } from './forwarding-error.ts';
 import { endToEndHeaders, endToEndTrailers, headerTokens, headerValues, withoutHeaders } from './headers.ts';
 import type { HeaderList } from './headers.ts';
 import type { HttpBody, HttpExchange, UpstreamRequest, UpstreamResponse, UpstreamRoute } from './types.ts';
@@ -14,6 +14,12 @@ const MAX_INTERIM_BYTES = 1_048_576;
 const INTERIM_OVERHEAD_BYTES = 256;
 /** Authentication schemes that authenticate a connection instead of a request (RFC 4559). */
 const CONNECTION_AUTH = /^(?:NTLM|Negotiate) /i;
+/** Methods without side effects (RFC 9110, 9.2.1). */
+const SAFE_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE']);
+
+export function authenticatesConnection({ headers }: Pick<HttpExchange, 'headers'>): boolean {
+  return CONNECTION_AUTH.test(headers.authorization ?? '');
+}
 
 /** Forwards requests to upstream servers, and pools the connections to them. */
 export class HttpForwarder {
@@ -40,7 +46,7 @@ export class HttpForwarder {
     } catch (error) {
       void response?.release();
       if (exchange.signal.aborted) return;
-      throw error;
+      throw error instanceof LateDialError ? error.cause : error;
     }
     await response.release();
     exchange.discardBody();
@@ -59,7 +65,10 @@ export class HttpForwarder {
     // gRPC calls get no timeout: they carry their own deadlines, and a stream may delay its headers until its first
     // message.
     const timer = exchange.isGrpc ? undefined : setTimeout(() => cancel.abort(), this.#responseTimeoutMs).unref();
-    const request = buildRequest(exchange, route, cancel.signal, () => timer?.refresh());
+    const request = {
+      ...buildRequest(exchange, route, cancel.signal, () => timer?.refresh()),
+      isConnectionBound: this.#exclusive.has(exchange.connection),
+    };
     const useHttp2 = (exchange.isGrpc || route.http2 === true) && exchange.upgrade === undefined;
     try {
       return await (useHttp2 ? this.#http2 : this.#http1).send(route, request);
@@ -73,7 +82,7 @@ export class HttpForwarder {
   }
 
   #poolKeySuffix({ connection, headers }: HttpExchange): string {
-    if (!this.#exclusive.has(connection) && CONNECTION_AUTH.test(headers.authorization ?? ''))
+    if (!this.#exclusive.has(connection) && authenticatesConnection({ headers }))
       this.#exclusive.set(connection, ` ${randomUUID()}`);
     return this.#exclusive.get(connection) ?? '';
   }
@@ -100,8 +109,8 @@ function buildRequest(
   { target, editRequest = unchanged, editResponse = unchanged }: UpstreamRoute,
   signal: AbortSignal,
   onProgress: () => void,
-): UpstreamRequest {
-  const { method, fields, body, upgrade } = exchange;
+): Omit<UpstreamRequest, 'isConnectionBound'> {
+  const { method, fields, body, upgrade, isMultiplexingBrowser } = exchange;
   let interimBytes = 0;
   async function* track({ chunks }: HttpBody): AsyncGenerator<Buffer> {
     for await (const chunk of chunks) {
@@ -115,7 +124,10 @@ function buildRequest(
     headers: editRequest(endToEndHeaders(fields), 'headers'),
     body: body && { chunks: track(body), trailers: () => editRequest(endToEndTrailers(body.trailers()), 'trailers') },
     upgrade,
-    acceptsTrailers: headerTokens(fields, 'te').includes('trailers'),
+    // Firefox sends TE only over HTTP/2.
+    acceptsTrailers: !isMultiplexingBrowser && headerTokens(fields, 'te').includes('trailers'),
+    isRepeatable: body === undefined && SAFE_METHODS.has(method),
+    isMultiplexingBrowser,
     signal,
     onInterim: (head) => {
       interimBytes += INTERIM_OVERHEAD_BYTES + head.headers.flat().join('').length;

@@ -50,3 +50,11 @@ export class ForwardingError extends Error {
     this.status = STATUS[failure] ?? 502;
   }
 }
+
+/** Carries the error of a dial whose stream was already in use. `HttpForwarder.forward` rejects with its cause. */
+export class LateDialError extends ForwardingError {
+  constructor(cause: unknown) {
+    super('reset', 'the connection to the server could not be opened');
+    this.cause = cause;
+  }
+}

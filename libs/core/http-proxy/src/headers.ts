@@ -45,6 +45,19 @@ export function foldHeaderName(name: string): string {
   return name.toLowerCase().replaceAll(/[^a-z0-9]/g, '-');
 }
 
+/** Names that browsers and common libraries do not spell by capitalizing each word. */
+const IRREGULAR_NAMES = new Map(
+  ['Content-MD5', 'DNT', 'Last-Event-ID', 'Sec-GPC', 'SOAPAction', 'X-CSRF-Token', 'X-CSRFToken', 'X-XSRF-TOKEN'].map(
+    (name) => [name.toLowerCase(), name],
+  ),
+);
+
+/** Returns the usual HTTP/1.1 spelling of an HTTP/2 header name, which some devices compare case-sensitively. */
+export function spellHeaderName(name: string): string {
+  if (name.startsWith('sec-ch-')) return name;
+  return IRREGULAR_NAMES.get(name) ?? name.replaceAll(/(?:^|-)[a-z]/g, (start) => start.toUpperCase());
+}
+
 /** Returns the values of all headers called `name`, which must be given in lower case. */
 export function headerValues(headers: HeaderList, name: string): string[] {
   return headers.filter(([each]) => each.toLowerCase() === name).map(([, value]) => value);

@@ -5,10 +5,18 @@
  */
 export { Http1Exchange, Http1UpgradeExchange, isUpgradeForwardable } from './client/http1-exchange.ts';
 export { Http2Exchange, HTTP2_SERVER_OPTIONS } from './client/http2-exchange.ts';
-export { HttpForwarder } from './forwarder.ts';
+export { HttpForwarder, authenticatesConnection } from './forwarder.ts';
 export { foldHeaderName, headerTokens, headerValues, MAX_HEAD_BYTES, withHeader, withoutHeaders } from './headers.ts';
 export type { HeaderField, HeaderList } from './headers.ts';
-export type { HttpBody, ResponseHead, ErrorReply, HttpExchange, UpstreamRoute, UpstreamTls } from './types.ts';
-export { ForwardingError } from './forwarding-error.ts';
+export type {
+  HttpBody,
+  ResponseHead,
+  ErrorReply,
+  HttpExchange,
+  UpstreamRoute,
+  UpstreamTls,
+  UpstreamTransport,
+} from './types.ts';
+export { ForwardingError, LateDialError } from './forwarding-error.ts';
 export type { ForwardingFailure } from './forwarding-error.ts';
 export { joinTunnel, readChunk, writeChunk } from './streams.ts';

@@ -37,6 +37,8 @@ export interface HttpExchange {
   readonly upgrade: string | undefined;
   /** Whether this is a gRPC call, which only HTTP/2 can carry. */
   readonly isGrpc: boolean;
+  /** Whether the client is a browser that would have limited itself to six connections, had it used HTTP/1.1. */
+  readonly isMultiplexingBrowser: boolean;
   /** Identifies the client's connection. */
   readonly connection: object;
   /** Aborted when the client disconnects or cancels before the response is complete. */
@@ -73,12 +75,28 @@ export interface UpstreamTls {
       };
 }
 
+/** A connection to a server, beneath any TLS. */
+export interface UpstreamTransport {
+  /** If it is destroyed with a ForwardingError, the client receives that error. */
+  readonly stream: Duplex;
+  /** Reports whether the connection may stay idle for more than a few seconds. By default it may not. */
+  readonly mayStayIdle?: () => boolean;
+  /** Tells the owner whether the connection is idle. The owner may destroy an idle connection to make room. */
+  readonly setIdle?: (isIdle: boolean) => void;
+}
+
 /** The server that a request is forwarded to, and how to connect to it on behalf of a user. */
 export interface UpstreamRoute {
   /** Only requests with the same key share a connection. The key must include the user and all other route settings. */
   readonly poolKey: string;
-  /** Opens a connection. If the stream is later destroyed with a ForwardingError, the client receives that error. */
-  readonly dial: () => Promise<Duplex>;
+  /** Identifies the server, if several pool keys lead to it. */
+  readonly serverKey?: string;
+  /**
+   * Opens a connection. It may resolve before the server has accepted, and then report a failure as a LateDialError.
+   *
+   * @param expectedDials How many more dials will probably follow soon.
+   */
+  readonly dial: (expectedDials: number) => Promise<UpstreamTransport>;
   readonly tls?: UpstreamTls | undefined;
   /** Whether to use HTTP/2 for all requests. Otherwise only gRPC calls use it. */
   readonly http2?: boolean;
@@ -105,6 +123,11 @@ export interface UpstreamRequest {
   readonly upgrade: string | undefined;
   /** Whether the client sent `TE: trailers`. */
   readonly acceptsTrailers: boolean;
+  /** Whether the request has no side effects and no body, so that a browser would also send it again. */
+  readonly isRepeatable: boolean;
+  /** Whether the server authenticates this client's connection instead of its requests. */
+  readonly isConnectionBound: boolean;
+  readonly isMultiplexingBrowser: boolean;
   readonly signal: AbortSignal;
   /** Receives each 1xx response other than 101. If it throws, the request fails. */
   readonly onInterim: (head: ResponseHead) => void;

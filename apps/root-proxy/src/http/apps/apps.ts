@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { formatTarget, parsePort } from '@xylem/base';
-import { HttpForwarder } from '@xylem/http-proxy';
+import { formatTarget, parsePort, BoundedMap } from '@xylem/base';
+import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import type { WebApp } from '@xylem/policy';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
@@ -10,13 +10,15 @@ import type { AuthorizedPublishedDial, TokenSessions } from '../../auth/token-se
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import { findSecondFactorDenial } from '@xylem/proxy/routing/grants';
-import { dialInProcess, needsSecondFactor, toDuplexStream } from '@xylem/proxy/routing/in-process';
+import { needsSecondFactor } from '@xylem/proxy/routing/in-process';
 import type { AuditLog } from '@xylem/audit';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
-import { addCorsHeaders, preflightHeaders } from './cors.ts';
-import { describeAppFailure, tunnelLostError } from './failures.ts';
+import { asksForConnectionLogin, chooseProtocol, needsHttp1 } from './browser-protocol.ts';
+import type { ProtocolSettings } from './browser-protocol.ts';
+import { addCorsHeaders, preflightHeaders, isNavigation } from './cors.ts';
+import { describeAppFailure } from './failures.ts';
 import {
   buildAppRequestHeaders,
   buildClientResponseFields,
@@ -29,13 +31,14 @@ import type { PoolGrant } from './pool-grants.ts';
 import { APP_SIGN_IN_PATH, authenticateAppRequest, redeemSignInPass, secondFactorRequired } from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import type { AppRequest } from './types.ts';
+import { dialUpstream } from './upstream-dial.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
 import { KeyAuthenticator, isShareLink, presentsKey } from './key-authenticator.ts';
 import { addManifestCredentials } from './manifest-links.ts';
 
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
-  readonly dials: Pick<DialRouter, 'dial'>;
+  readonly dials: Pick<DialRouter, 'dial' | 'setPooled'>;
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly authorizer: Pick<
     DialAuthorizer,
@@ -80,6 +83,9 @@ interface AppClient extends ForwardedIdentity {
 
 /** How long a connection to an app may outlive the user's login. */
 const GRACE_MS = 30_000;
+const MAX_BOUND_HOSTS = 1_000;
+/** The lanes to open while a page loads, so that they are ready for its scripts and pictures. */
+const LANES_FOR_PAGE = 5;
 /** Protocols that carry further HTTP requests, in which a client could set any header, such as `Xylem-User`. */
 const HTTP_UPGRADE = /(?<![\w.-])(?:h2c?|http|tls)(?![\w.])/i;
 /** The scheme and authority of an absolute-form request target. */
@@ -93,6 +99,8 @@ export class WebAppProxy {
   readonly #digests = new WeakMap<WebApp, string>();
   readonly #grants: PoolGrants;
   readonly #keys: KeyAuthenticator;
+  /** The hosts whose apps have asked for a login that is bound to a connection, such as NTLM. */
+  readonly #connectionBound = new BoundedMap<string, true>(MAX_BOUND_HOSTS);
 
   constructor(deps: WebAppProxyDeps) {
     this.#deps = deps;
@@ -109,9 +117,19 @@ export class WebAppProxy {
     );
   }
 
-  /** Reports whether an app is configured with `protocol: http2`. */
-  prefersHttp2(host: string): boolean {
-    return this.#deps.authorizer.apps.get(normalizeHost(host))?.options?.protocol === 'http2';
+  /** Reports whether a client that offers both versions of HTTP gets HTTP/2. */
+  prefersHttp2(serverName: string): boolean {
+    return chooseProtocol(this.#protocolSettings(normalizeHost(serverName))) === 'http2';
+  }
+
+  #protocolSettings(host: string): ProtocolSettings {
+    const { authorizer } = this.#deps;
+    const upstream = authorizer.apps.get(host)?.options?.protocol;
+    return {
+      deployment: 'http1',
+      upstream,
+      bindsConnections: this.#connectionBound.get(host) === true,
+    };
   }
 
   /**
@@ -163,6 +181,10 @@ export class WebAppProxy {
       if (request.publications[0]?.keys !== undefined && isShareLink(request))
         return await this.#keys.serveShareLink(request);
       client = await this.#identify(request);
+      if (exchange instanceof Http2Exchange) {
+        if (needsHttp1(exchange, this.#protocolSettings(request.host))) return exchange.requireHttp1();
+        exchange.owner = client.user;
+      }
       await this.#forwarder.forward(exchange, this.#route(request, client));
     } catch (error) {
       const failure =
@@ -257,18 +279,15 @@ export class WebAppProxy {
     const traceparent = String(exchange.headers['traceparent'] ?? '');
     return {
       poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
-      dial: async () => {
+      serverKey: host,
+      dial: async (expectedDials) => {
         const path = request.admission === 'sign-in' ? 'web-app' : 'published-host';
-        const connection = await dialInProcess(this.#deps.dials, {
-          ...(await client.authorizeDial()),
-          path,
-          source,
-          traceparent,
-        });
-        client.grant?.granted(connection.dial.grant);
-        const stream = toDuplexStream(connection, undefined, tunnelLostError);
-        if (client.notAfterMs !== undefined) closeAtLoginExpiry(stream, undefined, client.notAfterMs + GRACE_MS);
-        return stream;
+        const spareLanes = isNavigation(exchange) ? LANES_FOR_PAGE : expectedDials;
+        const order = { ...(await client.authorizeDial()), path, source, traceparent, spareLanes } as const;
+        const transport = await dialUpstream(this.#deps.dials, order, (grant) => client.grant?.granted(grant));
+        if (client.notAfterMs !== undefined)
+          closeAtLoginExpiry(transport.stream, undefined, client.notAfterMs + GRACE_MS);
+        return transport;
       },
       tls: upstreamTlsFor(request, this.#deps),
       http2: app.options?.protocol === 'http2',
@@ -276,10 +295,11 @@ export class WebAppProxy {
       editBody: (head, body) => addManifestCredentials(request, head, body),
       editRequest: (fields, section) =>
         section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields, request),
-      editResponse: (fields, section, status) =>
-        section === 'headers'
-          ? buildClientResponseHeaders(fields, status, request)
-          : buildClientResponseFields(fields, request),
+      editResponse: (fields, section, status) => {
+        if (section !== 'headers') return buildClientResponseFields(fields, request);
+        if (asksForConnectionLogin(status, fields)) this.#connectionBound.set(host, true);
+        return buildClientResponseHeaders(fields, status, request);
+      },
     };
   }
 

@@ -3,16 +3,19 @@ import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 
 import type { Socket } from 'node:net';
 import { Http2Exchange, HTTP2_SERVER_OPTIONS } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
+import { MAX_WINDOW_BYTES, UploadWindows } from './upload-windows.ts';
 
 /** How long a session without requests stays open. */
-const IDLE_MS = 30_000;
+const IDLE_MS = 180_000;
 /** Time allowed for the client to close the connection after GOAWAY. */
 const CLOSE_MS = 5_000;
-const SESSION_WINDOW_BYTES = 1_048_576;
+/** Node returns this credit as data arrives, so only the windows of the streams bound memory. */
+const SESSION_WINDOW_BYTES = 2 * MAX_WINDOW_BYTES;
 
 /** Manages the HTTP/2 connections that browsers and gRPC clients open to reach web apps. */
 export class AppHttp2Sessions {
   readonly #sessions = new Set<ServerHttp2Session>();
+  readonly #uploads = new UploadWindows();
 
   /** Takes ownership of a connection whose client speaks HTTP/2, and calls `serve` for each request. */
   accept(socket: Socket, serve: (exchange: HttpExchange) => void): void {
@@ -30,7 +33,9 @@ export class AppHttp2Sessions {
         requests -= 1;
         idle.refresh();
       });
-      serve(new Http2Exchange(stream, headers, raw));
+      const exchange = new Http2Exchange(stream, headers, raw);
+      if (exchange.body !== undefined) this.#uploads.add(session, { stream, exchange });
+      serve(exchange);
     });
     session.once('connect', () => session.destroyed || session.setLocalWindowSize(SESSION_WINDOW_BYTES));
     session.on('error', () => socket.destroy());

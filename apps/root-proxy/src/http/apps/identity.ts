@@ -1,4 +1,4 @@
-import { parseJson } from '@xylem/base';
+import { parseJson, BoundedMap } from '@xylem/base';
 import type { HeaderField } from '@xylem/http-proxy';
 import * as z from 'zod';
 
@@ -7,9 +7,14 @@ const claimsSchema = z
   .partial()
   .catch({});
 
+const claimsByAssertion = new BoundedMap<string, z.output<typeof claimsSchema>>(256);
+
 /** Returns the headers that tell an app who is signed in. They repeat the claims of the registry's assertion. */
 export function listIdentityHeaders(user: string, assertion: string): readonly HeaderField[] {
-  const claims = claimsSchema.parse(parseJson(Buffer.from(assertion.split('.')[1] ?? '', 'base64url').toString()));
+  const claims =
+    claimsByAssertion.get(assertion) ??
+    claimsSchema.parse(parseJson(Buffer.from(assertion.split('.')[1] ?? '', 'base64url').toString()));
+  claimsByAssertion.set(assertion, claims);
   const values = {
     'Xylem-User': user,
     'Xylem-Assertion': assertion,

@@ -22,6 +22,7 @@ export class Http1Exchange implements HttpExchange {
   readonly body: HttpBody | undefined;
   readonly upgrade: string | undefined = undefined;
   readonly isGrpc = false;
+  readonly isMultiplexingBrowser = false;
   readonly connection: Duplex;
   readonly signal: AbortSignal;
   readonly #request: IncomingMessage;

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { constants } from 'node:http2';
 import type { IncomingHttpHeaders as Http2Headers, ServerHttp2Stream } from 'node:http2';
 import { ForwardingError } from '../forwarding-error.ts';
-import { fromRawHeaders, toHeaderObject, withoutHeaders } from '../headers.ts';
+import { fromRawHeaders, toHeaderObject, withoutHeaders, spellHeaderName } from '../headers.ts';
 import type { HeaderList } from '../headers.ts';
 import { HTTP2_SESSION_OPTIONS, readHttp2Body, sendHttp2Trailers } from '../http2-streams.ts';
 import { discardChunks, ignoreError, writeChunk } from '../streams.ts';
@@ -10,9 +10,12 @@ import type { ErrorReply, HttpBody, HttpExchange, ResponseHead } from '../types.
 
 export const HTTP2_SERVER_OPTIONS = {
   ...HTTP2_SESSION_OPTIONS,
+  // In megabytes. Node refuses new streams above this, so it must hold two writes for every stream of a slow reader.
+  maxSessionMemory: 32,
   settings: { ...HTTP2_SESSION_OPTIONS.settings, maxConcurrentStreams: 128 },
 };
 
+const MAX_WRITE_BYTES = 65_536;
 /** How long a client may keep sending a body that is no longer needed. */
 const LINGER_MS = 5_000;
 const GRPC_CONTENT_TYPE = /^application\/grpc(?:[+;]|$)/i;
@@ -29,9 +32,13 @@ export class Http2Exchange implements HttpExchange {
   readonly body: HttpBody | undefined;
   readonly upgrade = undefined;
   readonly isGrpc: boolean;
+  readonly isMultiplexingBrowser: boolean;
   readonly connection: object;
   readonly signal: AbortSignal;
+  /** The user whose share of memory holds the unread request body. Empty for anonymous clients. */
+  owner = '';
   readonly #stream: ServerHttp2Stream;
+  readonly #controller = new AbortController();
 
   constructor(stream: ServerHttp2Stream, headers: Http2Headers, rawHeaders: readonly string[]) {
     this.#stream = stream;
@@ -41,10 +48,16 @@ export class Http2Exchange implements HttpExchange {
     this.headers = { ...headers, host };
     // HTTP/2 may split the Cookie header, and Node has joined the parts (RFC 9113, 8.2.3).
     const cookie: HeaderList = headers.cookie === undefined ? [] : [['cookie', headers.cookie]];
-    this.fields = [['host', host], ...withoutHeaders(fromRawHeaders(rawHeaders), 'host', 'cookie'), ...cookie];
+    // Over HTTP/1.1, some servers require the length of an empty body too.
+    const lacksLength = stream.endAfterHeaders && /^P(?:OST|UT)$/.test(this.method) && !('content-length' in headers);
+    const length: HeaderList = lacksLength ? [['content-length', '0']] : [];
+    const others = withoutHeaders(fromRawHeaders(rawHeaders), 'host', 'cookie');
+    const fields: HeaderList = [['host', host], ...length, ...others, ...cookie];
+    this.fields = fields.map(([name, value]) => [spellHeaderName(name), value]);
+    this.isMultiplexingBrowser = headers['user-agent']?.startsWith('Mozilla/') === true;
     this.isGrpc = GRPC_CONTENT_TYPE.test(headers['content-type'] ?? '');
     this.connection = stream.session ?? stream;
-    const controller = new AbortController();
+    const controller = this.#controller;
     stream.on('error', ignoreError).once('aborted', () => controller.abort());
     stream.once('close', () => stream.rstCode === constants.NGHTTP2_NO_ERROR || controller.abort());
     this.signal = controller.signal;
@@ -67,7 +80,9 @@ export class Http2Exchange implements HttpExchange {
     const options = { endStream: body === undefined, waitForTrailers: body !== undefined, sendDate: false };
     stream.respond(fields, options);
     if (body === undefined) return;
-    for await (const chunk of body.chunks) if (this.#isClosed() || !(await writeChunk(stream, chunk))) return;
+    for await (const chunk of body.chunks)
+      for (let at = 0; at < chunk.length; at += MAX_WRITE_BYTES)
+        if (this.#isClosed() || !(await writeChunk(stream, chunk.subarray(at, at + MAX_WRITE_BYTES)))) return;
     sendHttp2Trailers(stream, body.trailers());
   }
 
@@ -93,7 +108,21 @@ export class Http2Exchange implements HttpExchange {
     this.discardBody();
   }
 
+  /** Cancels a request that is being forwarded, and sends an error. */
+  refuse(reply: ErrorReply): void {
+    this.#controller.abort();
+    this.fail(reply);
+    // Stop the upload once the response is sent, without invalidating the response (RFC 9113, 8.1).
+    this.#stream.close();
+  }
+
+  /** Asks the client to send the request again over HTTP/1.1 (RFC 9113, 7). */
+  requireHttp1(): void {
+    this.#stream.close(constants.NGHTTP2_HTTP_1_1_REQUIRED);
+  }
+
   discardBody(): void {
+    if (this.#stream.endAfterHeaders) return;
     void discardChunks(this.#stream, LINGER_MS).then((hasEnded) => hasEnded || this.#stream.close());
   }
 

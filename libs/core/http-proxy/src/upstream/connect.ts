@@ -4,12 +4,14 @@ import { checkServerIdentity, connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { quote } from '@xylem/base';
 import { installTrustedCas } from '@xylem/net';
-import { ForwardingError } from '../forwarding-error.ts';
+import { ForwardingError, LateDialError } from '../forwarding-error.ts';
 import { firstEvent, ignoreError } from '../streams.ts';
-import type { UpstreamRoute, UpstreamTls } from '../types.ts';
+import type { UpstreamRoute, UpstreamTls, UpstreamTransport } from '../types.ts';
 
 /** Timeout for a TLS or HTTP/2 handshake. Embedded devices such as server management cards can take several seconds. */
 export const UPSTREAM_HANDSHAKE_MS = 15_000;
+/** Time allowed for the server to close its side of a connection. */
+const CLOSE_MS = 2_000;
 /** OpenSSL's errors for data that is not TLS. */
 const NOT_TLS = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|UNKNOWN_PROTOCOL|RECORD_LAYER_FAILURE/;
 /** The alerts with which a server rejects a client that has no certificate. */
@@ -17,20 +19,40 @@ const CLIENT_REJECTED = /ALERT_(?:CERTIFICATE_REQUIRED|BAD_CERTIFICATE|HANDSHAKE
 
 type TlsError = Error & { readonly code?: string; readonly reason?: string };
 
+export interface UpstreamConnection {
+  /** The stream that carries HTTP. */
+  readonly stream: Duplex;
+  readonly transport: UpstreamTransport;
+}
+
 /** Dials the server and, for HTTPS, verifies its certificate before any request is sent. */
-export async function connectUpstream({ dial, tls }: UpstreamRoute, protocol: 'http/1.1' | 'h2'): Promise<Duplex> {
-  const stream = (await dial()).on('error', ignoreError);
-  if (tls === undefined) return stream;
+export async function connectUpstream(
+  { dial, tls }: UpstreamRoute,
+  protocol: 'http/1.1' | 'h2',
+  expectedDials = 0,
+): Promise<UpstreamConnection> {
+  const transport = await dial(expectedDials);
+  const stream = transport.stream.on('error', ignoreError);
+  if (tls === undefined) return { stream, transport };
   try {
     const socket = await handshake(stream, tls, protocol);
     socket.on('error', (error: TlsError) => socket.destroy(describeLateFailure(error)));
     await verifyCertificate(socket, tls);
     if (protocol === 'h2' && socket.alpnProtocol !== 'h2') throw protocolMismatch(protocol);
-    return socket;
+    return { stream: socket, transport };
   } catch (error) {
     stream.destroy();
-    throw error;
+    throw stream.errored instanceof LateDialError ? stream.errored : error;
   }
+}
+
+/** Closes a connection without a reset, which would also close the lane that carries it. */
+export function closeGracefully({ stream, transport }: UpstreamConnection): void {
+  if (stream.destroyed) return;
+  const timer = setTimeout(() => stream.destroy(), CLOSE_MS).unref();
+  stream.once('close', () => clearTimeout(timer)).resume();
+  // Like browsers, send no TLS close_notify. Node would destroy the transport as soon as the server answers it.
+  transport.stream.end();
 }
 
 async function handshake(stream: Duplex, { serverName, trust }: UpstreamTls, protocol: string): Promise<TLSSocket> {

@@ -1,91 +1,229 @@
-import type { Duplex } from 'node:stream';
+/**
+ * Gives each HTTP/1.1 request whichever of its client's connections is free first.
+ *
+ * Over HTTP/2 a browser sends a hundred requests at once, but the server may be a small device that was built for the
+ * six connections of HTTP/1.1. A browser therefore starts with six, and gains one for each prompt response until the
+ * server fails to serve one. Other clients choose their own concurrency.
+ */
 import { ForwardingError } from '../forwarding-error.ts';
+import type { UpstreamRequest, UpstreamRoute } from '../types.ts';
+import { connectUpstream } from './connect.ts';
+import type { UpstreamConnection } from './connect.ts';
+import { PooledConnection, SHORT_IDLE_MS } from './pooled-connection.ts';
+import type { ConnectionNeed } from './pooled-connection.ts';
 
-/** Maximum concurrent HTTP/1.1 requests per pool key. A browser makes at most six per host. */
+/** Maximum concurrent HTTP/1.1 requests per pool key. */
 const MAX_ACTIVE = 128;
 const MAX_WAITING = 1_024;
+/** How long a request waits while no other request of its pool starts. */
 const WAIT_MS = 60_000;
-/** Idle timeout, set below the 5 s after which Node and other servers close idle connections. */
-const IDLE_MS = 4_000;
+const BROWSER_CONNECTIONS = 6;
+const MAX_BROWSER_CONNECTIONS = 48;
+/** A response that is this much slower than the fastest one has queued at the server or on the link. */
+const QUEUEING_MS = 250;
+/** Requests count as long-running if none of them has finished for this long. */
+const STALLED_MS = 1_000;
+/** How long browsers are held to their usual number of connections after the server has failed to serve more. */
+const SMALL_SERVER_MS = 3_600_000;
 
-interface KeyState {
-  active: number;
-  /** Callbacks that start the queued requests, in order of arrival. */
-  readonly waiting: Set<() => void>;
+/** What the pools of all clients know about one server. */
+export interface ServerState {
+  readonly pools: Map<string, Http1ConnectionPool>;
+  /** The idle connections of all pools, oldest first. */
+  readonly idle: Map<PooledConnection, Http1ConnectionPool>;
+  smallUntil: number;
 }
 
-/** Holds idle HTTP/1.1 connections, and limits the number of concurrent requests, by pool key. */
+interface Waiter {
+  readonly route: UpstreamRoute;
+  readonly need: ConnectionNeed;
+  readonly isPaced: boolean;
+  readonly since: number;
+  /** Set once the dial of an extra connection has failed for this request. */
+  wasRefused: boolean;
+  readonly resolve: (connection: PooledConnection) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** The connections of one pool key. Its owner must call `sweep` several times a second. */
 export class Http1ConnectionPool {
-  readonly #keys = new Map<string, KeyState>();
-  /** Idle connections by key, each with the function that removes it from the pool. */
-  readonly #idle = new Map<string, Map<Duplex, () => void>>();
-  #isClosed = false;
+  readonly #server: ServerState;
+  /** The most recently used connection is last. */
+  #idle: PooledConnection[] = [];
+  readonly #busy = new Set<PooledConnection>();
+  #opening = 0;
+  /** In order of arrival, except that paced requests follow all others. */
+  readonly #waiting: Waiter[] = [];
+  /** The number of connections that paced requests may use, besides the long-running ones. */
+  #allowance = BROWSER_CONNECTIONS;
+  #fastestMs = Infinity;
+  /** When a request last got a connection. */
+  #servedAt = performance.now();
+  /** When an idle connection was last closed for the sake of a blocked one. */
+  #gaveWayAt = -Infinity;
 
-  /** Waits until a request may start, and returns the function to call when it ends. Rejects with a ForwardingError. */
-  async admit(key: string): Promise<() => void> {
-    const state = this.#keys.get(key) ?? { active: 0, waiting: new Set() };
-    this.#keys.set(key, state);
-    if (state.active < MAX_ACTIVE) state.active += 1;
-    else await waitForSlot(state);
-    return () => {
-      const [next] = state.waiting;
-      if (next !== undefined) return next();
-      state.active -= 1;
-      if (state.active === 0) this.#keys.delete(key);
-    };
+  constructor(server: ServerState) {
+    this.#server = server;
   }
 
-  /** Removes and returns the most recently used idle connection, if any. */
-  take(key: string): Duplex | undefined {
-    const [stream, remove] = [...(this.#idle.get(key) ?? [])].at(-1) ?? [];
-    remove?.();
-    return stream;
+  get isEmpty(): boolean {
+    return this.#idle.length + this.#busy.size + this.#opening + this.#waiting.length === 0;
   }
 
-  /**
-   * Keeps a connection for the next request, but closes the connection if the server sends anything in the meantime.
-   */
-  put(key: string, stream: Duplex): void {
-    if (this.#isClosed || stream.destroyed || stream.readableEnded || stream.read() !== null)
-      return void stream.destroy();
-    const idle = this.#idle.get(key) ?? new Map<Duplex, () => void>();
-    const remove = (): void => {
-      clearTimeout(timer);
-      stream.off('readable', check).off('end', close).off('close', close);
-      idle.delete(stream);
-      if (idle.size === 0) this.#idle.delete(key);
-    };
-    const close = (): void => {
-      remove();
-      stream.destroy();
-    };
-    const check = (): void => {
-      if (stream.read() !== null) close();
-    };
-    const timer = setTimeout(close, IDLE_MS);
-    stream.on('readable', check).on('end', close).on('close', close);
-    this.#idle.set(key, idle.set(stream, remove));
+  /** Whether the server has yet to answer on a new connection, perhaps because idle ones occupy all its workers. */
+  get isBlocked(): boolean {
+    const now = performance.now();
+    return [...this.#busy].some(({ isAnswered, usedAt }) => !isAnswered && now - usedAt >= STALLED_MS);
   }
 
-  /** Closes the idle connections. Those in use are closed when their request ends. */
-  close(): void {
-    this.#isClosed = true;
-    for (const idle of this.#idle.values()) for (const stream of idle.keys()) stream.destroy();
+  /** Waits for a connection, which the caller must `release`. */
+  async acquire(
+    route: UpstreamRoute,
+    { signal, isMultiplexingBrowser: isPaced }: Pick<UpstreamRequest, 'signal' | 'isMultiplexingBrowser'>,
+    need: ConnectionNeed,
+  ): Promise<PooledConnection> {
+    signal.throwIfAborted();
+    if (this.#waiting.length >= MAX_WAITING) throw this.#tooManyRequests();
+    const { promise, resolve, reject } = Promise.withResolvers<PooledConnection>();
+    const waiter = { route, need, isPaced, since: performance.now(), wasRefused: false, resolve, reject };
+    this.#waiting.splice(this.#waiting.findLastIndex((other) => isPaced || !other.isPaced) + 1, 0, waiter);
+    const cancel = (): void => this.#dequeue(waiter)?.reject(signal.reason);
+    signal.addEventListener('abort', cancel);
+    this.#dispatch();
+    return promise.finally(() => signal.removeEventListener('abort', cancel));
   }
-}
 
-function waitForSlot({ waiting }: KeyState): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const refuse = (): void => {
-      waiting.delete(start);
-      reject(new ForwardingError('too-many-requests', `you already have ${MAX_ACTIVE} open requests to this server`));
-    };
-    const start = (): void => {
-      waiting.delete(start);
-      clearTimeout(timer);
-      resolve();
-    };
-    const timer = setTimeout(refuse, waiting.size < MAX_WAITING ? WAIT_MS : 0).unref();
-    if (waiting.size < MAX_WAITING) waiting.add(start);
-  });
+  /** Records the head of a response. */
+  answered(connection: PooledConnection, status: number, isEventStream: boolean): void {
+    const now = performance.now();
+    const tookMs = now - connection.usedAt;
+    // A server with few workers accepts a connection, but serves it only when another has closed.
+    const wasInBacklog = tookMs >= STALLED_MS && now - this.#gaveWayAt <= this.#fastestMs + QUEUEING_MS;
+    if (wasInBacklog || status === 429 || status === 503) this.failed(connection);
+    connection.isAnswered = true;
+    connection.isLongRunning ||= isEventStream;
+    this.#fastestMs = Math.min(this.#fastestMs, tookMs);
+    if (this.#waiting.length > 0 && tookMs <= this.#fastestMs + QUEUEING_MS)
+      this.#allowance = Math.min(this.#allowance + 1, MAX_BROWSER_CONNECTIONS);
+    this.#dispatch();
+  }
+
+  /** Records that the server did not serve a connection. */
+  failed({ isExtra, isAnswered }: Pick<PooledConnection, 'isExtra' | 'isAnswered'>): void {
+    if (isExtra && !isAnswered) this.#server.smallUntil = performance.now() + SMALL_SERVER_MS;
+  }
+
+  /** Ends a request. Unless the connection is reusable, the caller closes it. */
+  release(connection: PooledConnection, isReusable: boolean): void {
+    this.#busy.delete(connection);
+    const isSurplus = connection.isExtra && this.#isServerSmall() && this.#countBrief() >= BROWSER_CONNECTIONS;
+    if (isReusable && !isSurplus && !connection.isBroken) return this.#offer(connection);
+    if (isReusable) connection.close();
+    this.#dispatch();
+  }
+
+  /** Applies the timeouts, and closes every connection that has been idle for `maxIdleMs`. */
+  sweep(maxIdleMs: number): void {
+    const now = performance.now();
+    for (const connection of this.#idle) {
+      const isSurplus = this.#idle.length > BROWSER_CONNECTIONS && connection.idleMs >= SHORT_IDLE_MS;
+      if (connection.idleMs >= maxIdleMs) this.#gaveWayAt = now;
+      if (isSurplus || connection.isExpired || connection.idleMs >= maxIdleMs) this.#closeIdle(connection);
+    }
+    for (const waiter of this.#waiting.filter(({ since }) => now - Math.max(since, this.#servedAt) >= WAIT_MS))
+      this.#dequeue(waiter)?.reject(this.#tooManyRequests());
+    // Each further group of long-running requests takes longer to recognize, because a slow server looks the same.
+    const groups = Math.ceil(this.#busy.size / BROWSER_CONNECTIONS);
+    if (now - this.#servedAt >= groups * STALLED_MS) for (const busy of this.#busy) busy.isLongRunning = true;
+    this.#dispatch();
+  }
+
+  #offer(connection: PooledConnection): void {
+    this.#idle.push(connection);
+    this.#dispatch();
+    if (!this.#idle.includes(connection)) return;
+    this.#server.idle.set(connection, this);
+    connection.startIdling(() => this.#closeIdle(connection));
+  }
+
+  #dispatch(): void {
+    let unclaimed = this.#opening;
+    for (const waiter of [...this.#waiting]) {
+      const free = this.#idle.findLast((connection) => connection.meets(waiter.need));
+      if (free !== undefined) this.#assign(free, waiter);
+      else if (unclaimed > 0) unclaimed -= 1;
+      else if (this.#mayOpen(waiter)) void this.#open(waiter);
+      else return;
+    }
+  }
+
+  #assign(connection: PooledConnection, waiter: Waiter): void {
+    this.#removeIdle(connection);
+    this.#busy.add(connection);
+    connection.isLongRunning = false;
+    connection.usedAt = this.#servedAt = performance.now();
+    this.#dequeue(waiter)?.resolve(connection);
+  }
+
+  #mayOpen({ isPaced }: Waiter): boolean {
+    if (this.#isServerSmall()) this.#allowance = BROWSER_CONNECTIONS;
+    return this.#busy.size + this.#opening < MAX_ACTIVE && (!isPaced || this.#countBrief() < this.#allowance);
+  }
+
+  #countBrief(): number {
+    return this.#opening + [...this.#busy].filter(({ isLongRunning }) => !isLongRunning).length;
+  }
+
+  #isServerSmall(): boolean {
+    return performance.now() < this.#server.smallUntil;
+  }
+
+  async #open(waiter: Waiter): Promise<void> {
+    const isExtra = waiter.isPaced && this.#busy.size + this.#opening >= BROWSER_CONNECTIONS;
+    this.#makeRoom();
+    this.#opening += 1;
+    // The allowance doubles with each round trip, and preparing a dial takes several.
+    const growth = Math.min(6 * (this.#allowance - BROWSER_CONNECTIONS), MAX_BROWSER_CONNECTIONS - this.#allowance);
+    const expectedDials = Math.min(growth, Math.floor(this.#waiting.length / 3));
+    let opened: UpstreamConnection;
+    try {
+      opened = await connectUpstream(waiter.route, 'http/1.1', expectedDials);
+    } catch (error) {
+      this.#opening -= 1;
+      this.failed({ isExtra, isAnswered: false });
+      if (isExtra && !waiter.wasRefused) waiter.wasRefused = true;
+      else this.#dequeue(waiter)?.reject(error);
+      return this.#dispatch();
+    }
+    this.#opening -= 1;
+    this.#offer(new PooledConnection(opened, isExtra));
+  }
+
+  /** Closes an idle connection in exchange for a new one, so that keeping connections does not add to their number. */
+  #makeRoom(): void {
+    const [[own], [oldest]] = [this.#idle, this.#server.idle];
+    if (own !== undefined) this.#closeIdle(own);
+    else if (oldest !== undefined && oldest[0].idleMs >= SHORT_IDLE_MS) oldest[1].#closeIdle(oldest[0]);
+  }
+
+  #closeIdle(connection: PooledConnection): void {
+    this.#removeIdle(connection);
+    connection.close();
+  }
+
+  #removeIdle(connection: PooledConnection): void {
+    this.#idle = this.#idle.filter((other) => other !== connection);
+    this.#server.idle.delete(connection);
+    connection.stopIdling();
+  }
+
+  #dequeue(waiter: Waiter): Waiter | undefined {
+    const index = this.#waiting.indexOf(waiter);
+    return index === -1 ? undefined : this.#waiting.splice(index, 1)[0];
+  }
+
+  #tooManyRequests(): ForwardingError {
+    const open = this.#busy.size + this.#opening;
+    return new ForwardingError('too-many-requests', `you already have ${open} open requests to this server`);
+  }
 }

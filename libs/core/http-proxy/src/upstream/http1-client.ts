@@ -4,91 +4,126 @@ import { formatHeaderBlock, headerValues } from '../headers.ts';
 import type { HeaderField } from '../headers.ts';
 import { writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
-import { connectUpstream } from './connect.ts';
 import { Http1ConnectionPool } from './connection-pool.ts';
+import type { ServerState } from './connection-pool.ts';
+import type { ConnectionNeed, PooledConnection } from './pooled-connection.ts';
 import { ResponseReader } from './response-reader.ts';
 
-/** Methods that may be sent again after a connection failure (RFC 9110, 9.2.2). */
-const IDEMPOTENT: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE', 'PUT', 'DELETE']);
+const SWEEP_MS = 250;
+const MAX_ATTEMPTS = 3;
+/** The idle timeout while a new connection to the same server is waiting for its first response. */
+const BLOCKING_IDLE_MS = 1_000;
+/** Media types of responses that stay open: server-sent events, and the pictures of a camera. */
+const ENDLESS_TYPE = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
 /** Methods for which some servers do not read the body, and would parse it as the next request on the connection. */
 const USUALLY_BODILESS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE']);
 
 /** Sends requests over HTTP/1.1. It writes the target and headers exactly as they are given. */
 export class Http1UpstreamClient {
-  readonly #pool = new Http1ConnectionPool();
+  readonly #servers = new Map<string, ServerState>();
+  #sweeping: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
   /** Resolves when the head of the final response has arrived. */
   async send(route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
-    const leave = await this.#pool.admit(route.poolKey);
-    try {
-      request.signal.throwIfAborted();
-      const response = await this.#sendWithRetry(route, request);
-      return { ...response, release: () => response.release().finally(leave) };
-    } catch (error) {
-      leave();
-      throw error;
-    }
-  }
-
-  close(): void {
-    this.#pool.close();
-  }
-
-  async #sendWithRetry(route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
-    const pooled = this.#pool.take(route.poolKey);
-    if (pooled !== undefined) {
-      const reader = new ResponseReader(pooled);
+    let need: ConnectionNeed = request.isRepeatable || request.isConnectionBound ? 'any' : 'fresh';
+    for (let attempt = 1; ; attempt += 1) {
+      const pool = this.#poolOf(route);
+      const connection = await pool.acquire(route, request, need);
+      const reader = new ResponseReader(connection.stream);
+      // A browser also repeats a request if the server closes a connection just as it is reused. In place of an extra
+      // connection, the browser would have reused one.
+      const { isAnswered, wasIdle, isExtra } = connection;
+      const wasReused = isAnswered || wasIdle;
+      const mayRepeat = request.isRepeatable && need !== 'unused' && (wasReused || (isExtra && attempt < MAX_ATTEMPTS));
+      if (wasReused) need = 'unused';
       try {
-        return await this.#exchange(route, request, pooled, reader);
+        const response = await exchange(request, pool, connection, reader);
+        // Some servers announce their idle timeout with status 408.
+        if (response.status !== 408 || !mayRepeat) return response;
+        await response.release();
       } catch (error) {
-        // The server may have closed the idle connection just as it was reused.
-        const isRepeatable = request.body === undefined && IDEMPOTENT.has(request.method);
-        if (!isRepeatable || reader.hasReceived || request.signal.aborted) throw error;
+        const isUnanswered = !reader.hasReceived && !request.signal.aborted;
+        if (isUnanswered) pool.failed(connection);
+        pool.release(connection, false);
+        if (!mayRepeat || !isUnanswered) throw error;
       }
     }
-    const stream = await connectUpstream(route, 'http/1.1');
-    return this.#exchange(route, request, stream, new ResponseReader(stream));
   }
 
-  async #exchange(
-    { poolKey }: UpstreamRoute,
-    request: UpstreamRequest,
-    stream: Duplex,
-    reader: ResponseReader,
-  ): Promise<UpstreamResponse> {
-    const { signal, body, method } = request;
-    const abort = (): void => void stream.destroy();
-    signal.addEventListener('abort', abort);
-    try {
-      signal.throwIfAborted();
-      const isChunked = body !== undefined && headerValues(request.headers, 'content-length').length === 0;
-      const mustClose = body !== undefined && USUALLY_BODILESS.has(method);
-      stream.write(formatRequestHead(request, isChunked, mustClose), 'latin1');
-      let isSent = body === undefined;
-      const upload = body && sendBody(stream, body, isChunked).then((isWhole) => void (isSent = isWhole), abort);
-      const head = await readFinalHead(reader, request);
-      if (head.status === 101) {
-        await upload;
-        signal.removeEventListener('abort', abort);
-        return { ...head, body: undefined, tunnel: reader.detach(), release: () => Promise.resolve() };
+  /** Closes the idle connections. Those in use are closed after their requests. */
+  close(): void {
+    this.#isClosed = true;
+    this.#sweep();
+  }
+
+  #poolOf({ poolKey, serverKey = poolKey }: UpstreamRoute): Http1ConnectionPool {
+    const server: ServerState = this.#servers.get(serverKey) ?? { pools: new Map(), idle: new Map(), smallUntil: 0 };
+    const pool = server.pools.get(poolKey) ?? new Http1ConnectionPool(server);
+    this.#servers.set(serverKey, server);
+    server.pools.set(poolKey, pool);
+    this.#sweeping ??= setInterval(() => this.#sweep(), SWEEP_MS).unref();
+    return pool;
+  }
+
+  #sweep(): void {
+    for (const [serverKey, { pools, smallUntil }] of this.#servers) {
+      const isBlocked = [...pools.values()].some((pool) => pool.isBlocked);
+      for (const [poolKey, pool] of pools) {
+        pool.sweep(this.#isClosed ? 0 : isBlocked ? BLOCKING_IDLE_MS : Infinity);
+        if (pool.isEmpty) pools.delete(poolKey);
       }
-      const wasSentFirst = isSent;
-      const release = async (): Promise<void> => {
-        // If the server reported success before the request body was fully sent, finish the upload. After any other
-        // response, do not wait for the upload.
-        if (reader.isReusable && head.status < 300) await upload;
-        signal.removeEventListener('abort', abort);
-        const isClean = reader.isReusable && wasSentFirst && !mustClose && request.upgrade === undefined;
-        if (isClean) this.#pool.put(poolKey, stream);
-        else if (isSent && !wasSentFirst) stream.end(abort);
-        else abort();
-      };
-      return { ...head, ...reader.openBody(method, head), release };
-    } catch (error) {
-      signal.removeEventListener('abort', abort);
-      abort();
-      throw error;
+      if (pools.size === 0 && smallUntil < performance.now()) this.#servers.delete(serverKey);
     }
+    if (this.#servers.size > 0) return;
+    clearInterval(this.#sweeping);
+    this.#sweeping = undefined;
+  }
+}
+
+/** Sends one request. If it rejects, the connection is closed, and the caller must release it. */
+async function exchange(
+  request: UpstreamRequest,
+  pool: Http1ConnectionPool,
+  connection: PooledConnection,
+  reader: ResponseReader,
+): Promise<UpstreamResponse> {
+  const [{ signal, body, method }, { stream }] = [request, connection];
+  const abort = (): void => void stream.destroy();
+  signal.addEventListener('abort', abort);
+  try {
+    signal.throwIfAborted();
+    const isChunked = body !== undefined && headerValues(request.headers, 'content-length').length === 0;
+    const mustClose = body !== undefined && USUALLY_BODILESS.has(method);
+    stream.write(formatRequestHead(request, isChunked, mustClose), 'latin1');
+    let isSent = body === undefined;
+    const upload = body && sendBody(stream, body, isChunked).then((isWhole) => void (isSent = isWhole), abort);
+    const head = await readFinalHead(reader, request);
+    const [type = ''] = headerValues(head.headers, 'content-type');
+    pool.answered(connection, head.status, ENDLESS_TYPE.test(type));
+    if (head.status === 101) {
+      await upload;
+      signal.removeEventListener('abort', abort);
+      pool.release(connection, false);
+      return { ...head, body: undefined, tunnel: reader.detach(), release: () => Promise.resolve() };
+    }
+    const wasSentFirst = isSent;
+    const release = async (): Promise<void> => {
+      // If the server reported success before the request body was fully sent, finish the upload. After any other
+      // response, do not wait for the upload.
+      if (reader.isReusable && head.status < 300) await upload;
+      signal.removeEventListener('abort', abort);
+      const isReusable = reader.isReusable && wasSentFirst && !mustClose && request.upgrade === undefined;
+      if (isSent && !wasSentFirst) stream.end(abort);
+      else if (!isSent || !reader.isComplete) abort();
+      else if (!isReusable) connection.close();
+      pool.release(connection, isReusable);
+    };
+    return { ...head, ...reader.openBody(method, head), release };
+  } catch (error) {
+    signal.removeEventListener('abort', abort);
+    abort();
+    throw error;
   }
 }
 

@@ -7,19 +7,29 @@ import { HTTP2_SESSION_OPTIONS, readHttp2Body, sendHttp2Trailers } from '../http
 import { firstEvent, ignoreError, writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
 import { connectUpstream, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
+import { ReplayableBody } from './replayable-body.ts';
 
 /** How long a session without requests stays open. */
 const IDLE_MS = 30_000;
 const SESSION_WINDOW_BYTES = 1_048_576;
 /** Maximum requests per session, including those that are queued because of the server's stream limit. */
 const MAX_REQUESTS = 1_024;
+/** A queued request can meet several GOAWAYs if the server allows few requests per connection. */
+const MAX_ATTEMPTS = 12;
 
 /** The connection of each session, which Node no longer exposes once the session is destroyed. */
 const transports = new WeakMap<ClientHttp2Session, Duplex>();
+/** The last stream that the server may have processed, for each session that has received GOAWAY. */
+const lastStreams = new WeakMap<ClientHttp2Session, number>();
+
+/** The failure of a request that the server has certainly not processed (RFC 9113, 8.7). */
+class UnprocessedError extends ForwardingError {}
 
 interface SharedSession {
   readonly ready: Promise<ClientHttp2Session>;
   requests: number;
+  /** Whether the server has answered a request on this session. */
+  isAnswered?: boolean;
   idleTimer?: NodeJS.Timeout;
 }
 
@@ -30,7 +40,28 @@ export class Http2UpstreamClient {
 
   /** Resolves when the head of the final response has arrived. */
   async send(route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
-    const shared = this.#sessions.get(route.poolKey) ?? this.#open(route);
+    const body = request.body && new ReplayableBody(request.body);
+    let mayRepeat = request.isRepeatable;
+    for (let attempt = 1; ; attempt += 1) {
+      const shared = this.#sessions.get(route.poolKey) ?? this.#open(route);
+      try {
+        const response = await this.#sendOn(shared, route, { ...request, body });
+        shared.isAnswered = true;
+        body?.commit();
+        return response;
+      } catch (error) {
+        if (request.signal.aborted || attempt === MAX_ATTEMPTS || body?.isReplayable === false) throw error;
+        body?.rewind();
+        if (error instanceof UnprocessedError) continue;
+        // As with HTTP/1.1, repeat a safe request once if a reused connection turns out to be dead.
+        const isLost = error instanceof ForwardingError && ['reset', 'tunnel-lost'].includes(error.failure);
+        if (!mayRepeat || !isLost || shared.isAnswered !== true) throw error;
+        mayRepeat = false;
+      }
+    }
+  }
+
+  async #sendOn(shared: SharedSession, route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
     if (shared.requests >= MAX_REQUESTS)
       throw new ForwardingError('too-many-requests', `you already have ${MAX_REQUESTS} open requests to this server`);
     shared.requests += 1;
@@ -40,10 +71,13 @@ export class Http2UpstreamClient {
       if (shared.requests > 0) return;
       shared.idleTimer = setTimeout(() => this.#retire(route.poolKey, shared), this.#isClosed ? 0 : IDLE_MS).unref();
     };
+    let session: ClientHttp2Session | undefined;
     try {
-      const response = await exchange(await shared.ready, route, request);
+      session = await shared.ready;
+      const response = await exchange(session, route, request);
       return { ...response, release: () => response.release().finally(leave) };
     } catch (error) {
+      if (session?.closed === true || session?.destroyed === true) this.#forget(route.poolKey, shared);
       leave();
       throw error;
     }
@@ -74,11 +108,12 @@ export class Http2UpstreamClient {
 }
 
 async function openSession(route: UpstreamRoute): Promise<ClientHttp2Session> {
-  const stream = await connectUpstream(route, 'h2');
+  const { stream } = await connectUpstream(route, 'h2');
   const settings = { ...HTTP2_SESSION_OPTIONS.settings, enablePush: false };
   // The URL is a placeholder: the connection is already open, and each request sets its own `:authority`.
   const session = connect('http://upstream', { ...HTTP2_SESSION_OPTIONS, settings, createConnection: () => stream });
   transports.set(session, stream);
+  session.on('goaway', (_code: number, lastStream: number) => lastStreams.set(session, lastStream));
   session.on('error', ignoreError).once('close', () => stream.destroy());
   stream.once('end', () => session.destroy()).once('close', () => session.destroy());
   const timer = setTimeout(() => {
@@ -104,7 +139,7 @@ async function exchange(
 ): Promise<UpstreamResponse> {
   const { method, target, headers, body, acceptsTrailers } = request;
   request.signal.throwIfAborted();
-  if (session.destroyed || session.closed) throw connectionLost(session);
+  if (session.destroyed || session.closed) throw unprocessed(connectionLost(session));
   const cancel = new AbortController();
   const abort = (): void => cancel.abort();
   const fields = {
@@ -132,12 +167,15 @@ async function exchange(
     session.destroyed
       ? connectionLost(session)
       : new ForwardingError('http2-reset', `the server reset the HTTP/2 stream with error code ${stream.rstCode}`);
+  const { id = 0 } = stream;
+  const isRefused = (): boolean =>
+    stream.rstCode === constants.NGHTTP2_REFUSED_STREAM || id > (lastStreams.get(session) ?? Infinity);
   const responseBody = readHttp2Body(stream, failure);
   if (body !== undefined) sendBody(stream, body).catch(abort);
   const event = await new Promise<HeadersEvent>((resolve, reject) => {
     stream.once('response', (...received: HeadersEvent) => resolve(received));
     // Call read(0), because a stream that is reset with NO_ERROR emits 'close' only after it has been read.
-    stream.once('close', () => reject(interimError ?? failure())).read(0);
+    stream.once('close', () => reject(interimError ?? (isRefused() ? unprocessed(failure()) : failure()))).read(0);
   });
   const isBodiless = (event[1] & constants.NGHTTP2_FLAG_END_STREAM) !== 0;
   const release = (): Promise<void> => {
@@ -157,6 +195,10 @@ function toResponseHead(...[headers, , rawHeaders = []]: HeadersEvent): Response
 async function sendBody(stream: ClientHttp2Stream, body: HttpBody): Promise<void> {
   for await (const chunk of body.chunks) if (stream.closed || !(await writeChunk(stream, chunk))) return;
   sendHttp2Trailers(stream, body.trailers());
+}
+
+function unprocessed({ failure, message }: ForwardingError): UnprocessedError {
+  return new UnprocessedError(failure, message);
 }
 
 function connectionLost(session: ClientHttp2Session): ForwardingError {

@@ -38,6 +38,10 @@ export class ResponseReader {
     return this.#hasReceived;
   }
 
+  get isComplete(): boolean {
+    return this.#isComplete;
+  }
+
   /**
    * Whether the response is complete and well-formed, nothing followed it, and the server keeps the connection open.
    */

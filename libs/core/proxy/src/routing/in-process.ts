@@ -92,7 +92,15 @@ export function toDuplexStream(
   lostError?: (detail: string) => Error,
   onDenied?: (detail: string) => void,
 ): Duplex {
-  const [near, far] = duplexPair();
+  return carryOnPair(duplexPair(), connection, node, lostError, onDenied);
+}
+
+/** Like `toDuplexStream`, but for an existing pair of streams, of which it returns the second. */
+export function carryOnPair(
+  [near, far]: readonly [Duplex, Duplex],
+  ...[connection, node, lostError, onDenied]: Parameters<typeof toDuplexStream>
+): Duplex {
+  if (far.destroyed) near.destroy();
   near.once('close', () => far.destroy());
   far.once('close', () => near.destroy());
   const onReset = (reason: ResetReason, detail: string): void => {

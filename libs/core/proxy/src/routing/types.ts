@@ -44,6 +44,8 @@ export interface RouterDialRequest extends Target {
   /** Set if the client asks for a sealed lane. Cleared if an older agent or peer connects without sealing. */
   readonly seal?: carry.Seal | undefined;
   readonly earlyData?: EarlyDataSender | undefined;
+  /** The number of lanes to open for dials that will probably follow. If it is set, idle lanes are also kept longer. */
+  readonly spareLanes?: number | undefined;
   /** Set if the dial resumes an existing connection. */
   readonly resume?: carry.Resume | undefined;
   /** The client address or the forwarding root proxy, for logs and audit events. */

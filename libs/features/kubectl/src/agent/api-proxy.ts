@@ -159,7 +159,7 @@ export class KubernetesApiProxy {
         const { address } = connection.dial.host;
         const result = await connectNode({ address, timeoutMs: CONNECT_TIMEOUT_MS, signal: exchange.signal });
         if (result.kind === 'failed') throw new Error(result.detail);
-        return result.socket;
+        return { stream: result.socket };
       },
       editRequest: (fields, section) =>
         section === 'headers' ? buildImpersonatedHeaders(fields, connection, credentials) : [],

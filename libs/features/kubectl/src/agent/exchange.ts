@@ -17,6 +17,7 @@ export function viewExchange(
     body,
     upgrade,
     isGrpc,
+    isMultiplexingBrowser: false,
     connection,
     signal,
     inform: (head) => exchange.inform(head),

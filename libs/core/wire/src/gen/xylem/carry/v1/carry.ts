@@ -518,7 +518,11 @@ export interface Outcome {
     | string
     | undefined;
   /** From a peer, for a failed dial: it did not forward the early data, or the agent itself refused the dial. */
-  earlyDataUnused?: boolean | undefined;
+  earlyDataUnused?:
+    | boolean
+    | undefined;
+  /** From an agent: it is far from its limits, so the root proxy may keep idle connections and spare lanes. */
+  hasRoom?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3296,6 +3300,7 @@ function createBaseOutcome(): Outcome {
     denialReason: undefined,
     earlyDataToken: undefined,
     earlyDataUnused: undefined,
+    hasRoom: undefined,
     _unknownFields: {},
   };
 }
@@ -3331,6 +3336,9 @@ export const Outcome: MessageFns<Outcome> = {
     }
     if (message.earlyDataUnused !== undefined) {
       writer.uint32(192).bool(message.earlyDataUnused);
+    }
+    if (message.hasRoom !== undefined) {
+      writer.uint32(200).bool(message.hasRoom);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3428,6 +3436,14 @@ export const Outcome: MessageFns<Outcome> = {
             message.earlyDataUnused = reader.bool();
             continue;
           }
+          case 25: {
+            if (tag !== 200) {
+              break;
+            }
+
+            message.hasRoom = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3464,6 +3480,7 @@ export const Outcome: MessageFns<Outcome> = {
     message.denialReason = object.denialReason ?? undefined;
     message.earlyDataToken = object.earlyDataToken ?? undefined;
     message.earlyDataUnused = object.earlyDataUnused ?? undefined;
+    message.hasRoom = object.hasRoom ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { asksForConnectionLogin, chooseProtocol, needsHttp1 } from './browser-protocol.ts';
+
+const [OFF, ON] = [{ deployment: 'http1' }, { deployment: 'http2' }];
+
+test('a browser is offered the protocol of the host, or else of the deployment', () => {
+  for (const [settings, expected] of [
+    [OFF, 'http1'],
+    [ON, 'http2'],
+    [{ ...OFF, host: 'http2' }, 'http2'],
+    [{ ...ON, host: 'http1' }, 'http1'],
+    [{ ...ON, bindsConnections: true }, 'http1'],
+    [{ ...OFF, upstream: 'http2', bindsConnections: true }, 'http2'],
+    [{ ...ON, upstream: 'http2', host: 'http1' }, 'http1'],
+  ])
+    assert.equal(chooseProtocol(settings), expected, JSON.stringify(settings));
+});
+
+test('a client is sent back to HTTP/1.1 only if it can follow', () => {
+  const headers = { authorization: 'NTLM abc' };
+  for (const [request, settings, expected] of [
+    [{}, ON, false],
+    [{}, OFF, false],
+    [{}, { ...ON, host: 'http1' }, true],
+    [{ isMultiplexingBrowser: false }, { ...ON, host: 'http1' }, false],
+    [{ headers }, ON, true],
+    [{ headers }, OFF, false],
+    [{ headers }, { ...ON, upstream: 'http2' }, false],
+    [{ headers, isGrpc: true }, ON, false],
+    [{ headers: { ...headers, 'x-forwarded-for': '192.0.2.1' } }, ON, false],
+  ]) {
+    const exchange = { headers: {}, isMultiplexingBrowser: true, ...request };
+    assert.equal(needsHttp1(exchange, settings), expected, JSON.stringify([request, settings]));
+  }
+});
+
+test('NTLM and Negotiate are the logins that are bound to a connection', () => {
+  for (const [status, challenge, expected] of [
+    [401, 'NTLM', true],
+    [401, 'Basic realm="a", Negotiate abc', true],
+    [401, 'Basic realm="ntlm"', false],
+    [200, 'NTLM', false],
+  ])
+    assert.equal(asksForConnectionLogin(status, [['WWW-Authenticate', challenge]]), expected, challenge);
+});

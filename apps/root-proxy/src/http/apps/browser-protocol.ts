@@ -1,0 +1,37 @@
+/** Decides which version of HTTP a browser speaks to the root proxy. The app's own version is a separate setting. */
+import { authenticatesConnection, headerTokens } from '@xylem/http-proxy';
+import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
+
+type Protocol = 'http1' | 'http2';
+
+export interface ProtocolSettings {
+  readonly deployment: Protocol;
+  /** Overrides the deployment's setting for this host. */
+  readonly host?: Protocol | undefined;
+  readonly upstream?: Protocol | undefined;
+  /** Whether the app has asked for a login that is bound to a connection. */
+  readonly bindsConnections: boolean;
+}
+
+export function chooseProtocol({ deployment, host, upstream, bindsConnections }: ProtocolSettings): Protocol {
+  if (upstream === 'http2') return host ?? 'http2';
+  return bindsConnections ? 'http1' : (host ?? deployment);
+}
+
+/**
+ * Reports whether the client must repeat an HTTP/2 request over HTTP/1.1. Its connection may have been opened for
+ * another host of the same certificate, or before the choice changed.
+ */
+export function needsHttp1(
+  exchange: Pick<HttpExchange, 'headers' | 'isGrpc' | 'isMultiplexingBrowser'>,
+  { deployment, host, upstream }: ProtocolSettings,
+): boolean {
+  // Neither a gRPC client nor a load balancer can change its protocol.
+  if (exchange.isGrpc || 'x-forwarded-for' in exchange.headers) return false;
+  if (host === 'http1') return exchange.isMultiplexingBrowser;
+  return (host ?? deployment) === 'http2' && upstream !== 'http2' && authenticatesConnection(exchange);
+}
+
+export function asksForConnectionLogin(status: number, headers: HeaderList): boolean {
+  return status === 401 && headerTokens(headers, 'www-authenticate').some((each) => /^(?:ntlm|negotiate)\b/.test(each));
+}
