@@ -49,6 +49,8 @@ interface ProxyLanes {
   readonly free: Set<Lane>;
   readonly opening: Set<Promise<void>>;
   window: HandshakeWindow;
+  /** When the window last measured concurrent handshakes. */
+  measuredAt: number;
   /** Number of requested lanes that the agent has not started to open. */
   wanted: number;
   /** How many of the `wanted` lanes are for dials that request a sealed lane. */
@@ -63,6 +65,8 @@ const MAX_ATTEMPTS = 32;
 const MAX_FREE = 256;
 /** More concurrent handshakes than this count as a burst. */
 const BURST_OPENING = 4;
+/** A burst that follows another this soon, as a page's pictures follow the page, keeps its handshake window. */
+const WINDOW_VALID_MS = 1_500;
 const WELCOME_MS = 2_000;
 /** Idle timeout for a lane. The root proxy normally closes unused lanes much sooner. */
 const IDLE_TIMEOUT_MS = 180_000;
@@ -95,6 +99,7 @@ export class SpareLanePool {
       free: new Set(),
       opening: new Set(),
       window: new HandshakeWindow(),
+      measuredAt: 0,
       wanted: 0,
       wantedSealed: 0,
     };
@@ -127,7 +132,8 @@ export class SpareLanePool {
   wanted(proxy: string, isSealed = false): void {
     const reached = this.#reached.get(proxy);
     if (reached === undefined) return;
-    if (reached.opening.size === 0) reached.window = new HandshakeWindow();
+    if (reached.opening.size === 0 && performance.now() - reached.measuredAt > WINDOW_VALID_MS)
+      reached.window = new HandshakeWindow();
     reached.wanted += 1;
     if (isSealed) reached.wantedSealed = Math.min(reached.wanted, reached.wantedSealed + 1);
     this.#openWanted(proxy, reached);
@@ -180,8 +186,10 @@ export class SpareLanePool {
       const startedAt = performance.now();
       const opened = chargeMemoryDuring(MEMORY_COST.lane, this.#open(proxy, window.silentMs));
       const attempt: Promise<void> = opened.then((isOpen) => {
+        const wasInBurst = opening.size > 1;
         opening.delete(attempt);
         if (isOpen) window.record(performance.now() - startedAt);
+        if (isOpen && wasInBurst) reached.measuredAt = performance.now();
         // Start the sealed lane's TCP handshake now. It takes one round trip, so it completes just as the dial arrives.
         if (isOpen && isSealed) this.#preconnector.start();
         // After a failure, only a new request or dial starts another attempt, so an outage is not retried forever.

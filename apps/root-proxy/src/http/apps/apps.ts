@@ -85,7 +85,7 @@ interface AppClient extends ForwardedIdentity {
 const GRACE_MS = 30_000;
 const MAX_BOUND_HOSTS = 1_000;
 /** The lanes to open while a page loads, so that they are ready for its scripts and pictures. */
-const LANES_FOR_PAGE = 5;
+const LANES_FOR_PAGE = 11;
 /** Protocols that carry further HTTP requests, in which a client could set any header, such as `Xylem-User`. */
 const HTTP_UPGRADE = /(?<![\w.-])(?:h2c?|http|tls)(?![\w.])/i;
 /** The scheme and authority of an absolute-form request target. */
@@ -269,7 +269,7 @@ export class WebAppProxy {
       Promise.resolve({ ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize });
     const id = `${user} ${login}`;
     const grant = this.#grants.find(`${host} ${id}`, { ...target, user, app: host });
-    const denial = await grant?.findSecondFactorDenial(target, session);
+    const denial = await grant?.findSecondFactorDenial({ ...target, app: host }, session);
     if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
     return { user, assertion, id, notAfterMs, grant, authorizeDial };
   }

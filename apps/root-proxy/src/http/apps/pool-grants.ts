@@ -27,11 +27,11 @@ export class PoolGrant {
    * from a rule that the agent matched by the node's address.
    */
   async findSecondFactorDenial(
-    app: Target,
+    target: Target & { readonly app: string },
     { lastMfaAt }: Pick<AuthenticatedUser, 'lastMfaAt'>,
   ): Promise<string | undefined> {
     const mfa = this.#mfa;
-    return mfa && findMfaDenial(mfa, app, await lastMfaAt(mfa.maxAgeMs), Date.now());
+    return mfa && findMfaDenial(mfa, target, await lastMfaAt(mfa.maxAgeMs), Date.now());
   }
 }
 

@@ -125,8 +125,11 @@ export class Http1ConnectionPool {
   /** Applies the timeouts, and closes every connection that has been idle for `maxIdleMs`. */
   sweep(maxIdleMs: number): void {
     const now = performance.now();
+    // Extra connections could occupy the last sockets of a device, unless it has shown that it has many.
+    const isLarge = this.#allowance === MAX_BROWSER_CONNECTIONS && this.#idle.length > 3 * BROWSER_CONNECTIONS;
+    const maxIdle = isLarge ? MAX_BROWSER_CONNECTIONS : BROWSER_CONNECTIONS;
     for (const connection of this.#idle) {
-      const isSurplus = this.#idle.length > BROWSER_CONNECTIONS && connection.idleMs >= SHORT_IDLE_MS;
+      const isSurplus = this.#idle.length > maxIdle && connection.idleMs >= SHORT_IDLE_MS;
       if (connection.idleMs >= maxIdleMs) this.#gaveWayAt = now;
       if (isSurplus || connection.isExpired || connection.idleMs >= maxIdleMs) this.#closeIdle(connection);
     }

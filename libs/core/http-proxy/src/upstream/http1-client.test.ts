@@ -119,9 +119,12 @@ for (const [target, waitMs] of [
   });
 }
 
-test('six connections stay open between clicks while that is allowed, and none is reset', async (t) => {
+test('connections stay open between clicks while that is allowed, and none is reset', async (t) => {
   const { seen, run, pass } = simulate(t);
-  await run(100, 60_000);
+  await run(200, 60_000);
+  assert.equal(seen.open.size, 48);
+  await pass(15_000);
+  await run(30, 60_000);
   assert.equal(seen.open.size, 6);
   seen.dials = 0;
   assert.deepEqual([await run(1, 15_000), seen.dials, seen.open.size], [{ 200: 1 }, 0, 1]);
