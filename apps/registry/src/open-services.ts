@@ -43,6 +43,7 @@ import { startReplica } from './membership/replica.ts';
 import { RollbackDetector } from './membership/rollback-detector.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
+import { Http2SettingStore } from './apps/http2-setting.ts';
 import { AppPinStore } from './publish/app-pins.ts';
 import { ResourceReconciler } from './resources/reconciler.ts';
 import { openRegistryStore } from './store/registry-store.ts';
@@ -219,11 +220,11 @@ async function openFeatures(
     ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),
     onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
   });
-  const own = { standings, logins, fleet, identities, appPins, grants };
+  const own = { standings, logins, fleet, identities, appPins, grants, http2: new Http2SettingStore(shared) };
   return {
     ...shared,
     ...own,
-    ...openUpdates(context, core, appPins, browserKeys),
+    ...openUpdates(context, core, own, browserKeys),
     pin: () => formatCaPin(keyring.rootPem),
     rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent }),
     apiCalls: new RootProxyApiCalls(),
@@ -237,18 +238,20 @@ async function openFeatures(
   };
 }
 
+type AppStores = Pick<RegistryServices, 'appPins' | 'http2'>;
+
 /** Creates the services that send changes to root proxies, collect their confirmations and detect store rollbacks. */
 function openUpdates(
   { settings, telemetry, closers }: Context,
   { store, caService, replica, access, callers }: CoreServices,
-  appPins: AppPinStore,
+  apps: AppStores,
   browserKeys: BrowserKeys,
 ): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'rollbacks'> {
   const { activePolicy } = access;
   const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring: caService.keyring, replica });
   const broadcaster = new SecurityBroadcaster({
     mirror: store.mirror,
-    policy: () => encodePolicy(access, appPins),
+    policy: () => encodePolicy(access, apps),
     labels: () => activePolicy.rules.policy.siteLabels,
     rules: () => activePolicy.rules.policy.rules,
     isDeactivated: (identity) => callers.isDeactivated(identity),
@@ -303,7 +306,7 @@ function startAcme(
  * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
  * has been set the text is empty, which denies everything.
  */
-function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): SecurityPolicyFields {
+function encodePolicy({ activePolicy }: AccessServices, { appPins, http2 }: AppStores): SecurityPolicyFields {
   const {
     version,
     distributed,
@@ -326,6 +329,7 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
     labelRules,
     appsWithOptions,
     appPins: appPins.list(),
+    http2: http2.current,
     pendingRequests: activePolicy.pendingRequests.map((record) => ({
       user: record.user,
       rules: listRuleNames(record),

@@ -22,6 +22,7 @@ import type { WorkloadLoginService } from '../login/workload-logins.ts';
 import type { RootProxyApiCalls } from '../membership/api-calls.ts';
 import type { RegistryInventory } from '../membership/inventory.ts';
 import type { SecurityBroadcaster } from '../membership/security-broadcaster.ts';
+import type { Http2SettingStore } from '../apps/http2-setting.ts';
 import type { AppPinStore } from '../publish/app-pins.ts';
 import type { ResourceReconciler } from '../resources/reconciler.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -65,6 +66,7 @@ export interface RegistryServices {
   readonly resources: ResourceReconciler;
   readonly apps: AppService;
   readonly appPins: AppPinStore;
+  readonly http2: Http2SettingStore;
   readonly grants: GrantIssuer;
   readonly standings: UserStandings;
   readonly logins: LoginService;

@@ -1,4 +1,11 @@
-import { TRUST_KEY, decodeTrust, encodeRecord, createInitialTrust, compareUnchanged, createRootCa } from '@xylem/pki';
+import {
+  TRUST_KEY,
+  compareUnchanged,
+  decodeTrust,
+  planNewDeployment,
+  createInitialTrust,
+  createRootCa,
+} from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import { awaitStore } from '../store/await-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -29,8 +36,7 @@ async function loadOrCreateTrust(
   if (read.record !== undefined) return read.record;
   if (dataDir !== undefined) await assertNoEarlierCa(store, dataDir);
   const trust = createInitialTrust(await createRootCa(domain));
-  const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(trust), lease: 0n };
-  return (await store.commit({ compares: [compareUnchanged(read)], steps: [put] }))
+  return (await store.commit({ compares: [compareUnchanged(read)], steps: planNewDeployment(trust) }))
     ? trust
     : loadOrCreateTrust(store, domain, dataDir);
 }

@@ -20,6 +20,7 @@ export type SecurityPolicyFields = Pick<
   | 'passthroughHosts'
   | 'appsWithOptions'
   | 'appPins'
+  | 'http2'
   | 'approvedRequests'
   | 'pendingRequests'
   | 'temporaryRules'
@@ -207,6 +208,7 @@ function serializeContent(security: wire.Security): string {
     security.appKeys,
     security.passthroughHosts,
     security.appPins,
+    security.http2,
     security.acmeKeyAuthorizations,
     security.approvedRequests,
     security.pendingRequests,

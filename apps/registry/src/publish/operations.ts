@@ -86,7 +86,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/apps/{host}',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: ({ host }, { apps }) => apps.get(host),
+    handle: async ({ host }, { apps, http2 }) => ({ ...(await apps.get(host)), http2: http2.current }),
   }),
   operation(AdminService.putApp, {
     route: 'PUT /v1/apps/{host}',
@@ -103,6 +103,20 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     rateLimit: POLICY_EDITS,
     handle: async ({ host }, { apps, actor }) => ({ change: await apps.remove(host, actor) }),
+  }),
+  operation(AdminService.getHttp2, {
+    route: 'GET /v1/http2',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (_request, { http2 }) => ({ setting: http2.current }),
+  }),
+  operation(AdminService.setHttp2, {
+    route: 'PUT /v1/http2',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    // No access is removed, but the response must wait until the root proxies have the change.
+    mayRemoveAccess: true,
+    handle: async (request, { http2, actor }) => ({ setting: await http2.set(request, actor) }),
   }),
   // A root proxy calls this when it first connects to an HTTPS app.
   operation(RegistryService.pinAppCertificate, {

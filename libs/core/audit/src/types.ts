@@ -101,6 +101,8 @@ export type AuditKind =
   | 'upgrade.signed'
   /** The certificate that an HTTPS app presented on first use was stored as trusted. */
   | 'app.pinned'
+  /** An administrator set whether browsers get HTTP/2, for one host or for the deployment (`*`). */
+  | 'http2.set'
   /** An administrator announced a public address of the deployment, or recorded a former address (`isEarlier`). */
   | 'address.added'
   /** An administrator stopped announcing a public address. */

@@ -52,6 +52,7 @@ export type { CaHandoverChain } from './certificates/handover.ts';
 export {
   AUTHORITY_PREFIX,
   AUTHORITY_PREFIX_END,
+  HTTP2_KEY,
   IDENTITIES_PREFIX,
   LOGINS_PREFIX,
   WEB_CERTIFICATE_PREFIX,
@@ -183,3 +184,4 @@ export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
 export { parseHostBoundLogin, SshLoginSigner } from './ssh/login-signer.ts';
 export { SshFieldReader, sshKeyLine, sshPublicKey, sshString, sshUint32 } from './ssh/wire.ts';
 export { delegationSchema, encodeDelegation } from './certificates/delegation.ts';
+export { planNewDeployment } from './authority/new-deployment.ts';

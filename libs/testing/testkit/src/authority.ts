@@ -1,4 +1,4 @@
-import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, createInitialTrust } from '@xylem/pki';
+import { TRUST_KEY, activeRoot, decodeTrust, planNewDeployment, createInitialTrust } from '@xylem/pki';
 import type { NewRoot } from '@xylem/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
@@ -6,7 +6,7 @@ import type { RecordStore } from '@xylem/store';
 /** An open store, the data directory of an embedded store, or etcd endpoints. */
 export type StoreLocation = RecordStore | { readonly dataDir: string } | { readonly endpoints: readonly string[] };
 
-/** Installs `root` as the CA for all registries that use the store. The store must not have a CA yet. */
+/** Creates a new deployment whose CA is `root`. The store must not have a CA yet. */
 export async function seedRootCa(location: StoreLocation, root: NewRoot): Promise<void> {
   await readOrCreateTrust(location, root);
 }
@@ -24,10 +24,7 @@ async function readOrCreateTrust(location: StoreLocation, initialRoot?: NewRoot)
   const store = isOpen ? location : 'dataDir' in location ? openEmbeddedStore(location) : openEtcdStore(location);
   const options = { watched: { start: '/', end: '0' }, now: () => performance.now(), onNotification: () => undefined };
   const client = store.connect(options);
-  const success =
-    initialRoot === undefined
-      ? []
-      : [{ type: 'put', key: TRUST_KEY, value: encodeRecord(createInitialTrust(initialRoot)), lease: 0n } as const];
+  const success = initialRoot === undefined ? [] : planNewDeployment(createInitialTrust(initialRoot));
   const compares = [{ key: TRUST_KEY, target: 'create', equals: 0n }] as const;
   const failure = [{ type: 'get', key: TRUST_KEY }] as const;
   const outcome = await client.run({ type: 'txn', compares, success, failure }, 10_000);

@@ -26,6 +26,7 @@ import { withProgress } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { checkApp } from './app-checks.ts';
+import { addHttp2Command, suggestHttp2 } from './app-http2.ts';
 import { publish, unpublish } from './publish.ts';
 import type { PublishFlags } from './publish.ts';
 
@@ -89,6 +90,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
       ? formatJsonOutput({ host, revokedKeys: change?.revokedKeys })
       : `removed the app ${host}\n`;
   });
+  addHttp2Command(group, terminal);
   addClientCommand(group, 'share <host>', 'print a share link and key, which open the app without a sign-in')
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option('--name <name>', 'name of the key in lists and the audit log (default: generated)')
@@ -193,7 +195,7 @@ async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs:
     const isPending = response.app?.certificateState === 'pending' && performance.now() < deadline;
     return isPending ? sleep(POLL_MS).then(fetchSettled) : response;
   };
-  const { app, root, users, userCount, portUsers, portUserCount } = await withProgress(
+  const { app, root, users, userCount, portUsers, portUserCount, http2 } = await withProgress(
     'waiting for the certificate',
     fetchSettled(),
   );
@@ -223,6 +225,7 @@ async function showApp({ channel, deadlineMs }: Registry, self: Command, waitMs:
       : [`may reach the port directly: ${listFirst(portUsers, MAX_NAMED_USERS, portUserCount) || 'nobody'}`]),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeKey),
+    ...suggestHttp2(app, http2),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;
 }

@@ -1,4 +1,4 @@
-/** Handles the changes that the audit log cannot reproduce: addresses, receivers, pinned certificates and the CA. */
+/** Handles the changes to the deployment itself: addresses, receivers, pinned certificates, HTTP/2 and the CA. */
 import { TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import {
@@ -37,6 +37,9 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
           command: xylem('policy', 'set', 'FILE'),
         });
         break;
+      case 'http2.set':
+        reportHttp2(store, event, events);
+        break;
       case 'authority.distrusted':
         replayDistrust(store, event, restored);
         break;
@@ -65,6 +68,17 @@ function replayAddress(store: RestoredStore, event: DeploymentEvent, all: readon
   store.lost.push({
     text: `the server address ${event.subject} was ${change}; check which addresses are announced now`,
     command: xylem('addresses', 'ls'),
+  });
+}
+
+function reportHttp2(store: RestoredStore, event: DeploymentEvent, all: readonly DeploymentEvent[]): void {
+  const latest = all.findLast(({ kind, subject }) => kind === event.kind && subject === event.subject);
+  if (event !== latest || store.includes(event)) return;
+  const { state = 'STATE' } = event.values;
+  const hosts = event.subject === '*' ? [] : [event.subject];
+  store.lost.push({
+    text: `HTTP/2 to browsers was set to ${state} for ${hosts[0] ?? 'the deployment'}`,
+    command: xylem('apps', 'http2', state, ...hosts),
   });
 }
 

@@ -58,6 +58,7 @@ const TOPICS = {
   'receiver.added': ['deployment'],
   'receiver.removed': ['deployment'],
   'app.pinned': ['deployment'],
+  'http2.set': ['deployment'],
   'authority.rotated': ['deployment'],
   'authority.distrusted': ['deployment'],
 

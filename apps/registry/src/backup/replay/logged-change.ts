@@ -61,6 +61,7 @@ const IDENTIFIERS = [
   'root',
   'rule',
   'sha256',
+  'state',
   'sub',
   'token',
 ] as const;

@@ -109,6 +109,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   GetApp: { fields: () => ({ host: 'none.example' }), allowedAs: ABSENT },
   PutApp: { fields: () => ({ host: 'none.example', isUpdate: true }), allowedAs: ABSENT },
   RemoveApp: { fields: () => ({ host: 'none.example' }), allowedAs: ABSENT },
+  SetHttp2: { fields: () => ({ state: 'on' }) },
   CheckPolicy: { fields: () => ({ user: 'user', ...TARGET }) },
   GetAccessReport: { fields: () => ({ user: 'user' }) },
   Revoke: { fields: () => ({ identity: 'leaf/oslo/agent/none', reason: 'test' }) },

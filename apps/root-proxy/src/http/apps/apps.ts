@@ -15,7 +15,7 @@ import type { AuditLog } from '@xylem/audit';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
-import { asksForConnectionLogin, chooseProtocol, needsHttp1 } from './browser-protocol.ts';
+import { asksForConnectionLogin, chooseProtocol, needsHttp1, readHttp2Setting } from './browser-protocol.ts';
 import type { ProtocolSettings } from './browser-protocol.ts';
 import { addCorsHeaders, preflightHeaders, isNavigation } from './cors.ts';
 import { describeAppFailure } from './failures.ts';
@@ -44,6 +44,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     DialAuthorizer,
     | 'apps'
     | 'appPins'
+    | 'http2'
     | 'mayDial'
     | 'mfaRequirement'
     | 'hasMfaRule'
@@ -126,7 +127,7 @@ export class WebAppProxy {
     const { authorizer } = this.#deps;
     const upstream = authorizer.apps.get(host)?.options?.protocol;
     return {
-      deployment: 'http1',
+      ...readHttp2Setting(authorizer.http2, host),
       upstream,
       bindsConnections: this.#connectionBound.get(host) === true,
     };

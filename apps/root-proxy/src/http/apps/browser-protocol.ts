@@ -1,6 +1,7 @@
 /** Decides which version of HTTP a browser speaks to the root proxy. The app's own version is a separate setting. */
 import { authenticatesConnection, headerTokens } from '@xylem/http-proxy';
 import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
+import type { access } from '@xylem/wire/access';
 
 type Protocol = 'http1' | 'http2';
 
@@ -11,6 +12,17 @@ export interface ProtocolSettings {
   readonly upstream?: Protocol | undefined;
   /** Whether the app has asked for a login that is bound to a connection. */
   readonly bindsConnections: boolean;
+}
+
+export function readHttp2Setting(
+  setting: access.Http2Setting | undefined,
+  host: string,
+): Pick<ProtocolSettings, 'deployment' | 'host'> {
+  const own = setting?.hosts.find((each) => each.host === host);
+  return {
+    deployment: setting?.isEnabled === true ? 'http2' : 'http1',
+    host: own && (own.isEnabled ? 'http2' : 'http1'),
+  };
 }
 
 export function chooseProtocol({ deployment, host, upstream, bindsConnections }: ProtocolSettings): Protocol {

@@ -10,6 +10,8 @@ export const AUTHORITY_PREFIX_END = '/xylem/authority/v10';
 
 export const TRUST_KEY = `${AUTHORITY_PREFIX}trust`;
 export const POLICY_KEY = `${AUTHORITY_PREFIX}policy`;
+/** Whether browsers get HTTP/2 for apps and published hosts. */
+export const HTTP2_KEY = `${AUTHORITY_PREFIX}http2`;
 export const TOKENS_PREFIX = `${AUTHORITY_PREFIX}tokens/`;
 export const IDENTITIES_PREFIX = `${AUTHORITY_PREFIX}identities/`;
 export const REVOCATIONS_PREFIX = `${AUTHORITY_PREFIX}revocations/`;

@@ -89,6 +89,7 @@ type PolicyPart = PolicyTexts &
       wire.Security,
       | 'appsWithOptions'
       | 'appPins'
+      | 'http2'
       | 'approvedRequests'
       | 'pendingRequests'
       | 'keyedHosts'
@@ -151,6 +152,7 @@ export class DialAuthorizer {
   #appsText = '';
   #appsWithRules: ReadonlySet<string> = new Set();
   #appPins: readonly wire.AppPin[] = [];
+  #http2: wire.Security['http2'];
   #version: number | undefined;
   readonly #onProblem: (detail: string) => void;
 
@@ -191,6 +193,7 @@ export class DialAuthorizer {
     const { keyedHosts = [], appKeys = [], passthroughHosts = [] } = update;
     const groupsText = JSON.stringify([groups, published, keyedHosts, appKeys, passthroughHosts, userLoginsDigest]);
     this.#appPins = appPins;
+    this.#http2 = update.http2;
     this.approvedRequests = update.approvedRequests ?? [];
     this.#pendingRequests = update.pendingRequests ?? [];
     const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
@@ -473,6 +476,11 @@ export class DialAuthorizer {
   /** The certificates that HTTPS apps presented on first use. */
   get appPins(): readonly wire.AppPin[] {
     return this.#appPins;
+  }
+
+  /** Whether browsers get HTTP/2. */
+  get http2(): wire.Security['http2'] {
+    return this.#http2;
   }
 
   get published(): ReadonlyMap<string, PublishedDial> {

@@ -708,6 +708,20 @@ export interface LiveProblem {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Whether browsers get HTTP/2 for apps and published hosts. */
+export interface Http2Setting {
+  /** Applies to the hosts without a setting of their own. For an app with `protocol: http2`, the default is always on. */
+  isEnabled: boolean;
+  hosts: HostHttp2Setting[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostHttp2Setting {
+  host: string;
+  isEnabled: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 function createBaseListNodesRequest(): ListNodesRequest {
   return { leaf: "", includeRequestable: undefined, _unknownFields: {} };
 }
@@ -6977,6 +6991,172 @@ export const LiveProblem: MessageFns<LiveProblem> = {
     message.problem = object.problem ?? "";
     message.subject = object.subject ?? "";
     message.text = object.text ?? "";
+    return message;
+  },
+};
+
+function createBaseHttp2Setting(): Http2Setting {
+  return { isEnabled: false, hosts: [], _unknownFields: {} };
+}
+
+export const Http2Setting: MessageFns<Http2Setting> = {
+  encode(message: Http2Setting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.isEnabled !== false) {
+      writer.uint32(8).bool(message.isEnabled);
+    }
+    for (const v of message.hosts) {
+      HostHttp2Setting.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Http2Setting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHttp2Setting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.isEnabled = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hosts.push(HostHttp2Setting.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Http2Setting>, I>>(base?: I): Http2Setting {
+    return Http2Setting.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Http2Setting>, I>>(object: I): Http2Setting {
+    const message = createBaseHttp2Setting();
+    message.isEnabled = object.isEnabled ?? false;
+    message.hosts = object.hosts?.map((e) => HostHttp2Setting.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHostHttp2Setting(): HostHttp2Setting {
+  return { host: "", isEnabled: false, _unknownFields: {} };
+}
+
+export const HostHttp2Setting: MessageFns<HostHttp2Setting> = {
+  encode(message: HostHttp2Setting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message.isEnabled !== false) {
+      writer.uint32(16).bool(message.isEnabled);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostHttp2Setting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostHttp2Setting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isEnabled = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostHttp2Setting>, I>>(base?: I): HostHttp2Setting {
+    return HostHttp2Setting.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostHttp2Setting>, I>>(object: I): HostHttp2Setting {
+    const message = createBaseHostHttp2Setting();
+    message.host = object.host ?? "";
+    message.isEnabled = object.isEnabled ?? false;
     return message;
   },
 };

@@ -9,6 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import {
   HealthProblem,
+  Http2Setting,
   KnownAgent,
   SiteLabels,
   UnconfirmedChange,
@@ -745,7 +746,37 @@ export interface GetAppResponse {
   /** Up to 100 of the existing users who may connect to the upstream's port directly. */
   portUsers: string[];
   /** The number of all of them. Absent in the responses of release 0.6. */
-  portUserCount?: number | undefined;
+  portUserCount?:
+    | number
+    | undefined;
+  /** Absent in the responses of release 0.6. */
+  http2?: Http2Setting | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetHttp2Request {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetHttp2Response {
+  setting?: Http2Setting | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SetHttp2Request {
+  /** `on` or `off`. With a host, `default` removes the host's own setting. */
+  state: string;
+  /** An app or published host. Empty selects the deployment's setting. */
+  host: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SetHttp2Response {
+  setting?:
+    | Http2Setting
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7807,6 +7838,7 @@ function createBaseGetAppResponse(): GetAppResponse {
     root: "",
     portUsers: [],
     portUserCount: undefined,
+    http2: undefined,
     _unknownFields: {},
   };
 }
@@ -7830,6 +7862,9 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
     }
     if (message.portUserCount !== undefined) {
       writer.uint32(48).uint32(message.portUserCount);
+    }
+    if (message.http2 !== undefined) {
+      Http2Setting.encode(message.http2, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7903,6 +7938,14 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
             message.portUserCount = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.http2 = Http2Setting.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7934,6 +7977,311 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
     message.root = object.root ?? "";
     message.portUsers = object.portUsers?.map((e) => e) || [];
     message.portUserCount = object.portUserCount ?? undefined;
+    message.http2 = (object.http2 !== undefined && object.http2 !== null)
+      ? Http2Setting.fromPartial(object.http2)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGetHttp2Request(): GetHttp2Request {
+  return { _unknownFields: {} };
+}
+
+export const GetHttp2Request: MessageFns<GetHttp2Request> = {
+  encode(message: GetHttp2Request, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetHttp2Request {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetHttp2Request();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetHttp2Request>, I>>(base?: I): GetHttp2Request {
+    return GetHttp2Request.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetHttp2Request>, I>>(_: I): GetHttp2Request {
+    const message = createBaseGetHttp2Request();
+    return message;
+  },
+};
+
+function createBaseGetHttp2Response(): GetHttp2Response {
+  return { setting: undefined, _unknownFields: {} };
+}
+
+export const GetHttp2Response: MessageFns<GetHttp2Response> = {
+  encode(message: GetHttp2Response, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.setting !== undefined) {
+      Http2Setting.encode(message.setting, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetHttp2Response {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetHttp2Response();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.setting = Http2Setting.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetHttp2Response>, I>>(base?: I): GetHttp2Response {
+    return GetHttp2Response.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetHttp2Response>, I>>(object: I): GetHttp2Response {
+    const message = createBaseGetHttp2Response();
+    message.setting = (object.setting !== undefined && object.setting !== null)
+      ? Http2Setting.fromPartial(object.setting)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSetHttp2Request(): SetHttp2Request {
+  return { state: "", host: "", _unknownFields: {} };
+}
+
+export const SetHttp2Request: MessageFns<SetHttp2Request> = {
+  encode(message: SetHttp2Request, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.state !== "") {
+      writer.uint32(10).string(message.state);
+    }
+    if (message.host !== "") {
+      writer.uint32(18).string(message.host);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetHttp2Request {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetHttp2Request();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SetHttp2Request>, I>>(base?: I): SetHttp2Request {
+    return SetHttp2Request.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SetHttp2Request>, I>>(object: I): SetHttp2Request {
+    const message = createBaseSetHttp2Request();
+    message.state = object.state ?? "";
+    message.host = object.host ?? "";
+    return message;
+  },
+};
+
+function createBaseSetHttp2Response(): SetHttp2Response {
+  return { setting: undefined, unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const SetHttp2Response: MessageFns<SetHttp2Response> = {
+  encode(message: SetHttp2Response, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.setting !== undefined) {
+      Http2Setting.encode(message.setting, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetHttp2Response {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetHttp2Response();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.setting = Http2Setting.decode(reader, reader.uint32());
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SetHttp2Response>, I>>(base?: I): SetHttp2Response {
+    return SetHttp2Response.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SetHttp2Response>, I>>(object: I): SetHttp2Response {
+    const message = createBaseSetHttp2Response();
+    message.setting = (object.setting !== undefined && object.setting !== null)
+      ? Http2Setting.fromPartial(object.setting)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -14608,6 +14956,26 @@ export const AdminServiceService = {
     responseSerialize: (value: RemoveAppResponse): Buffer => Buffer.from(RemoveAppResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveAppResponse => RemoveAppResponse.decode(value),
   },
+  /** Returns whether browsers get HTTP/2 for apps and published hosts. */
+  getHttp2: {
+    path: "/xylem.admin.v1.AdminService/GetHttp2" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetHttp2Request): Buffer => Buffer.from(GetHttp2Request.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetHttp2Request => GetHttp2Request.decode(value),
+    responseSerialize: (value: GetHttp2Response): Buffer => Buffer.from(GetHttp2Response.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetHttp2Response => GetHttp2Response.decode(value),
+  },
+  /** Turns HTTP/2 to browsers on or off, for the deployment or for one host. A host's setting ends with the host. */
+  setHttp2: {
+    path: "/xylem.admin.v1.AdminService/SetHttp2" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetHttp2Request): Buffer => Buffer.from(SetHttp2Request.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetHttp2Request => SetHttp2Request.decode(value),
+    responseSerialize: (value: SetHttp2Response): Buffer => Buffer.from(SetHttp2Response.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetHttp2Response => SetHttp2Response.decode(value),
+  },
   /** Lists who can reach which nodes now, or could at any moment of a past period, grouped by rule. */
   getAccessReport: {
     path: "/xylem.admin.v1.AdminService/GetAccessReport" as const,
@@ -14901,6 +15269,10 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   putApp: handleUnaryCall<PutAppRequest, PutAppResponse>;
   /** Removes an app from the policy, with its keys and the rule that PutApp has added for it. */
   removeApp: handleUnaryCall<RemoveAppRequest, RemoveAppResponse>;
+  /** Returns whether browsers get HTTP/2 for apps and published hosts. */
+  getHttp2: handleUnaryCall<GetHttp2Request, GetHttp2Response>;
+  /** Turns HTTP/2 to browsers on or off, for the deployment or for one host. A host's setting ends with the host. */
+  setHttp2: handleUnaryCall<SetHttp2Request, SetHttp2Response>;
   /** Lists who can reach which nodes now, or could at any moment of a past period, grouped by rule. */
   getAccessReport: handleUnaryCall<GetAccessReportRequest, GetAccessReportResponse>;
   /**

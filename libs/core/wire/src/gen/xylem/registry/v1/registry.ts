@@ -9,6 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import {
   HealthProblem,
+  Http2Setting,
   KnownAgent,
   SearchAuditRequest,
   SearchAuditResponse,
@@ -398,6 +399,8 @@ export interface Security {
     | undefined;
   /** The requests that wait for a decision, so that root proxies can tell approvers. No decision depends on it. */
   pendingRequests: PendingRequest[];
+  /** Registries of release 0.6 and earlier send none, which means off. */
+  http2?: Http2Setting | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3472,6 +3475,7 @@ function createBaseSecurity(): Security {
     acmeKeyAuthorizations: [],
     checkpoint: undefined,
     pendingRequests: [],
+    http2: undefined,
     _unknownFields: {},
   };
 }
@@ -3558,6 +3562,9 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.pendingRequests) {
       PendingRequest.encode(v!, writer.uint32(482).fork()).join();
+    }
+    if (message.http2 !== undefined) {
+      Http2Setting.encode(message.http2, writer.uint32(490).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3775,6 +3782,14 @@ export const Security: MessageFns<Security> = {
             message.pendingRequests.push(PendingRequest.decode(reader, reader.uint32()));
             continue;
           }
+          case 61: {
+            if (tag !== 490) {
+              break;
+            }
+
+            message.http2 = Http2Setting.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3832,6 +3847,9 @@ export const Security: MessageFns<Security> = {
     message.acmeKeyAuthorizations = object.acmeKeyAuthorizations?.map((e) => e) || [];
     message.checkpoint = object.checkpoint ?? undefined;
     message.pendingRequests = object.pendingRequests?.map((e) => PendingRequest.fromPartial(e)) || [];
+    message.http2 = (object.http2 !== undefined && object.http2 !== null)
+      ? Http2Setting.fromPartial(object.http2)
+      : undefined;
     return message;
   },
 };
