@@ -20,6 +20,7 @@ import { benchLatency } from './latency.ts';
 import { benchMemory } from './memory.ts';
 import { benchNames } from './names.ts';
 import { benchOutage } from './outage.ts';
+import { benchOverload } from './overload.ts';
 import { publishResults, showResult } from './page/publish.ts';
 import { renderTables } from './page/tables.ts';
 import { benchPostgres } from './pgbench.ts';
@@ -50,6 +51,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   fleet: benchFleet,
   idle: benchIdle,
   outage: benchOutage,
+  overload: benchOverload,
   join: benchJoin,
   pgbench: benchPostgres,
   database: benchDatabase,
@@ -87,6 +89,8 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--seconds 660]
   outage      dials to random sites while one of five root proxies is killed, with two tunnels per agent (needs haproxy)
               [--agents 500]
+  overload    agents return together to a root proxy with a fraction of a core, while users dial (needs root)
+              [--agents 500] [--cores 0.1] [--seconds 100] [--bulk] [--checkout <source tree of older agents>]
   join        time for 1,000 devices behind one address to join with one fleet token
   pgbench     PostgreSQL directly, through two plain relays and through a root proxy
               [--rounds 3] [--seconds 20]
@@ -134,6 +138,9 @@ const SYNTAX = {
     dials: { type: 'string', default: '1000' },
     agents: { type: 'string', default: '500' },
     seconds: { type: 'string' },
+    cores: { type: 'string', default: '0.1' },
+    checkout: { type: 'string' },
+    bulk: { type: 'boolean', default: false },
     results: { type: 'string', default: join(REPOSITORY, '.xylem', 'bench') },
   },
 } as const;
@@ -161,7 +168,10 @@ const options: BenchOptions = {
   mib: Number(values.mib ?? (['recorded', 'recordings', 'survive'].includes(command) ? 1_024 : 192)),
   dials: Number(values.dials),
   agents: Number(values.agents),
-  seconds: Number(values.seconds ?? { database: 3, idle: 660 }[command] ?? 20),
+  seconds: Number(values.seconds ?? { database: 3, idle: 660, overload: 100 }[command] ?? 20),
+  cores: Number(values.cores),
+  checkout: values.checkout,
+  hasBulk: values.bulk,
 };
 const rigs: Rig[] = [];
 

@@ -1,16 +1,14 @@
 import { randomInt } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { DOMAIN, ECHO_PORT } from '@xylem/harness';
-import type { ProxyInstance, Rig, Service } from '@xylem/harness';
+import type { ProxyInstance } from '@xylem/harness';
 import { startHaproxy } from '@xylem/testkit';
 import type { HaproxyProcess } from '@xylem/testkit';
-import { FLEET_NODE_FLAGS } from './agents.ts';
 import { LoadConnection } from './load.ts';
+import { RealAgents } from './real-agents.ts';
 import { quantile } from './report.ts';
-import { helperCommand, portOfAddress, startNode, xylemVersion } from './run.ts';
+import { portOfAddress, startNode, xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
 import { readUsage } from './usage.ts';
 
@@ -19,9 +17,6 @@ const TUNNELS_PER_AGENT = 2;
 /** Each process has its own HAProxy, so that neither needs more than 20,000 file descriptors. */
 const AGENTS_PER_PROCESS = 2_500;
 const BALANCER_CONNECTIONS = 9_500;
-const GC_FLAGS = ['--expose-gc', '--no-memory-reducer'];
-/** Long enough for 10,000 agents to connect on two slow cores. The actual time is part of the result. */
-const SETTLE_TIMEOUT_MS = 1_200_000;
 const DIAL_INTERVAL_MS = 50;
 /** Without this limit, dials would pile up on a machine that is too slow for the fleet. */
 const MAX_PENDING_DIALS = 8;
@@ -30,7 +25,7 @@ const LEAD_MS = 5_000;
 /** Dials run at least this long after the kill, which outlasts the dead root proxy's lease. */
 const MIN_OUTAGE_MS = 20_000;
 
-interface Dial {
+export interface Dial {
   readonly startedAt: number;
   readonly delayMs: number;
   readonly isConnected: boolean;
@@ -46,11 +41,12 @@ export async function benchOutage({ createRig, options: { agents }, report }: Be
   const victim = await rig.startProxy('p1');
   const survivors = await Promise.all(['p2', 'p3', 'p4', 'p5'].map((id) => rig.startProxy(id)));
   const proxies = [victim, ...survivors];
-  const fleet = new RealAgents(rig);
+  const fleet = new RealAgents(rig, await startNode(rig), TUNNELS_PER_AGENT);
+  const balancers: HaproxyProcess[] = [];
   const dials: Promise<Dial>[] = [];
   let dialling: NodeJS.Timeout | undefined;
   try {
-    await fleet.start(agents, proxies);
+    await startBalanced(fleet, agents, proxies, balancers);
     record('seconds until every agent has two tunnels', await fleet.settle(proxies));
     for (const [name, services] of Object.entries({
       agents: fleet.processes,
@@ -83,10 +79,11 @@ export async function benchOutage({ createRig, options: { agents }, report }: Be
     recordDials(await Promise.all(dials), killedAt, record);
   } finally {
     clearInterval(dialling);
-    await fleet.close();
+    fleet.close();
+    await Promise.all(balancers.map((balancer) => balancer.dispose()));
   }
   report.about(
-    "Each agent is its own site with its own certificate, and runs the product's discovery, TLS, gRPC, policy checks and lanes. Up to 2,500 share a process, without certificate renewal, audit log, ops port, upgrades or WebSocket fallback. Each process opens at most 16 tunnels at once, and collects its garbage before the dials start. They connect through HAProxy, which routes by server name.",
+    "Each agent is its own site with its own certificate, and runs the product's discovery, TLS, gRPC, policy checks and lanes. Up to 2,500 share a process, without certificate renewal, audit log, ops port or upgrades. Each process collects its garbage before the dials start. They connect through HAProxy, which routes by server name.",
     'Every 50 ms, unless eight dials are pending, a random site is dialled with HTTP CONNECT through one of the four surviving root proxies, and one byte is echoed. The client does not retry.',
   );
 }
@@ -107,7 +104,7 @@ function recordDials(dials: readonly Dial[], killedAt: number, record: (row: str
   if (failed.length > 0) process.exitCode = 1;
 }
 
-async function dialRandomSite(proxies: readonly ProxyInstance[], sites: number): Promise<Dial> {
+export async function dialRandomSite(proxies: readonly ProxyInstance[], sites: number): Promise<Dial> {
   const port = portOfAddress(proxies[randomInt(proxies.length)]?.addresses.public ?? '');
   const startedAt = performance.now();
   let connection: LoadConnection | undefined;
@@ -128,72 +125,17 @@ async function dialRandomSite(proxies: readonly ProxyInstance[], sites: number):
   }
 }
 
-/** Runs the agents `leaf-0/a1`, `leaf-1/a1` and so on in processes/real-agents.ts. */
-class RealAgents {
-  readonly processes: Service[] = [];
-  readonly #balancers: HaproxyProcess[] = [];
-  readonly #rig: Rig;
-
-  constructor(rig: Rig) {
-    this.#rig = rig;
-  }
-
-  /** Starts the processes. Their agents connect at the first `settle`. */
-  async start(count: number, proxies: readonly ProxyInstance[]): Promise<void> {
-    const rig = this.#rig;
-    const servers = proxies.map(({ id, addresses }) => ({ name: id, address: addresses.public }));
-    const nodes = [{ name: 'echo', ports: [{ port: ECHO_PORT, address: `127.0.0.1:${await startNode(rig)}` }] }];
-    for (let first = 0; first < count; first += AGENTS_PER_PROCESS) {
-      const balancer = await startHaproxy({
-        mode: 'sni',
-        domain: DOMAIN,
-        servers,
-        maxConnections: BALANCER_CONNECTIONS,
-      });
-      this.#balancers.push(balancer);
-      const dir = join(rig.directory, `fleet-${first}`);
-      const config = { domain: DOMAIN, leaf: 'leaf', agent: 'a1', root: balancer.address, identity: { dir }, nodes };
-      writeFileSync(`${dir}.json`, JSON.stringify(config));
-      const certificates = await rig.writeAgentCertificates(first, Math.min(AGENTS_PER_PROCESS, count - first));
-      const [program, ...args] = helperCommand('real-agents', `${dir}.json`, certificates);
-      this.processes.push(rig.run(`agents-${first}`, program, [...FLEET_NODE_FLAGS, ...GC_FLAGS, ...args]));
-    }
-  }
-
-  /** Waits until every agent has its tunnels on these root proxies. Resolves with the elapsed time in seconds. */
-  async settle(proxies: readonly ProxyInstance[]): Promise<number> {
-    const since = performance.now();
-    const { recorder } = this.#rig;
-    const waits = this.processes.map(async (service) => {
-      service.writeLine([TUNNELS_PER_AGENT, ...proxies.map(({ id }) => id)].join(' '));
-      while (recorder.events('agents.settled', service.name, since).length === 0) {
-        if (service.exit !== undefined) throw service.failure('exited:');
-        if (performance.now() - since > SETTLE_TIMEOUT_MS) throw service.failure('did not get their tunnels in time:');
-        await delay(100);
-      }
-    });
-    await Promise.all(waits);
-    return (performance.now() - since) / 1_000;
-  }
-
-  /**
-   * Postpones the next full collection of each shared heap. On a saturated machine, one stops 2,500 agents for longer
-   * than a dial waits, which cannot happen to agents on separate machines.
-   */
-  async collectGarbage(proxies: readonly ProxyInstance[]): Promise<void> {
-    for (const service of this.processes) {
-      service.writeLine('collect');
-      await this.settle(proxies);
-    }
-  }
-
-  longestStallMs(since: number): number {
-    const lines = this.#rig.recorder.events('agents.settled', undefined, since);
-    return Math.max(...lines.map(({ fields }) => Number(fields['stallMs'])));
-  }
-
-  async close(): Promise<void> {
-    for (const service of this.processes) service.kill('SIGKILL');
-    await Promise.all(this.#balancers.map((balancer) => balancer.dispose()));
+/** Starts the fleet's processes, each behind its own HAProxy, which is added to `balancers`. */
+async function startBalanced(
+  fleet: RealAgents,
+  count: number,
+  proxies: readonly ProxyInstance[],
+  balancers: HaproxyProcess[],
+): Promise<void> {
+  const servers = proxies.map(({ id, addresses }) => ({ name: id, address: addresses.public }));
+  for (let first = 0; first < count; first += AGENTS_PER_PROCESS) {
+    const balancer = await startHaproxy({ mode: 'sni', domain: DOMAIN, servers, maxConnections: BALANCER_CONNECTIONS });
+    balancers.push(balancer);
+    await fleet.start(balancer.address, first, Math.min(AGENTS_PER_PROCESS, count - first));
   }
 }

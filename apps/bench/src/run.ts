@@ -18,6 +18,9 @@ export interface BenchOptions {
   readonly dials: number;
   readonly agents: number;
   readonly seconds: number;
+  readonly cores: number;
+  readonly checkout: string | undefined;
+  readonly hasBulk: boolean;
 }
 
 /** Context for a benchmark. A rig stops every process that was started through it when the benchmark ends. */

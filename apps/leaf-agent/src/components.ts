@@ -35,7 +35,6 @@ import { listRegistries } from './outbound.ts';
 import type { Outbound } from './outbound.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { SiteObserver } from './telemetry/site-observer.ts';
-import type { AttachScheduler } from './tunnel/attach.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
 import { OpenConnections } from './tunnel/open-connections.ts';
 
@@ -49,8 +48,6 @@ export interface ComponentOverrides {
   readonly discovery?: Partial<Omit<LeafConfig, 'leaf' | 'agent'>>;
   readonly resolve?: Resolver;
   readonly features?: readonly StartFeature[];
-  /** Schedules the opening of tunnels, so that agents that share a process can take turns. */
-  readonly scheduleAttach?: AttachScheduler;
   /** Set if the agent inherited a handover socket, which lets connections survive a restart of the agent. */
   readonly handoverSocket?: HandoverSocket | undefined;
 }
@@ -139,7 +136,6 @@ export function createAgent(
       ...route,
       ...services,
       instance: randomUUID(),
-      scheduleAttach: overrides.scheduleAttach,
       statements: verifier,
       policy,
       trustChanged: (generation) => tls.trustChanged(generation),

@@ -6,6 +6,7 @@
  * Each line on standard input holds a number of tunnels and the live root proxies (`2 p1 p2 p3`). The process logs
  * `agents.settled` once every agent has exactly that many claims, all on those root proxies, with the longest delay of
  * its event loop since that line. The line `collect` starts a full garbage collection, which needs --expose-gc.
+ * The line `count` logs how many agents have a claim.
  */
 import { readFileSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
@@ -22,14 +23,6 @@ type Agent = ReturnType<typeof createAgent>['agent'];
 
 /** Number of agents that are on their way to their first tunnels at once. */
 const MAX_STARTING = 150;
-/**
- * Number of tunnels that are being opened at once. A thousand handshakes would stall the shared event loop for seconds,
- * and with it the dials to all other agents, which cannot happen to agents on separate machines.
- */
-const MAX_ATTACHING = 16;
-/** The agent's usual timeout runs from the end of the wait for a turn. The discovery core's must include that wait. */
-const ATTACH_TIMEOUT_MS = 10_000;
-const DISCOVERY = { dialTimeoutMs: 300_000 };
 const POLL_MS = 200;
 
 const [configFile = '', certificates = ''] = process.argv.slice(2);
@@ -47,25 +40,11 @@ const unstarted = JSON.parse(readFileSync(certificates, 'utf8')) as { leaf: stri
 const agents: Agent[] = [];
 const ignore = (): void => undefined;
 
-const waiting: (() => void)[] = [];
-let attaching = 0;
-
-async function scheduleAttach<Result>(open: (timeoutMs: number) => Promise<Result>): Promise<Result> {
-  attaching += 1;
-  if (attaching > MAX_ATTACHING) await new Promise<void>((resolve) => void waiting.push(resolve));
-  try {
-    return await open(ATTACH_TIMEOUT_MS);
-  } finally {
-    attaching -= 1;
-    waiting.shift()?.();
-  }
-}
-
 function startAgent({ leaf, tls }: (typeof unstarted)[number]): Agent {
-  const transport = new TransportSelector({ mode: 'direct', toleratesOverload: true });
+  const transport = new TransportSelector({ mode: 'auto', toleratesOverload: true });
   const services = { telemetry, audit: { record: ignore, healthy: true }, proxy: undefined, transport };
   const renewal = { notAfterMs: () => Infinity, trustChanged: ignore, renewThrough: ignore, close: ignore };
-  const { agent } = createAgent({ ...config, leaf }, { scheduleAttach, discovery: DISCOVERY }, services, {
+  const { agent } = createAgent({ ...config, leaf }, {}, services, {
     ...memoryTlsSource(tls),
     ...renewal,
   });
@@ -95,4 +74,9 @@ async function settle(line: string): Promise<void> {
 
 const commands = createInterface({ input: process.stdin });
 commands.on('close', () => process.exit(0));
-commands.on('line', (line) => void (line === 'collect' ? globalThis.gc?.() : settle(line)));
+commands.on('line', (line) => {
+  if (line === 'collect') return void globalThis.gc?.();
+  if (line !== 'count') return void settle(line);
+  const claimed = agents.filter((agent) => agent.status().claimed > 0).length;
+  process.stdout.write(`${JSON.stringify({ event: 'agents.counted', claimed })}\n`);
+});

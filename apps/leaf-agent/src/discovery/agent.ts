@@ -26,7 +26,7 @@ import { AdaptiveKeepalive } from '../tunnel/adaptive-keepalive.ts';
 import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
 import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
 import { attach, createRootChannel } from '../tunnel/attach.ts';
-import type { AttachedTunnel, AttachResult, AttachScheduler } from '../tunnel/attach.ts';
+import type { AttachedTunnel, AttachResult } from '../tunnel/attach.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import { verifyGossip } from '../trust/gossip-verification.ts';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
@@ -56,7 +56,6 @@ export interface DiscoveryAgentDeps {
   readonly instance: string;
   /** Whether the link to the root cluster is charged by volume. */
   readonly metered?: boolean;
-  readonly scheduleAttach?: AttachScheduler | undefined;
 }
 
 /** Receives upgrade orders if the agent has opted in to remote upgrades. */
@@ -290,20 +289,18 @@ export class DiscoveryAgent implements AgentHost {
       },
     });
     const hello = this.#hello(id, target, replaces, span.traceparent);
-    const open = (timeoutMs: number): Promise<AttachResult> =>
-      attach({
-        root: this.#deps.root,
-        proxy: this.#deps.proxy,
-        transport: this.#deps.transport,
-        domain: this.#deps.domain,
-        tls: this.#deps.tls,
-        hello,
-        refusal: (peer) => this.#deps.policy.refusal(peer),
-        denied: () => this.#deps.trustChanged(Number.POSITIVE_INFINITY),
-        timeoutMs,
-        signal: abort.signal,
-      });
-    const result = await (this.#deps.scheduleAttach?.(open) ?? open(Math.max(1, deadline - started)));
+    const result = await attach({
+      root: this.#deps.root,
+      proxy: this.#deps.proxy,
+      transport: this.#deps.transport,
+      domain: this.#deps.domain,
+      tls: this.#deps.tls,
+      hello,
+      refusal: (peer) => this.#deps.policy.refusal(peer),
+      denied: () => this.#deps.trustChanged(Number.POSITIVE_INFINITY),
+      timeoutMs: Math.max(1, deadline - started),
+      signal: abort.signal,
+    });
     this.#dials.delete(dial);
     if (result.kind === 'failed') span.fail(result.reason, result.detail);
     else span.setAttribute(ATTRIBUTE.proxy, result.attached.proxy);

@@ -84,9 +84,6 @@ const BUSY_RETRY_MS = 6_000;
 /** Accepted range for the ping interval and liveness timeout in a welcome. */
 const PING_LIMITS_MS = { min: 10, max: 600_000 } as const;
 
-/** Decides when a tunnel is opened, and with which timeout. */
-export type AttachScheduler = (open: (timeoutMs: number) => Promise<AttachResult>) => Promise<AttachResult>;
-
 /**
  * Opens a tunnel: makes exactly one TCP connection to the load balancer, names the target root proxy in the TLS server
  * name, sends the hello and reads the welcome. Resolves within `timeoutMs`, and closes the connection on failure.

@@ -39,3 +39,4 @@ export { LocalWorkloadIssuer } from './workload-issuer.ts';
 export { startPgBouncer } from './pgbouncer.ts';
 export { FIDO_PROVIDER, SshKeys } from './ssh-keys.ts';
 export { startCachingNginx, startNginx } from './nginx.ts';
+export { limitCpu } from './cpu-quota.ts';
