@@ -6,7 +6,6 @@ import { GrpcServer } from '@xylem/grpc';
 import type { ServerFault } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
-import type { ProxyConfig } from '../config.ts';
 import type { DialRouter } from '../routing/router.ts';
 import { MtlsAcceptor } from '../listener/mtls-acceptor.ts';
 import type { PortName } from '../listener/mtls-acceptor.ts';
@@ -17,7 +16,7 @@ import { PublicPortDemux } from '../listener/demux.ts';
 import type { PublicPortDemuxDeps } from '../listener/demux.ts';
 import { PublishedPorts } from '../published/ports.ts';
 import { EnrolmentRelay } from '../peers/enrolment-relay.ts';
-import { DEFAULT_HANDSHAKES_PER_SECOND, HandshakeLimiter, createLoopLoadMeter } from '../net/handshake-limiter.ts';
+import { HandshakeLimiter } from '../net/handshake-limiter.ts';
 import { PeerRelays } from '../peers/relays.ts';
 import type { ProxyAuthState } from '../auth/auth-state.ts';
 import { ForwardedForResolver } from '../net/forwarded-for.ts';
@@ -41,24 +40,10 @@ export interface Listeners {
   readonly published: PublishedPorts;
 }
 
-/** The rate limiters that incoming connections pass before their TLS handshake. */
-interface HandshakeLimiters {
-  readonly handshakes: HandshakeLimiter;
-  readonly laneHandshakes: HandshakeLimiter;
-  readonly httpHandshakes: HandshakeLimiter;
-}
-
 /** Twice the size limit for a user's request, because a root proxy may add fields when it forwards a request. */
 const MAX_PEER_REQUEST_BYTES = 256 * 1_024;
 /** Maximum number of unauthenticated connections. Each uses a file descriptor. */
 const MAX_UNAUTHENTICATED = 4_096;
-/** HTTP handshake rate as a multiple of the gRPC rate. HTTP is cheaper: it has no certificate check or Attach call. */
-const HTTP_HANDSHAKES = 2;
-/**
- * Lane handshake rate as a multiple of the gRPC rate. It is higher because dials wait for new lanes, and the dial
- * quotas already limit how many lanes are needed.
- */
-const LANE_HANDSHAKES = 4;
 
 export function buildListeners(context: BuildContext, core: TunnelCore, services: ProxyServices): Listeners {
   const { config, recorder, tls } = context;
@@ -69,7 +54,7 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
   const { guard, features } = services;
   const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked: security.revoked, lifetime, clientTimeoutMs });
   const frontDoor = makeHttpServer(context, dials, security, services);
-  const limiters = makeHandshakeLimiters(config);
+  const handshakes = new HandshakeLimiter(config.limits.handshakesPerSecond);
   const acceptor = new MtlsAcceptor({
     domain: config.domain,
     tls,
@@ -81,7 +66,7 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
     tunnelServer,
     peers,
     frontDoor,
-    ...limiters,
+    handshakes,
   });
   const relays = new PeerRelays(peers, recorder);
   const enrolments = new EnrolmentRelay(recorder);
@@ -94,19 +79,8 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
     enrolments,
     published: makePublished(context, dials, security),
   };
-  const ports = makePorts(context, { ...behindPorts, ...limiters }, link);
+  const ports = makePorts(context, { ...behindPorts, handshakes }, link);
   return { ...behindPorts, ports, servers, lanes };
-}
-
-function makeHandshakeLimiters({ limits }: ProxyConfig): HandshakeLimiters {
-  const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = limits;
-  const load = (): ReturnType<typeof createLoopLoadMeter> | undefined =>
-    limits.handshakesPerSecond === undefined ? createLoopLoadMeter() : undefined;
-  return {
-    handshakes: new HandshakeLimiter(handshakesPerSecond, load()),
-    laneHandshakes: new HandshakeLimiter(LANE_HANDSHAKES * handshakesPerSecond, load()),
-    httpHandshakes: new HandshakeLimiter(HTTP_HANDSHAKES * handshakesPerSecond, load()),
-  };
 }
 
 function makeServers(
@@ -138,8 +112,9 @@ function makeServers(
 
 function makePorts(
   { proxy, config, recorder, enrolment }: BuildContext,
-  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments' | 'published'> &
-    HandshakeLimiters,
+  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments' | 'published'> & {
+    readonly handshakes: HandshakeLimiter;
+  },
   link: RegistryChannel,
 ): Listeners['ports'] {
   const { frontDoor, ...behind } = components;

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
-import { FairScheduler, START_BUDGET, LANE_PROTOCOL, findTicket } from '@xylem/connection';
+import { LANE_PROTOCOL, findTicket } from '@xylem/connection';
 import { routeByServerName } from '@xylem/discovery';
+import type { HandshakeClass } from '@xylem/discovery';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello, peek, startsLikeProxyHeader, WebSocketStream } from '@xylem/net';
 import type { ClientHello, PeekResult, PeekStep } from '@xylem/net';
 import { foldHostName, errorMessage } from '@xylem/base';
@@ -9,6 +10,7 @@ import type { MtlsAcceptor } from './mtls-acceptor.ts';
 import { turnAway } from './turn-away.ts';
 import type { ProxyHttpServer } from '../http/server.ts';
 import type { EnrolmentRelay } from '../peers/enrolment-relay.ts';
+import { classifyHandshake } from '../net/handshake-limiter.ts';
 import type { HandshakeLimiter } from '../net/handshake-limiter.ts';
 import type { PeerRelays } from '../peers/relays.ts';
 import { clientNetworkKey, extractHost } from '@xylem/proxy/net/clients';
@@ -37,12 +39,7 @@ export interface PublicPortDemuxDeps {
   readonly enrolments: EnrolmentRelay;
   /** Returns the registries' enrolment addresses as host:port, in order of preference. */
   readonly enrolmentAddresses: () => readonly string[];
-  /** Limits gRPC handshakes. Also limits the connections that are relayed to another root proxy, except for lanes. */
   readonly handshakes: HandshakeLimiter;
-  /** Limits lane handshakes and relayed lanes. Every concurrent connection needs its own lane. */
-  readonly laneHandshakes: HandshakeLimiter;
-  /** Limits HTTP and enrolment handshakes, which are cheaper because they have no client certificate. */
-  readonly httpHandshakes: HandshakeLimiter;
   readonly isMember: (proxy: ProxyId) => boolean;
   readonly refused: (source: string, cause: ConnectionRejectionCause, detail: string) => void;
 }
@@ -73,7 +70,6 @@ type FirstBytes =
 export class PublicPortDemux {
   readonly #deps: PublicPortDemuxDeps;
   readonly #ports: TcpListener[] = [];
-  readonly #starts = new FairScheduler(START_BUDGET);
 
   constructor(deps: PublicPortDemuxDeps) {
     this.#deps = deps;
@@ -145,7 +141,7 @@ export class PublicPortDemux {
         return this.#deps.http.accept(incoming, 'plaintext');
       case 'gateway':
         // A gateway's key exchange costs about as much as a TLS handshake without a client certificate.
-        if (await this.#turn(this.#deps.httpHandshakes, incoming)) await gateway?.accept(incoming);
+        if (await this.#turn('http', incoming)) await gateway?.accept(incoming);
         return;
       case 'proxy-header':
         return this.#refuse(
@@ -175,15 +171,14 @@ export class PublicPortDemux {
   /** Routes a connection by its TLS server name. */
   async #steer(incoming: PublicConnection, hello: ClientHello): Promise<void> {
     const { socket, source, leave } = incoming;
-    const { proxy: self, domain, isMember, relays, handshakes, laneHandshakes } = this.#deps;
+    const { proxy: self, domain, isMember, relays } = this.#deps;
     if (hello.protocols.includes(ACME_PROTOCOL)) return this.#enrol(incoming);
     const destination = routeByServerName(hello.name, self, domain, isMember);
     switch (destination.kind) {
       case 'proxy': {
-        // Relaying can cost a handshake with the peer before the client has authenticated, so it is rate limited. A
-        // user is waiting for each lane, so lanes do not queue behind reconnecting agents.
+        // Relaying can cost a handshake with the peer before the client has authenticated, so it is rate limited.
         const isLane = hello.protocols.includes(LANE_PROTOCOL);
-        if (!(await this.#turn(isLane ? laneHandshakes : handshakes, incoming))) return;
+        if (!(await this.#turn(classifyHandshake(hello.protocols, false), incoming))) return;
         leave();
         return relays.relay(socket, destination.proxy, source, isLane);
       }
@@ -195,28 +190,25 @@ export class PublicPortDemux {
   }
 
   async #enrol(incoming: PublicConnection): Promise<void> {
-    const { enrolments, enrolmentAddresses, httpHandshakes } = this.#deps;
-    if (!(await this.#turn(httpHandshakes, incoming))) return;
+    const { enrolments, enrolmentAddresses } = this.#deps;
+    if (!(await this.#turn('http', incoming))) return;
     incoming.leave();
     return enrolments.relay(incoming.socket, enrolmentAddresses(), incoming.source);
   }
 
-  /**
-   * Dispatches by ALPN. Lane and gRPC clients offer only their own protocol, browsers also offer HTTP/1.1, and some
-   * proxy clients offer none. A gRPC client whose server name belongs to a web app is handled by the HTTP server.
-   */
+  /** Dispatches by ALPN. A gRPC client whose server name belongs to a web app is handled by the HTTP server. */
   async #serve(incoming: PublicConnection, { name = '', protocols }: ClientHello): Promise<void> {
-    const { handshakes, laneHandshakes, httpHandshakes, acceptor, http } = this.#deps;
+    const { acceptor, http } = this.#deps;
     const ticket = findTicket(protocols);
     if (ticket !== undefined) return acceptor.acceptTicket(incoming, ticket);
-    const isLane = protocols.includes(LANE_PROTOCOL);
-    const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1') && !this.#isApp(name);
-    if (!(await this.#turn(isLane ? laneHandshakes : isGrpc ? handshakes : httpHandshakes, incoming))) return;
+    const claimed = classifyHandshake(protocols, this.#isApp(name));
+    if (!(await this.#turn(claimed, incoming))) return;
+    const isMutual = claimed !== 'http' && claimed !== 'fallback';
     const { socket } = incoming;
     if (socket instanceof WebSocketStream) {
-      if (isLane || isGrpc) this.#serveWebSocket(incoming, socket);
+      if (isMutual) this.#serveWebSocket(incoming, socket);
       else this.#refuse(incoming, 'malformed', NOT_FOR_WEBSOCKETS);
-    } else if (isLane || isGrpc) void acceptor.accept({ ...incoming, socket }, 'public');
+    } else if (isMutual) void acceptor.accept({ ...incoming, socket }, 'public');
     else http.accept({ ...incoming, socket }, 'tls');
   }
 
@@ -238,12 +230,10 @@ export class PublicPortDemux {
   }
 
   /** Waits for the rate limiter. Returns false if the client disconnected or was rejected. */
-  async #turn(line: HandshakeLimiter, { socket, source }: PublicConnection): Promise<boolean> {
-    const turn = await line.turn(socket, source);
+  async #turn(claimed: HandshakeClass, { socket, source }: PublicConnection): Promise<boolean> {
+    const turn = await this.#deps.handshakes.turn(claimed, socket, source);
     if (turn === 'busy') this.#deps.refused(source, 'busy', 'too many TLS handshakes are queued');
-    if (turn !== 'go') return false;
-    await this.#starts.turn(clientNetworkKey(source));
-    return !socket.destroyed;
+    return turn === 'go';
   }
 
   #refuse({ socket, source }: Omit<PublicConnection, 'leave'>, cause: ConnectionRejectionCause, detail: string): void {

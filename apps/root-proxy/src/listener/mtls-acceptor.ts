@@ -13,7 +13,7 @@ import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { ProxyLaneServer, RelayedStream } from '../rpc/lane-server.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import type { TicketTable } from '../routing/tickets.ts';
-import { rejectWithTlsAlert } from '../net/handshake-limiter.ts';
+import { rejectWithTlsAlert, classifyHandshake } from '../net/handshake-limiter.ts';
 import type { HandshakeLimiter } from '../net/handshake-limiter.ts';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
@@ -31,7 +31,6 @@ export interface MtlsAcceptorDeps {
   readonly peers: PeerPool;
   readonly frontDoor: ProxyHttpServer;
   readonly handshakes: HandshakeLimiter;
-  readonly laneHandshakes: HandshakeLimiter;
   readonly recorder: ProxyRecorder;
 }
 
@@ -91,17 +90,18 @@ export class MtlsAcceptor {
 
   /** Serves a client that a peer has relayed. It is never relayed again, whatever server name it requests. */
   async #acceptRelayed({ stream: socket, via, relay }: RelayedStream): Promise<void> {
-    const { frontDoor, handshakes, laneHandshakes, recorder } = this.#deps;
+    const { frontDoor, handshakes, recorder } = this.#deps;
     const source = SOURCE.test(relay.source) ? relay.source : 'unknown';
     if (relay.page) return frontDoor.take(socket, source);
     if (!isProxyId(via) || !(socket instanceof Socket)) return void socket.destroy();
-    const ticket = relay.lane ? await peekTicket(socket, this.#deps.handshakeTimeoutMs) : undefined;
+    const protocols = await peekProtocols(socket, this.#deps.handshakeTimeoutMs);
+    const ticket = relay.lane ? findTicket(protocols) : undefined;
     if (ticket !== undefined) {
       const closed = new Promise<string>((resolve) => socket.once('close', () => resolve('')));
       this.#deps.peers.get(via)?.carries({ closed, fail: () => void socket.destroy() });
       return this.acceptTicket({ socket, source: `${source} via ${via}`, leave: () => undefined }, ticket);
     }
-    const turn = await (relay.lane ? laneHandshakes : handshakes).turn(socket, source);
+    const turn = await handshakes.turn(classifyHandshake(protocols, false), socket, source);
     if (turn === 'busy') recorder.connectionRejected(source, 'busy', 'too many TLS handshakes are queued');
     // The client address is reported by the peer and cannot be verified, so logs and audit records also name the peer.
     if (turn === 'go')
@@ -125,12 +125,12 @@ export class MtlsAcceptor {
   }
 }
 
-/** Returns the ticket in a connection's ClientHello, if there is one, and leaves the bytes unread. */
-async function peekTicket(socket: Socket, deadlineMs: number): Promise<string | undefined> {
+/** Returns the ALPN protocols in a connection's ClientHello, and leaves the bytes unread. */
+async function peekProtocols(socket: Socket, deadlineMs: number): Promise<readonly string[]> {
   const first = await peek(socket, { deadlineMs, maxBytes: MAX_CLIENT_HELLO_BYTES }, (bytes) => {
     const hello = peekClientHello(bytes);
     if (hello.kind === 'need-more') return { kind: 'more' };
-    return { kind: 'seen', value: hello.kind === 'hello' ? findTicket(hello.protocols) : undefined };
+    return { kind: 'seen', value: hello.kind === 'hello' ? hello.protocols : [] };
   });
-  return first.kind === 'seen' ? first.value : undefined;
+  return first.kind === 'seen' ? first.value : [];
 }

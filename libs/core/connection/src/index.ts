@@ -35,7 +35,15 @@ export type { ResumeFailure, ResumePath, ResumeResult } from './resumable/resume
 export { ResumeScheduler } from './resumable/resume-scheduler.ts';
 export { AgentStandbyChannel } from './resumable/agent-standby.ts';
 export { STANDBY_CONNECTION, isStandbyRequest } from './resumable/standby-channel.ts';
-export { HTTP1_PROTOCOL, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, openLane, openMutualTls } from './mutual-tls.ts';
+export {
+  HTTP1_PROTOCOL,
+  HTTP2_PROTOCOL,
+  LANE_PROTOCOL,
+  USER_HINT,
+  TlsServer,
+  openLane,
+  openMutualTls,
+} from './mutual-tls.ts';
 export type { MutualTlsOptions, SecuredConnection } from './mutual-tls.ts';
 export {
   DIAL_OUTCOMES,

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { checkServerIdentity, connect, createSecureContext, createServer } from 'node:tls';
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
-import { connectionKey, formatRemoteAddress, openTls } from '@xylem/net';
+import { connectionKey, formatRemoteAddress, openTls, clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import type { TlsMaterial, TlsSource } from '@xylem/pki';
 import { Lane } from './lane.ts';
@@ -22,6 +22,8 @@ export const HTTP1_PROTOCOL = 'http/1.1';
 export const HTTP2_PROTOCOL = 'h2';
 /** ALPN protocol name of a lane. See lane.ts for the wire format. */
 export const LANE_PROTOCOL = 'xylem-lane';
+/** An ALPN name that no server selects. The CLI adds it, so that its handshakes do not queue behind those of agents. */
+export const USER_HINT = 'xylem-user';
 
 /**
  * Key exchange groups. The first is post-quantum, and all Xylem servers support it. By default Node also generates a
@@ -49,11 +51,14 @@ export interface SecuredConnection {
 /** Opens one connection, and resumes an earlier session if the server allows it. Rejects with a ConnectError. */
 export async function openMutualTls(options: MutualTlsOptions, protocol: string): Promise<SecuredConnection> {
   const offers = new WeakMap<TLSSocket, SessionOffer>();
+  const isUser =
+    protocol === HTTP2_PROTOCOL && options.transport !== undefined && options.transport === clientTransport();
+  const protocols = isUser ? [protocol, USER_HINT] : [protocol];
   const startTls = (tcp: Socket, host: string): TLSSocket => {
     const { tls, serverName = host } = options;
     const material = tls.current();
     const offer = new SessionOffer(material, serverName, options.isSameServer === true);
-    const started = startClientHandshake(tcp, { material, serverName, protocol }, offer);
+    const started = startClientHandshake(tcp, { material, serverName, protocols }, offer);
     offers.set(started, offer);
     return started;
   };
@@ -73,8 +78,8 @@ function startClientHandshake(
   {
     material,
     serverName,
-    protocol,
-  }: { readonly material: TlsMaterial; readonly serverName: string; readonly protocol: string },
+    protocols,
+  }: { readonly material: TlsMaterial; readonly serverName: string; readonly protocols: string[] },
   offer: SessionOffer,
 ): TLSSocket {
   const period = new VerifiedPeriod(material);
@@ -83,7 +88,7 @@ function startClientHandshake(
     secureContext: getClientContext(material, offer),
     socket: tcp,
     session: offer.session?.state,
-    ALPNProtocols: [protocol],
+    ALPNProtocols: protocols,
     // SNI cannot carry an IP address (RFC 6066 section 3), but the certificate is still verified against it.
     servername: isIP(serverName) === 0 ? serverName : '',
     // Node calls this only in a full handshake.

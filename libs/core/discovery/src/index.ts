@@ -24,7 +24,8 @@ export type {
   LeafStatus,
   PoolEntryStatus,
 } from './agent/types.ts';
-export { HandshakeRateLimiter } from './proxy/handshake-rate-limiter.ts';
+export { HandshakeScheduler } from './proxy/handshake-scheduler.ts';
+export type { HandshakeClass } from './proxy/handshake-scheduler.ts';
 export { RegistryLink } from './proxy/registry-link.ts';
 export type {
   ClaimKey,

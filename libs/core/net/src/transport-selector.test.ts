@@ -147,3 +147,20 @@ test('a damaged or unwritable file only costs a new discovery', async (t) => {
     assert.equal(await transportsTried(new TransportSelector({ mode: 'auto', directory }), 'works', 'works'), 'direct');
   }
 });
+
+test('an agent that meets overload tries the other transport only on every fourth dial', async () => {
+  const busy = new ConnectError('tls', ROOT, 'busy', {
+    cause: Object.assign(new Error(), { code: 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR' }),
+  });
+  for (const [toleratesOverload, hadWorked, expected] of [
+    [true, true, '111121112'],
+    [true, false, '211121112'],
+    [false, true, '222222222'],
+  ]) {
+    const selector = new TransportSelector({ mode: 'auto', toleratesOverload });
+    if (hadWorked) await transportsTried(selector, 'works', 'works');
+    let tried = '';
+    while (tried.length < 9) tried += (await transportsTried(selector, busy, busy)).split(' ').length;
+    assert.equal(tried, expected);
+  }
+});

@@ -30,8 +30,8 @@ export interface TransportSelectorOptions {
   /** Directory in which fallbacks are remembered, so that the next process need not discover them again. */
   readonly directory?: string | undefined;
   /**
-   * After direct TLS has worked, the first timeout or overload alert does not trigger the WebSocket fallback. Agents
-   * set this option, so that they do not double their handshakes when they all reconnect to a restarted root proxy.
+   * After direct TLS has worked, neither the first timeout nor an overload alert triggers the WebSocket fallback.
+   * Agents set this option, so that they do not add handshakes when they all reconnect to a restarted root proxy.
    */
   readonly toleratesOverload?: boolean;
   /** Returns another selector to use for an address, if any. For processes that connect to several deployments. */
@@ -50,6 +50,11 @@ export class WebSocketConnectError extends ConnectError {}
 
 /** Time for which the preferred transport may be silent before the other one is tried in parallel. */
 const FALLBACK_MS = 1_500;
+/**
+ * After this many overload alerts in a row, the other transport is tried once. A load balancer that has begun to
+ * terminate TLS may send the same alert.
+ */
+const MAX_ALERTS = 4;
 const DIRECT_WORKS: TransportChoice = { transport: 'direct', reason: 'the TLS handshake reaches the root proxy' };
 
 /** The failures of one dial. `hasUpgraded` is set once its WebSocket is open. */
@@ -71,6 +76,8 @@ export class TransportSelector {
   /** Number of open direct connections to each address. */
   readonly #openDirect = new Map<string, number>();
   #directDials = 0;
+  /** The number of dials in a row that got an overload alert. */
+  #alerts = 0;
   #latestAddress = '';
 
   constructor(options: TransportSelectorOptions) {
@@ -119,12 +126,13 @@ export class TransportSelector {
     const isRetry = fallback !== undefined && !isSingleUse && this.#memory.takeRetry(address);
     const prefersDirect = fallback === undefined || isRetry;
     const latestSuccess = this.#healthy.get(address);
-    const isPatient = this.#options.toleratesOverload === true && latestSuccess !== undefined;
+    const isExpected = this.#alerts === 0 ? latestSuccess !== undefined : this.#alerts % MAX_ALERTS > 0;
+    const isPatient = this.#options.toleratesOverload === true && isExpected && !isRetry;
     const progress: DialFailures = {};
     const winners = new Map<Opened, Transport>();
     const attempt = async (transport: Transport): Promise<Opened> => {
       const earlier = progress.direct ?? progress.websocket;
-      if (isUnreachable(earlier) || (isPatient && isOverload(earlier))) throw earlier;
+      if (isUnreachable(earlier) || (isPatient && (isTimeout(earlier) || isAlert(earlier)))) throw earlier;
       try {
         const opened = await dial(transport, () => (progress.hasUpgraded = true));
         winners.set(opened, transport);
@@ -139,10 +147,12 @@ export class TransportSelector {
     const race = raceConnections(order, silentMs, attempt, undefined, undefined, isRetry ? undefined : graceMs);
     const opened = await race.catch((error: unknown) => {
       // Keep the address marked healthy if a concurrent dial to it has succeeded in the meantime.
-      if (isOverload(progress.direct) && this.#healthy.get(address) === latestSuccess) this.#healthy.delete(address);
+      if (isTimeout(progress.direct) && this.#healthy.get(address) === latestSuccess) this.#healthy.delete(address);
+      this.#alerts = isAlert(prefersDirect ? progress.direct : progress.websocket) ? this.#alerts + 1 : 0;
       throw selectFailure(progress, fallback === undefined) ?? error;
     });
     this.#latestAddress = address;
+    this.#alerts = 0;
     if (winners.get(opened) === 'direct') this.#useDirect(address, opened);
     else if (!this.#lacksOnlyBackend(address, progress.direct)) this.#useWebSocket(address, progress.direct);
     return opened;
@@ -185,12 +195,13 @@ function isUnreachable(failure: unknown): boolean {
   return failure instanceof ConnectError && (failure.stage === 'resolve' || failure.stage === 'tcp');
 }
 
-/** Reports whether a dial timed out or received the alert that an overloaded root proxy sends. */
-function isOverload(failure: unknown): boolean {
-  if (!(failure instanceof ConnectError)) return false;
-  const { stage, cause } = failure;
-  const isAlert = errorCode(cause) === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
-  return stage === 'deadline' || isAlert;
+function isTimeout(failure: unknown): boolean {
+  return failure instanceof ConnectError && failure.stage === 'deadline';
+}
+
+/** Reports whether a dial received the alert that an overloaded root proxy sends. */
+function isAlert(failure: unknown): boolean {
+  return failure instanceof ConnectError && errorCode(failure.cause) === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
 }
 
 /**

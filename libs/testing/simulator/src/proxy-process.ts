@@ -1,4 +1,4 @@
-import { defaultRootConfig, HandshakeRateLimiter, PingRunner, ProxyRunner } from '@xylem/discovery';
+import { defaultRootConfig, HandshakeScheduler, PingRunner, ProxyRunner } from '@xylem/discovery';
 import type { AgentId, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type {
   RegistryLink,
@@ -26,8 +26,8 @@ interface ProxyEnvironment {
   openSession(proxy: ProxyProcess, name: string, answer: (end: SimulatedSocket | undefined) => void): void;
 }
 
-/** Handshake rate limit. It matches apps/root-proxy. */
-export const ADMISSION = { handshakesPerSecond: 50, maxWaitMs: 5_000 } as const;
+/** Admits handshakes at the default rate, as if the root proxy had no CPU time to spare. */
+export const ADMISSION = { handshakesPerSecond: 50, readUtilization: () => 1 } as const;
 export const LEAVE_MS = 2_000;
 /** An agent that was paused or partitioned within this time may have been unable to answer a 1 s challenge. */
 const ANSWER_MS = 2_000;
@@ -55,7 +55,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   /** User dials of the latest round that have not been served yet. */
   readonly #unserved = new Map<number, TunnelId>();
   #runner: ProxyRunner | undefined;
-  #admission: HandshakeRateLimiter | undefined;
+  #admission: HandshakeScheduler | undefined;
   #lastDial = 0;
   /** Called when the root proxy has drained and deregistered. */
   onEnded: () => void = () => undefined;
@@ -109,7 +109,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const { cores, registries } = this.world;
     host.start();
     this.#tunnels.clear();
-    this.#admission = new HandshakeRateLimiter(ADMISSION, host.now());
+    this.#admission = new HandshakeScheduler(host, ADMISSION);
     this.#runner = new ProxyRunner(
       cores.root(defaultRootConfig(id), host),
       cores.link([...registries.keys()], host),
@@ -137,9 +137,9 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     this.#runner?.feed({ type: 'drainRequested', spreadMs, deadlineMs });
   }
 
-  /** Returns the delay in milliseconds before a new handshake may start, or undefined if the queue is full. */
-  admit(): number | undefined {
-    return this.#admission?.arrive(this.host.now());
+  /** Calls `decide` when a new handshake may start or is refused. */
+  admit(network: string, decide: (isAdmitted: boolean) => void): void {
+    this.#admission?.request('agent', network, decide);
   }
 
   /** Accepts a tunnel connection whose TLS handshake has completed. */

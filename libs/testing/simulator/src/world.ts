@@ -209,15 +209,12 @@ export class SimulatedDeployment {
     via: ProxyProcess | undefined,
     answer: (reached: SimulatedSocket | DialFailure) => void,
   ): void {
-    const waitMs = proxy.admit();
-    if (waitMs === undefined) return this.#travel(() => answer('refused'));
-    const serve = (): void => {
+    proxy.admit(agent.host.name, (isAdmitted) => {
+      if (!isAdmitted) return this.#travel(() => answer('refused'));
       const connection = this.network.connect(agent.host, proxy.host, via?.host);
       proxy.accept(connection.ends[1], via?.id);
       this.#travel(() => answer(connection.ends[0]));
-    };
-    if (waitMs === 0) serve();
-    else proxy.host.after(waitMs, serve);
+    });
   }
 
   #backends(): readonly Backend[] {

@@ -176,3 +176,15 @@ test('the end of another dial starts no second probe', () => {
   planner.finish(1);
   assert.equal(pump(50), '');
 });
+
+test('an agent waits longer each time that it meets overload, until a claim is answered', () => {
+  const { pump, planner, finish } = createAgent({});
+  let now = 0;
+  for (const expected of [6_000, 12_000, 18_000, 22_500, 22_500, 6_000]) {
+    pump(now);
+    if (expected === 6_000) planner.answered();
+    planner.failed(finish(), 'refused', 6_000, now);
+    pump(now);
+    assert.equal(planner.nextDialAt(), (now += expected));
+  }
+});

@@ -11,6 +11,8 @@ import type { DialFailure } from './types.ts';
 const DUPLICATE_ID_WAIT_MS = 10_000;
 /** Upper limit on a retry delay that a root proxy requests. */
 const MAX_RETRY_AFTER_MS = 60_000;
+/** A requested delay grows up to this while root proxies keep refusing, so that refusals do not use up their CPU. */
+const MAX_OVERLOAD_WAIT_MS = 15_000;
 /**
  * Maximum random delay before redialling a lost tunnel. The second value applies if the agent has no tunnel left.
  * Short delays are safe, because busy root proxies shed excess dials.
@@ -43,6 +45,8 @@ export class DialPlanner {
   readonly #context: DiscoveryContext;
   #probe: { attempts: number; dueAt: Instant | undefined } = { attempts: 0, dueAt: undefined };
   #probeDial: DialId | undefined;
+  /** The number of dials that were asked to retry later since a claim was last answered. */
+  #deferrals = 0;
   #optionalNotBefore: Instant;
   #silence: { sawGossip: boolean; endsAt: Instant };
 
@@ -205,16 +209,18 @@ export class DialPlanner {
   /** Schedules the retry after a failed dial. */
   failed(dial: DiscoveryDial, reason: DialFailure, retryAfterMs: number, now: Instant): void {
     const { pool, config } = this.#context;
+    const growth = retryAfterMs > 0 ? (this.#deferrals += 1) : 1;
+    const grow = (waitMs: number): number => Math.max(waitMs, Math.min(growth * waitMs, MAX_OVERLOAD_WAIT_MS));
     if (dial.purpose === 'probe') {
       this.#probe.attempts += 1;
       // Cap the requested delay, because the next probe may reach a different root proxy.
-      const requestedMs = Math.min(retryAfterMs, config.backoffMaxMs / 2);
+      const requestedMs = grow(Math.min(retryAfterMs, config.backoffMaxMs / 2));
       this.#probe.dueAt = this.#retryAt(reason, requestedMs, this.#probe.attempts, 'probe', now).until;
       return;
     }
     const entry = dial.entry === undefined ? undefined : pool.get(dial.entry);
     if (entry?.phase.kind !== 'dialling' || entry.phase.dial !== dial.id) return;
-    this.backOff(entry, reason, retryAfterMs, now);
+    this.backOff(entry, reason, grow(retryAfterMs), now);
   }
 
   /** Puts the entry into exponential backoff, or applies the root proxy's requested delay if that is longer. */
@@ -283,6 +289,7 @@ export class DialPlanner {
 
   /** Resets the probe backoff after a claim is answered. */
   answered(): void {
+    this.#deferrals = 0;
     this.#probe.attempts = 0;
   }
 

@@ -8,7 +8,7 @@ import {
   defaultLeafConfig,
   defaultRootConfig,
   DialFence,
-  HandshakeRateLimiter,
+  HandshakeScheduler,
   GreedyDiscovery,
   ProxyRunner,
   RegistryLink,
@@ -83,9 +83,9 @@ export class FleetAgent implements AgentHost {
     world.travel(() => {
       const proxy = world.route(target);
       if (proxy === undefined) return this.#fail(dial, 'unreachable');
-      const waitMs = proxy.handshakes.arrive(world.now());
-      if (waitMs === undefined) return this.#fail(dial, 'refused');
-      world.at(world.now() + waitMs, () => this.#establish(dial, proxy));
+      proxy.handshakes.request('agent', this.leaf, (isAdmitted) =>
+        isAdmitted ? this.#establish(dial, proxy) : this.#fail(dial, 'refused'),
+      );
     });
   }
 
@@ -109,7 +109,7 @@ export class FleetAgent implements AgentHost {
 export class FleetProxy implements TunnelHost {
   readonly id: ProxyId;
   readonly runner: ProxyRunner;
-  readonly handshakes: HandshakeRateLimiter;
+  readonly handshakes: HandshakeScheduler;
   readonly tunnels = new Map<TunnelId, FleetTunnel>();
   state: 'ready' | 'draining' | 'stopped' = 'ready';
   readonly #world: FleetEnvironment;
@@ -118,7 +118,7 @@ export class FleetProxy implements TunnelHost {
     const [{ random }, now] = [world, world.now()];
     this.#world = world;
     this.id = id;
-    this.handshakes = new HandshakeRateLimiter(ADMISSION, now);
+    this.handshakes = new HandshakeScheduler(world, ADMISSION);
     this.runner = new ProxyRunner(
       new RootDiscovery(defaultRootConfig(id), random, now),
       new RegistryLink(['r1'], random, now),
