@@ -37,6 +37,8 @@ const createPolicy = (formPosts) => ({
       requestHeaders: { A: '1' },
       responseHeaders: { B: '2' },
       corsOrigins: ['https://a.example'],
+      embedOrigins: ['https://a.example'],
+      cookieDomain: 'c.example',
       rewriteHosts: ['web.lan'],
     },
     'd.example': 'web.home:80',

@@ -11,15 +11,17 @@ import { Logo } from '../ui/logo.tsx';
  * has just expired.
  */
 const REDIRECT_LOOP_MS = 5_000;
+const DETOUR = 'embedded apps';
+const DETOUR_MS = 300_000;
 const ENTRANCE = '/.xylem/enter';
 
-/** Redirects a signed-in user from `/open/<host>#<path>` to that web app. Apps share the web UI's port. */
+/** Redirects a signed-in user from `/open/<host>?<path>#<fragment>` to that web app. Apps share the web UI's port. */
 export function OpenScreen() {
   const problem = useSignal('');
   const host = path.value.slice('/open/'.length);
   useEffect(() => {
     document.title = `${host} · Xylem`;
-    open(host, decodeURIComponent(location.hash.slice(1))).catch((error: unknown) => {
+    open(host).catch((error: unknown) => {
       problem.value = errorMessage(error);
     });
   }, [host]);
@@ -41,7 +43,46 @@ export function OpenScreen() {
   );
 }
 
-async function open(host: string, wanted: string): Promise<void> {
+/** A sign-in to `host` that first passes through the apps that it embeds, because a picture cannot sign in. */
+interface Detour {
+  readonly host: string;
+  readonly wanted: Wanted;
+  /** The embedded apps whose turn has come. An app that fails is not tried again. */
+  readonly tried: readonly string[];
+  readonly atMs: number;
+}
+
+type Wanted = readonly [path: string, fragment: string];
+
+function readWanted(): Wanted {
+  const { search, hash } = location;
+  // Root proxies before 0.7 put the path in the fragment.
+  return search.startsWith('?/')
+    ? [decodeURIComponent(search.slice(1)), hash]
+    : [decodeURIComponent(hash.slice(1)), ''];
+}
+
+async function open(host: string): Promise<void> {
+  const answer = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
+  const { pass, embedded = [] } = (await answer.json()) as { pass: string; embedded?: readonly string[] };
+  const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
+  const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
+  const asked = readWanted();
+  if (asked[0] === '' && detour?.tried.at(-1) === host) return enter(host, { pass, embedder: detour.host }, '');
+  const resumed = detour?.host === host ? detour : undefined;
+  const [wanted, tried] = [asked[0] === '' ? (resumed?.wanted ?? asked) : asked, resumed?.tried ?? []];
+  const next = embedded.find((each) => !tried.includes(each));
+  if (next !== undefined) {
+    sessionStorage.setItem(DETOUR, JSON.stringify({ host, wanted, tried: [...tried, next], atMs: Date.now() }));
+    return location.replace(`/open/${next}`);
+  }
+  sessionStorage.removeItem(DETOUR);
+  detectRedirectLoop(host);
+  const [target, fragment] = wanted;
+  enter(host, { pass, path: target, ...(fragment !== '' && { hasFragment: 'true' }) }, fragment);
+}
+
+function detectRedirectLoop(host: string): void {
   const key = `opened ${host}`;
   const [openedAt = 0, earlierReturns = 0] = (sessionStorage.getItem(key) ?? '').split(' ').map(Number);
   const returns = Date.now() - openedAt < REDIRECT_LOOP_MS ? earlierReturns + 1 : 0;
@@ -49,14 +90,15 @@ async function open(host: string, wanted: string): Promise<void> {
     sessionStorage.removeItem(key);
     throw new Error('Your browser blocks cookies for this address. Allow cookies for it, then try again.');
   }
-  const answer = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
-  const { pass } = (await answer.json()) as { readonly pass: string };
   sessionStorage.setItem(key, `${Date.now()} ${returns}`);
+}
+
+function enter(host: string, fields: Readonly<Record<string, string>>, fragment: string): void {
   const form = document.createElement('form');
   form.method = 'post';
   const port = location.port === '' ? '' : `:${location.port}`;
-  form.action = `${location.protocol}//${host}${port}${ENTRANCE}`;
-  for (const [name, value] of Object.entries({ pass, path: wanted })) {
+  form.action = `${location.protocol}//${host}${port}${ENTRANCE}${fragment}`;
+  for (const [name, value] of Object.entries(fields)) {
     const field = document.createElement('input');
     Object.assign(field, { type: 'hidden', name, value });
     form.append(field);

@@ -42,6 +42,11 @@ const APP_OPTIONS = {
   ],
   formPostPaths: ['--form-post-path <path>', 'accept posts from --form-post-origin only at this path (repeatable)'],
   corsOrigins: ['--cors-origin <origin>', 'origin whose pages may call the app as the user (repeatable)'],
+  embedOrigins: ['--embed-origin <origin>', "origin whose pages may embed the app's frames and pictures (repeatable)"],
+  cookieDomain: [
+    '--cookie-domain <domain>',
+    'domain for which the app may set cookies, which every host in it receives',
+  ],
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
   protocol: ['--protocol <http1|http2>', 'HTTP version of the requests that are sent to the app'],

@@ -137,7 +137,7 @@ describe('an app', { timeout: 60_000 }, () => {
   test('redirects browsers to the sign-in page, and tells other clients how to authenticate', async () => {
     const person = await send('/a?b=c', { accept: 'text/html' });
     assert.equal(person.statusCode, 302);
-    assert.equal(person.headers.location, `${page()}/open/${HOST}#${encodeURIComponent('/a?b=c')}`);
+    assert.equal(person.headers.location, `${page()}/open/${HOST}?/a?b=c`);
     // The pass may be posted only to the web UI's port, because other ports may be untrusted.
     const policyAt = async (path: string): Promise<string> =>
       String((await send(path, {}, { host: 'page:1234' })).headers['content-security-policy']);

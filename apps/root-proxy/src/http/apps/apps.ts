@@ -17,7 +17,9 @@ import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
 import { asksForConnectionLogin, chooseProtocol, needsHttp1, readHttp2Setting } from './browser-protocol.ts';
 import type { ProtocolSettings } from './browser-protocol.ts';
-import { addCorsHeaders, preflightHeaders, isNavigation } from './cors.ts';
+import { addCorsHeaders, preflightHeaders } from './cors.ts';
+import { isNavigation } from './fetch-metadata.ts';
+import { sendPage } from './pages.ts';
 import { describeAppFailure } from './failures.ts';
 import {
   buildAppRequestHeaders,
@@ -28,7 +30,13 @@ import {
 import type { ForwardedIdentity } from './headers.ts';
 import { PoolGrants } from './pool-grants.ts';
 import type { PoolGrant } from './pool-grants.ts';
-import { APP_SIGN_IN_PATH, authenticateAppRequest, redeemSignInPass, secondFactorRequired } from './sign-in.ts';
+import {
+  APP_SIGN_IN_PATH,
+  SignInPromptError,
+  authenticateAppRequest,
+  redeemSignInPass,
+  secondFactorRequired,
+} from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import type { AppRequest } from './types.ts';
 import { dialUpstream } from './upstream-dial.ts';
@@ -151,6 +159,16 @@ export class WebAppProxy {
       .map(([host, app]) => ({ host, address: formatTarget(app) }));
   }
 
+  /** Returns the apps that `host` may embed, and that the user may open without a second factor. */
+  embeddedBy(host: string, user: string): readonly string[] {
+    const { authorizer } = this.#deps;
+    return [...authorizer.apps].flatMap(([name, app]) => {
+      const isEmbedded = app.options?.embedOrigins?.some((origin) => new URL(origin).hostname === host) === true;
+      const dial = { ...app, user, app: name };
+      return isEmbedded && name !== host && authorizer.mayDial(dial) && !authorizer.hasMfaRule(dial) ? name : [];
+    });
+  }
+
   /** Issues the pass that the web UI posts to the app's sign-in path. Rejects with an HttpStatusError. */
   async passFor(host: string, principal: UserPrincipal): Promise<string> {
     const { browsers, authorizer } = this.#deps;
@@ -192,7 +210,12 @@ export class WebAppProxy {
         request?.admission === 'sign-in' && needsSecondFactor(error)
           ? secondFactorRequired(request, this.#deps, error.message)
           : error;
-      this.#fail(exchange, failure, request, client?.user ?? '');
+      const fail = (): void => this.#fail(exchange, failure, request, client?.user ?? '');
+      if (!(failure instanceof SignInPromptError)) return fail();
+      await sendPage(exchange, failure.status, failure.page, [
+        ['WWW-Authenticate', 'Bearer'],
+        ['Xylem-Outcome', 'denied'],
+      ]).catch(fail);
     }
   }
 

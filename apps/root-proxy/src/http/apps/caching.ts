@@ -14,13 +14,15 @@ const SHARED_CACHE_HEADER = /^(?:.+-cache-control|surrogate-control|edge-control
  * The Cache-Control directives that browsers obey. Other directives are dropped, because they may target shared caches.
  */
 const BROWSER_DIRECTIVE =
-  /^(?:no-cache|no-store|no-transform|must-revalidate|immutable|(?:max-age|stale-while-revalidate|stale-if-error)=\d+)$/;
+  /^(?:no-cache|no-store|no-transform|must-revalidate|immutable|(?:max-age|stale-while-revalidate|stale-if-error)=[\d.+-]+)$/;
 const NOT_MODIFIED = 304;
 
 /** Returns the headers of a final response, changed so that only the user's browser may cache the response. */
 export function markPrivate(headers: HeaderList, status: number): HeaderList {
   const directives = headerTokens(headers, 'cache-control')
-    .map((directive) => directive.replace(/^no-cache=.*/, 'no-cache').replace(/="(\d+)"$/, '=$1'))
+    .map((directive) =>
+      directive.replace(/^no-cache=.*/, 'no-cache').replace(/^([\w-]+)\s*=\s*"?([\d.+-]+).*/, '$1=$2'),
+    )
     .filter((directive) => BROWSER_DIRECTIVE.test(directive));
   // `Expires` becomes `max-age`, because a cache that ignores `Cache-Control` would still obey `Expires`.
   const [expires] = headerValues(headers, 'expires');
@@ -51,7 +53,9 @@ function secondsUntil(expires: string, headers: HeaderList): number {
   return Math.max(0, Math.floor(((parseHttpDate(expires) ?? 0) - sentAtMs) / 1_000));
 }
 
+/** Browsers accept any time zone, and assume GMT if there is none. */
 function parseHttpDate(text: string): number | undefined {
-  const ms = text.endsWith(' GMT') ? Date.parse(text) : NaN;
+  if (!/[a-z]{3}/i.test(text) || !/\d:\d/.test(text)) return undefined;
+  const ms = Date.parse(/(?:GMT|UTC?|[ECMP][SD]T|[+-]\d{4})$/i.test(text) ? text : `${text} GMT`);
   return Number.isNaN(ms) ? undefined : ms;
 }

@@ -1,17 +1,18 @@
-/** Implements CORS (Fetch standard) for web apps: checks the origin of requests and adds the response headers. */
-import { headerTokens, withHeader } from '@xylem/http-proxy';
-import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
+/** Decides which other origins may call or embed a web app, and adds the response headers that tell browsers so. */
+import { headerTokens, headerValues, withHeader } from '@xylem/http-proxy';
+import type { HeaderList } from '@xylem/http-proxy';
+import { findPageTarget, isEmbedding, isFormPost, mayLoadTab, readOrigin } from './fetch-metadata.ts';
 import type { AppRequest } from './types.ts';
-import { isAllowedFormPost } from './form-posts.ts';
+import { isAllowedFormPost, nameOrigin } from './form-posts.ts';
 
 /** How long a browser may cache a preflight response. */
 const PREFLIGHT_MAX_AGE_S = 600;
 
-export function isNavigation({ method, headers }: HttpExchange): boolean {
-  const mode = headers['sec-fetch-mode'];
-  return (
-    method === 'GET' && (mode === undefined ? headers.accept?.includes('text/html') === true : mode === 'navigate')
-  );
+/** Reports whether the request comes from the app's own pages, from the address bar, or from no browser at all. */
+function isOwnOrigin({ exchange, scheme, authority }: AppRequest): boolean {
+  const { origin, 'sec-fetch-site': site } = exchange.headers;
+  if (site === undefined) return origin === undefined || origin === `${scheme}://${authority}`;
+  return (site === 'same-origin' && readOrigin(exchange) === origin) || site === 'none';
 }
 
 /**
@@ -19,12 +20,68 @@ export function isNavigation({ method, headers }: HttpExchange): boolean {
  * cannot isolate apps from each other, because all apps share one registrable domain.
  */
 export function isForbiddenCrossOrigin(request: AppRequest): boolean {
-  if (allowedOrigin(request) !== undefined || isAllowedFormPost(request)) return false;
-  const { exchange, scheme, authority } = request;
-  const { origin, 'sec-fetch-site': site, 'sec-fetch-dest': destination } = exchange.headers;
-  if (site === undefined) return origin !== undefined && origin !== `${scheme}://${authority}`;
-  if (site === 'same-origin' || site === 'none') return false;
-  return !isNavigation(exchange) || destination !== 'document';
+  if (isOwnOrigin(request) || allowedOrigin(request) !== undefined) return false;
+  const { exchange } = request;
+  const isLink = exchange.method === 'GET' && exchange.headers['sec-fetch-mode'] === 'navigate' && mayLoadTab(exchange);
+  return !isLink && !isAllowedFormPost(request) && !isAllowedEmbedding(request);
+}
+
+function isAllowedEmbedding({ app, exchange }: AppRequest): boolean {
+  const origins = app.options?.embedOrigins;
+  if (origins === undefined || !isEmbedding(exchange) || exchange.headers['sec-fetch-site'] !== 'same-site')
+    return false;
+  const embedder = URL.parse(exchange.headers.referer ?? '')?.origin;
+  // A frame needs no referrer, because the browser checks `frame-ancestors`.
+  return embedder === undefined ? findPageTarget(exchange) === 'frame' : origins.includes(embedder);
+}
+
+/** Includes `corsOrigins`, whose pages may post a form into a frame. */
+export function listFrameAncestors({ app: { options } }: AppRequest): string {
+  return ["'self'", ...(options?.embedOrigins ?? []), ...(options?.corsOrigins ?? [])].join(' ');
+}
+
+/** Makes the browser refuse the frames that the root proxy cannot see, because of a service worker or a cache. */
+export function restrictFraming(headers: HeaderList, status: number, request: AppRequest): HeaderList {
+  const sent = request.exchange.headers;
+  // The policy of a 304 would replace the app's own policy in the browser's cache.
+  if (status === 304 || sent['sec-fetch-mode'] === undefined || findPageTarget(request.exchange) === undefined)
+    return headers;
+  // Credentials that a browser does not attach by itself are valid from any origin.
+  const credentials = sent['xylem-key'] ?? sent['xylem-authorization'] ?? sent['proxy-authorization'];
+  if (credentials !== undefined || /^bearer /i.test(sent.authorization ?? '')) return headers;
+  // Browsers ignore X-Frame-Options once any policy has `frame-ancestors`.
+  const isStricter =
+    headerTokens(headers, 'x-frame-options').some((value) => value === 'deny' || value === 'sameorigin') &&
+    !/frame-ancestors/i.test(headerValues(headers, 'content-security-policy').join());
+  return isStricter
+    ? headers
+    : [...headers, ['Content-Security-Policy', `frame-ancestors ${listFrameAncestors(request)}`]];
+}
+
+/** Returns the one setting that would admit a refused request, or says why there is none. */
+export function explainCrossSiteRefusal({ host, path, exchange }: AppRequest): string {
+  const origin = readOrigin(exchange) ?? '';
+  const { referer = '', 'sec-fetch-site': site } = exchange.headers;
+  // Replace unsafe values with placeholders: another website controls the origin and path, and an administrator may
+  // paste the suggested command into a shell.
+  const orElse = (text: string, placeholder = 'https://ORIGIN'): string =>
+    /^[\w:/.-]+$/.test(text) ? text : placeholder;
+  const allow = `administrator can allow it, repeating the flags for any values that are already set: xylem apps set ${host}`;
+  if (isFormPost(exchange)) {
+    const flags = `--form-post-origin ${orElse(nameOrigin(origin), 'https://PROVIDER')} --form-post-path ${orElse(path.replace(/\?.*/, ''), 'PATH')}`;
+    const caveat =
+      origin === 'null'
+        ? 'The sender hides its origin, so allowing this request lets every website post to this path. '
+        : '';
+    return `${caveat}If this request is part of the app's own login, an ${allow} ${flags}`;
+  }
+  if (site === 'cross-site')
+    return "Browsers do not send the app's cookie from another domain. Serve both pages over HTTPS under one domain.";
+  const [flag, sender] = isEmbedding(exchange) ? ['--embed-origin', referer] : ['--cors-origin', origin];
+  const named = URL.parse(sender)?.origin;
+  return named === undefined
+    ? `The requesting page hides its origin. It needs the referrer policy strict-origin, no sandbox, and to be listed with ${flag}.`
+    : `If the requesting page is trusted, an ${allow} ${flag} ${orElse(named)}`;
 }
 
 /**
@@ -59,5 +116,5 @@ export function addCorsHeaders(headers: HeaderList, request: AppRequest): Header
 }
 
 function allowedOrigin({ app, exchange }: AppRequest): string | undefined {
-  return app.options?.corsOrigins?.find((origin) => origin === exchange.headers.origin);
+  return app.options?.corsOrigins?.find((origin) => origin === readOrigin(exchange));
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { markPrivate } from './caching.ts';
-import { removeProxyFields } from './headers.ts';
+import { buildClientResponseFields, removeProxyFields } from './headers.ts';
 import { listIdentityHeaders } from './identity.ts';
 
 const options = { requestHeaders: { 'X-Role': 'guest', 'Remote-User': '' } };
@@ -51,5 +51,32 @@ test('the identity headers repeat the claims, and a comma in a name does not mak
       'Xylem-Assertion': assertion,
       ...expected,
     });
+  }
+});
+
+test('a response keeps what concerns only its own host, or the domain that it was given', () => {
+  const request = { admission: 'public', app: { options: { cookieDomain: 'apps.example' } } };
+  for (const [name, value, expected] of [
+    ['Set-Cookie', 'a=1; domain = .Apps.example ; Secure', 'a=1; domain = .Apps.example ; Secure'],
+    ['Set-Cookie', 'a=1; Domain=apps.example; Domain=example', 'a=1; Domain=apps.example'],
+    ['Set-Cookie', 'xylem=1; Domain=apps.example'],
+    ['Clear-Site-Data', '"cookies", "storage"', '"storage"'],
+    ['Clear-Site-Data', '"*"', '"storage"'],
+    ['Clear-Site-Data', '"cookies"'],
+  ])
+    assert.equal(buildClientResponseFields([[name, value]], request)[0]?.[1], expected);
+});
+
+test('a lifetime survives in every spelling that browsers accept', () => {
+  for (const [name, value, expected] of [
+    ['Expires', 'Fri, 01 Jan 2027 00:01:00 UTC', 60],
+    ['Expires', 'Fri, 01 Jan 2027 01:01:00 +0100', 60],
+    ['Expires', 'Fri Jan  1 00:01:00 2027', 60],
+    ['Expires', '3000', 0],
+    ['Cache-Control', 'max-age=60; public', 60],
+    ['Cache-Control', 'max-age=-1', -1],
+  ]) {
+    const headers = Object.entries({ Date: 'Fri, 01 Jan 2027 00:00:00 GMT', [name]: value });
+    assert.equal(new Map(markPrivate(headers, 200)).get('Cache-Control'), `private, max-age=${expected}`, value);
   }
 });

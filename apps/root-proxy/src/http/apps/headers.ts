@@ -2,7 +2,7 @@ import { withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import { isSessionCookie } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
-import { addCorsHeaders } from './cors.ts';
+import { addCorsHeaders, restrictFraming } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import type { AppRequest } from './types.ts';
 import { readAuthorizationKey } from '../../published/keys.ts';
@@ -71,18 +71,24 @@ export function buildAppRequestHeaders(
 
 /** Rewrites redirects, and keeps a response's headers or trailers from affecting other apps on the same domain. */
 function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
-  return withoutHeaders(fields, 'clear-site-data', 'alt-svc').flatMap(([name, value]): HeaderField[] => {
+  return withoutHeaders(fields, 'alt-svc').flatMap(([name, value]): HeaderField[] => {
+    if (name.toLowerCase() === 'clear-site-data') return /"(?:storage|\*)"/.test(value) ? [[name, '"storage"']] : [];
     if (name.toLowerCase() !== 'set-cookie') return [[name, rewriteRedirect(name, value, request)]];
     if (isSessionCookie(cookieName(value))) return [];
     const [cookie = '', ...attributes] = value.split(';');
-    return [[name, [cookie, ...attributes.filter((attribute) => !/^\s*domain\s*(?:=|$)/i.test(attribute))].join(';')]];
+    const kept = attributes.filter((attribute) => {
+      const domain = /^\s*domain\s*(?:=|$)\s*\.?(.*)/is.exec(attribute)?.[1];
+      return domain === undefined || domain.trim().toLowerCase() === request.app.options?.cookieDomain;
+    });
+    return [[name, [cookie, ...kept].join(';')]];
   });
 }
 
 export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
   if (request.admission === 'public') return headers;
-  return addCorsHeaders([...markPrivate(headers, status), ...offerFormPostCookie(request)], request);
+  const guarded = restrictFraming(markPrivate(headers, status), status, request);
+  return addCorsHeaders([...guarded, ...offerFormPostCookie(request)], request);
 }
 
 /** Returns the trailers, or the headers of an interim response, to send to the client. */

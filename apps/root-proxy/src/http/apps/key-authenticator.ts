@@ -1,6 +1,4 @@
 /** Authenticates the requests that present the key of an app or a published host, and turns a share link into a cookie. */
-import { hash } from 'node:crypto';
-import { Readable } from 'node:stream';
 import { PUBLICATION_KEY_PREFIX, isUnambiguousPath, SHARE_LINK_PATH } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import { RateQuota } from '@xylem/base';
@@ -10,7 +8,9 @@ import { addressLimitKey } from '@xylem/service';
 import type { registry } from '@xylem/wire/registry';
 import { formatExpiredCookie, formatSessionCookie } from '../../auth/cookies.ts';
 import { findKey, hasKeyHeader, readAuthorizationKey } from '../../published/keys.ts';
-import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
+import { explainCrossSiteRefusal, isForbiddenCrossOrigin } from './cors.ts';
+import { isNavigation, isOwnForm } from './fetch-metadata.ts';
+import { SHARE_LINK_PAGE, sendPage } from './pages.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
 import { foldHeaderName } from '@xylem/http-proxy';
@@ -22,29 +22,16 @@ const INVALID =
 const MISSING =
   'This site needs a key. Open your share link, or send the key in the Xylem-Key header or as a password.';
 
-const SCRIPT = `const key = location.hash.slice(1);
-history.replaceState(null, '', location.pathname);
-onhashchange = () => location.reload();
-const show = (text) => (document.querySelector('p').textContent = text);
-fetch(location.pathname, { method: 'POST', headers: { 'Xylem-Key': key } }).then(
-  async (response) => (response.ok ? location.replace(response.headers.get('Xylem-Path') ?? '/') : show(await response.text())),
-  () => show('The site cannot be reached. Open the link again.'),
-);`;
-const STYLE =
-  'html { color-scheme: light dark; font: 1rem/1.5 system-ui } p { max-width: 32em; margin: 20vh auto; padding: 1em }';
-const PAGE = Buffer.from(`<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">
-<title>Shared link</title><style>${STYLE}</style>
-<p role="status">Opening the link. <noscript>This needs JavaScript.</noscript></p><script>${SCRIPT}</script>`);
-const allow = (code: string): string => `'sha256-${hash('sha256', code, 'base64')}'`;
-const PAGE_HEADERS = [
-  ['Content-Type', 'text/html; charset=utf-8'],
-  [
-    'Content-Security-Policy',
-    `default-src 'none'; script-src ${allow(SCRIPT)}; style-src ${allow(STYLE)}; connect-src 'self'; frame-ancestors 'none'`,
-  ],
-  ['Referrer-Policy', 'no-referrer'],
-  ['Cache-Control', 'no-store'],
-] as const;
+function adviseOnForm({ exchange }: AppRequest): string {
+  return isOwnForm(exchange)
+    ? ' Your form has not been sent. To send it, open a valid link in another tab, then reload this page.'
+    : '';
+}
+
+/** Reports whether the keys belong to an app in the policy. Unlike a published host, it has options and a sign-in. */
+function isSharedApp({ publications, host }: AppRequest): boolean {
+  return publications[0]?.at !== host;
+}
 
 /** Ignores the query string, because mail and chat programs add tracking parameters to links. */
 export function isShareLink({ path }: AppRequest): boolean {
@@ -117,7 +104,7 @@ export class KeyAuthenticator {
     if (explicit === '' && isForbiddenCrossOrigin(request))
       throw new HttpStatusError(
         403,
-        'Cross-site requests are not allowed. Programs must send the key in the Xylem-Key header.',
+        `Cross-site requests are not allowed. Programs must send the key in the Xylem-Key header.${isSharedApp(request) ? ` ${explainCrossSiteRefusal(request)}` : ''}`,
       );
     // git sends credentials only after a Basic challenge. If a key was already sent in a header or cookie, use Bearer,
     // because a browser's password prompt would hide the error message.
@@ -133,27 +120,22 @@ export class KeyAuthenticator {
    */
   async serveShareLink(request: AppRequest): Promise<void> {
     const { exchange } = request;
-    if (exchange.method === 'POST') {
-      const secret = String(exchange.headers['xylem-key'] ?? '');
-      const { expiresAtMs, pathPrefix = '/' } = this.#verify(request, [secret], 'Bearer').key;
-      const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
-      await exchange.respond(
-        {
-          status: 204,
-          reason: undefined,
-          headers: [
-            ['Set-Cookie', cookie],
-            ['Xylem-Path', pathPrefix],
-            ['Cache-Control', 'no-store'],
-          ],
-        },
-        undefined,
-      );
-    } else
-      await exchange.respond(
-        { status: 200, reason: undefined, headers: PAGE_HEADERS },
-        { chunks: Readable.from([PAGE]), trailers: () => [] },
-      );
+    if (exchange.method !== 'POST') return sendPage(exchange, 200, SHARE_LINK_PAGE);
+    const secret = String(exchange.headers['xylem-key'] ?? '');
+    const { expiresAtMs, pathPrefix = '/' } = this.#verify(request, [secret], 'Bearer').key;
+    const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
+    await exchange.respond(
+      {
+        status: 204,
+        reason: undefined,
+        headers: [
+          ['Set-Cookie', cookie],
+          ['Xylem-Path', pathPrefix],
+          ['Cache-Control', 'no-store'],
+        ],
+      },
+      undefined,
+    );
     exchange.discardBody();
   }
 
@@ -163,7 +145,7 @@ export class KeyAuthenticator {
    */
   #verify(request: AppRequest, secrets: readonly string[], scheme: 'Basic' | 'Bearer'): PresentedKey {
     const challenge = { 'WWW-Authenticate': `${scheme} realm="${request.host}"` };
-    if (!secrets.some(Boolean)) throw new HttpStatusError(401, MISSING, challenge);
+    if (!secrets.some(Boolean)) throw new HttpStatusError(401, MISSING + adviseOnForm(request), challenge);
     const keys = secrets.filter(Boolean).flatMap((secret) =>
       request.publications.flatMap((published) => {
         const key = findKey(published, secret);
@@ -188,10 +170,8 @@ export class KeyAuthenticator {
     // If the app also supports sign-in, delete the invalid cookie so that the next request redirects to the sign-in
     // page.
     const maySignIn =
-      request.publications[0]?.at !== host &&
-      secrets.includes(readAppCookie(request)) &&
-      isNavigation(request.exchange);
+      isSharedApp(request) && secrets.includes(readAppCookie(request)) && isNavigation(request.exchange);
     const forget = maySignIn && { 'Set-Cookie': formatExpiredCookie(request.exchange.headers) };
-    throw new HttpStatusError(401, INVALID, { ...challenge, ...forget });
+    throw new HttpStatusError(401, INVALID + adviseOnForm(request), { ...challenge, ...forget });
   }
 }

@@ -2,19 +2,20 @@
  * A browser requests a web app manifest without cookies, unless its link has `crossorigin=use-credentials`. The root proxy
  * adds that attribute to the pages of protected apps, so that no path of the app needs to be public.
  */
-import { pipeline } from 'node:stream';
-import { constants, createGunzip, createGzip } from 'node:zlib';
 import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList, HttpBody, ResponseHead } from '@xylem/http-proxy';
+import { mayLoadTab } from './fetch-metadata.ts';
+import { editGzip } from './lenient-gzip.ts';
 import type { AppRequest } from './types.ts';
 
 const MAX_HEAD_BYTES = 262_144;
-const LINK = /<link\s[^<>]{1,2048}>/gi;
-/** The start of a tag that the next chunk may complete. */
-const UNFINISHED_TAG = /<[^<>]{0,2048}$/;
+/** The tags that are edited, that end the head, or that start text in which a tag is not markup. */
+const TOKEN = /<(?:link|base)\s[^<>]{1,2048}>|<!(?=--)|<(script|style|title|\/head|body|textarea)[\s/>]/i;
+/** The start of a tag, or of the end of a comment, that the next chunk may complete. */
+const UNFINISHED_TOKEN = /<[^<>]{0,2048}$|--?$/;
 
 function isProtectedPage({ admission, exchange }: AppRequest): boolean {
-  return admission !== 'public' && exchange.headers['sec-fetch-dest'] === 'document';
+  return admission !== 'public' && exchange.headers['sec-fetch-dest'] !== undefined && mayLoadTab(exchange);
 }
 
 /** Limits Accept-Encoding to gzip for protected pages, because gzip needs little memory to decompress and edit. */
@@ -39,11 +40,7 @@ export function addManifestCredentials(
   if (!isPage || read('cache-control').includes('no-transform') || !['', 'gzip'].includes(encoding)) return undefined;
   const edit = (page: AsyncIterable<Buffer>): AsyncGenerator<Buffer> =>
     editLinks(page, `${request.scheme}://${request.authority}`);
-  // The pipeline callback can ignore errors: a failure destroys the last stream, and its consumer reports the error.
-  const chunks =
-    encoding === ''
-      ? edit(body.chunks)
-      : pipeline(body.chunks, createGunzip(), edit, createGzip({ flush: constants.Z_SYNC_FLUSH }), () => undefined);
+  const chunks = encoding === '' ? edit(body.chunks) : editGzip(body.chunks, edit);
   const headers = withoutHeaders(head.headers, 'content-length', 'accept-ranges', 'content-digest', 'repr-digest');
   return [
     { ...head, headers },
@@ -52,32 +49,45 @@ export function addManifestCredentials(
 }
 
 async function* editLinks(page: AsyncIterable<Buffer>, origin: string): AsyncGenerator<Buffer> {
-  let [held, leftBytes] = ['', MAX_HEAD_BYTES];
+  let [held, leftBytes, base] = ['', MAX_HEAD_BYTES, origin];
+  /** What ends the current comment or script. Editing a script would invalidate its hash in the app's CSP. */
+  let endOfText: RegExp | undefined;
   for await (const chunk of page) {
     if (leftBytes <= 0) {
       yield chunk;
       continue;
     }
-    const text = held + chunk.toString('latin1');
-    // Edit only the document head, because the body may display HTML source as text, for example in an editor.
-    const endOfHead = /<\/head|<body|<textarea/i.exec(text)?.index;
-    leftBytes = endOfHead === undefined ? leftBytes - chunk.length : 0;
-    held = leftBytes > 0 ? (UNFINISHED_TAG.exec(text)?.[0] ?? '') : '';
-    const ready = text.slice(0, text.length - held.length);
-    const edited = ready.replaceAll(LINK, (link, at: number) =>
-      at < (endOfHead ?? Infinity) ? editLink(link, origin) : link,
-    );
+    let [edited, rest] = ['', held + chunk.toString('latin1')];
+    while (leftBytes > 0) {
+      const match = (endOfText ?? TOKEN).exec(rest);
+      if (match === null) break;
+      const [token, name] = match;
+      edited += rest.slice(0, match.index) + (/^<link/i.test(token) ? editLink(token, base, origin) : token);
+      rest = rest.slice(match.index + token.length);
+      if (endOfText !== undefined) endOfText = undefined;
+      else if (token === '<!') endOfText = /-->/;
+      else if (/^<base/i.test(token)) base = resolveHref(token, base)?.href ?? base;
+      // Edit only the document head, because the body may display HTML source as text, for example in an editor.
+      else if (/head|body|textarea/i.test(name ?? '')) leftBytes = 0;
+      else if (name !== undefined) endOfText = new RegExp(`</${name}`, 'i');
+    }
+    leftBytes -= chunk.length;
+    held = leftBytes > 0 ? (UNFINISHED_TOKEN.exec(rest)?.[0] ?? '') : '';
+    edited += rest.slice(0, rest.length - held.length);
     if (edited !== '') yield Buffer.from(edited, 'latin1');
   }
   if (held !== '') yield Buffer.from(held, 'latin1');
 }
 
-function editLink(link: string, origin: string): string {
-  const href = /\shref\s*=\s*["']?([^\s"'>]*)/i.exec(link)?.[1] ?? '';
-  const isManifest = /\srel\s*=\s*["']?manifest\b/i.test(link) && !link.includes('use-credentials');
+function resolveHref(tag: string, base: string): URL | null {
+  return URL.parse(/\shref\s*=\s*["']?\s*([^\s"'>]*)/i.exec(tag)?.[1] ?? '', base);
+}
+
+function editLink(link: string, base: string, origin: string): string {
+  const isManifest = /\srel\s*=\s*(?:["'](?:[\w\s-]*\s)?)?manifest\b/i.test(link) && !link.includes('use-credentials');
   // Place the attribute before all others, so that it overrides an existing `crossorigin`: HTML parsers keep the first
   // of two duplicate attributes.
-  return isManifest && URL.parse(href, origin)?.origin === origin
+  return isManifest && resolveHref(link, base)?.origin === origin
     ? link.replace(/\s/, ' crossorigin=use-credentials ')
     : link;
 }

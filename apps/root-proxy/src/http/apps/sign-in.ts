@@ -9,9 +9,12 @@ import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
 import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
 import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
-import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
+import { explainCrossSiteRefusal, isForbiddenCrossOrigin, listFrameAncestors } from './cors.ts';
+import { findPageTarget, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
+import { SIGNED_IN_PAGE, createFragmentRedirect, createSignInPrompt, sendPage } from './pages.ts';
+import type { Page } from './pages.ts';
 import type { AppRequest } from './types.ts';
-import { explainCrossSiteRefusal, readAppCookie } from './form-posts.ts';
+import { readAppCookie } from './form-posts.ts';
 
 export interface AppSignInDeps {
   readonly browsers: Pick<BrowserSessions, 'page' | 'seal'>;
@@ -28,6 +31,16 @@ const TOKEN_HEADER = 'Xylem-Authorization';
 /** Lifetime of a sign-in pass, which the web UI submits immediately. */
 const PASS_MS = 60_000;
 const FORM_TIMEOUT_MS = 30_000;
+
+/** Asks for a sign-in with a page, where a redirect would lose a form or lead a frame to the web UI. */
+export class SignInPromptError extends HttpStatusError {
+  readonly page: Page;
+
+  constructor(page: Page) {
+    super(401, 'Sign in first.');
+    this.page = page;
+  }
+}
 
 /** Authenticates a request by its cookie or access token. Rejects with an HttpStatusError. */
 export async function authenticateAppRequest(request: AppRequest, deps: AppSignInDeps): Promise<Session> {
@@ -59,7 +72,9 @@ export async function authenticateAppRequest(request: AppRequest, deps: AppSignI
 export function secondFactorRequired(request: AppRequest, deps: AppSignInDeps, denial: string): HttpStatusError {
   const { exchange } = request;
   const usesCookie = readAuthorization(request).kind === 'none';
-  return usesCookie && isNavigation(exchange) ? signInRequired(request, deps) : new HttpStatusError(403, denial);
+  return usesCookie && (isNavigation(exchange) || needsPrompt(request))
+    ? signInRequired(request, deps)
+    : new HttpStatusError(403, denial);
 }
 
 /** Redeems the pass from the web UI, sets the app's cookie and redirects to the original URL. */
@@ -67,7 +82,7 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const { exchange, host, scheme, authority } = request;
   const { page, seal } = deps.browsers;
   // Prevent login CSRF: another site could sign the user in to a different account.
-  if (exchange.method !== 'POST' || exchange.headers.origin !== formatOrigin(scheme, page))
+  if (exchange.method !== 'POST' || readOrigin(exchange) !== formatOrigin(scheme, page))
     throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
   const form = await readForm(request);
   const [issuedAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
@@ -76,13 +91,22 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
   const session = await deps.sessions.enter(token, host);
   if (session.kind === 'refused') throw new HttpStatusError(session.cause === 'token' ? 401 : 503, session.detail);
   const path = form.get('path') ?? '/';
-  const { href } = new URL(`${scheme}://${authority}${path.startsWith('/') ? path : '/'}`);
   const sealed = seal.encrypt(token, `cookie ${host}`);
+  const cookie = ['Set-Cookie', formatSessionCookie(sealed, session.notAfterMs, exchange.headers, 'Lax')] as const;
+  if (path === APP_SIGN_IN_PATH) return sendPage(exchange, 200, SIGNED_IN_PAGE, [cookie]);
+  // The web UI passes through the apps that another app embeds, and then continues with that app.
+  const embedder = form.get('embedder');
+  const { href } = new URL(
+    embedder === null
+      ? `${scheme}://${authority}${path.startsWith('/') ? path : '/'}`
+      : `${formatOrigin(scheme, page)}/open/${encodeURIComponent(embedder)}`,
+  );
+  if (form.has('hasFragment')) return sendPage(exchange, 200, createFragmentRedirect(href), [cookie]);
   const headers = [
     // Use Refresh rather than an HTTP redirect. The CSP of the web UI's form would apply to the whole redirect chain,
     // and the app may redirect anywhere.
     ['Refresh', `0; url=${href}`],
-    ['Set-Cookie', formatSessionCookie(sealed, session.notAfterMs, exchange.headers, 'Lax')],
+    cookie,
     ['Cache-Control', 'no-store'],
     ['Content-Length', '0'],
   ] as const;
@@ -103,16 +127,28 @@ async function readForm({ exchange }: AppRequest): Promise<URLSearchParams> {
   return new URLSearchParams(String(body));
 }
 
+function needsPrompt(request: AppRequest): boolean {
+  const { exchange } = request;
+  if (exchange.method !== 'GET') return isOwnForm(exchange);
+  return findPageTarget(exchange) === 'frame' && !isForbiddenCrossOrigin(request);
+}
+
 /** Redirects a browser to the sign-in page, and gives other clients instructions. */
 function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpStatusError {
-  const { exchange, scheme, host, path, publications } = request;
+  const { exchange, scheme, host, authority, path, publications } = request;
   const { page } = browsers;
   if (page === '')
     return new HttpStatusError(
       503,
       'The sign-in address is not configured. Set the "root" key in the registry configuration.',
     );
-  if (!isNavigation(exchange)) {
+  // The URL has no fragment, so that the browser carries over the fragment of the original URL.
+  const signInFor = (wanted: string): string => `${formatOrigin(scheme, page)}/open/${host}?${encodeURI(wanted)}`;
+  if (needsPrompt(request))
+    return new SignInPromptError(
+      createSignInPrompt(signInFor(APP_SIGN_IN_PATH), exchange.method === 'POST', listFrameAncestors(request)),
+    );
+  if (exchange.method !== 'GET' || !mayLoadTab(exchange)) {
     const remedy = `send an access token (xylem login --print-token) in the header ${TOKEN_HEADER}: Bearer <token>`;
     const isCrossSite = isForbiddenCrossOrigin(request) && path !== APP_SIGN_IN_PATH;
     // git sends a key only after a Basic challenge. Browsers must not get that challenge, or they would prompt for a
@@ -120,12 +156,11 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
     const mayHaveKey = publications.length > 0 && exchange.headers['sec-fetch-mode'] === undefined;
     const text = isCrossSite
       ? describeCrossSite(request)
-      : `Sign in at ${scheme}://${page}, ${publications.length > 0 ? 'send a key in the Xylem-Key header, ' : ''}or ${remedy}`;
+      : `Sign in at ${scheme}://${authority}, ${publications.length > 0 ? 'send a key in the Xylem-Key header, ' : ''}or ${remedy}`;
     return new HttpStatusError(401, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
   }
   return new HttpStatusError(302, 'Sign in first.', {
-    // Pass the original path in the URL fragment, which browsers never send to a server.
-    Location: `${formatOrigin(scheme, page)}/open/${host}#${encodeURIComponent(path)}`,
+    Location: signInFor(path),
     'Set-Cookie': formatExpiredCookie(exchange.headers),
   });
 }

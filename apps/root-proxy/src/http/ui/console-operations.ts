@@ -56,8 +56,11 @@ export const CONSOLE_OPERATIONS: readonly Operation<ConsoleServices>[] = [
     route: 'POST /api/app',
     caller: 'user',
     handle: async ({ request, response, principal }, { apps }) => {
-      const parsed = wantedApp.safeParse(await readJsonBody(request));
-      sendJsonResponse(response, { pass: await apps.passFor(parsed.data?.host ?? '', principal) });
+      const host = wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '';
+      sendJsonResponse(response, {
+        pass: await apps.passFor(host, principal),
+        embedded: apps.embeddedBy(host, principal.user),
+      });
     },
   }),
   webOperation({

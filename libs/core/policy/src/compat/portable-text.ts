@@ -162,7 +162,7 @@ function withoutAppRules(text: string, parsed?: PolicyDocument): PortablePolicy 
       ? [replaceValue(text, document, ['rules', index], `{ name: ${JSON.stringify(rule['name'])}, ${INERT_RULE} }`)]
       : [],
   );
-  const isAffected = edits.length > 0 || /exclusive|\\/.test(text);
+  const isAffected = edits.length > 0 || /exclusive|embedOrigins|cookieDomain|\\/.test(text);
   const written = isAffected ? policySchema.safeParse({ rules, apps: Object.entries(apps) }).data : undefined;
   if (written === undefined) return { yaml: text, undo: [] };
   const policy = resolveApps(written);
@@ -171,7 +171,9 @@ function withoutAppRules(text: string, parsed?: PolicyDocument): PortablePolicy 
     if (app?.isRestricted === true) {
       const unservable = JSON.stringify({ upstream: `https://${formatAppTarget(app)}`, ...UNSERVABLE_APP });
       edits.push(replaceValue(text, document, ['apps', host], unservable));
-    } else edits.push(...removeEntry(text, document, ['apps', host], 'exclusive'));
+    } else
+      for (const key of ['exclusive', 'embedOrigins', 'cookieDomain'])
+        edits.push(...removeEntry(text, document, ['apps', host], key));
   }
   const denials = policy.rules.flatMap(({ name, leaves, targets, reservedFor }) =>
     reservedFor ? JSON.stringify({ name, deny: ['everyone'], leaves, nodes: targets.map(formatTargetPattern) }) : [],

@@ -59,6 +59,8 @@ describe('apps in a policy', () => {
   for (const [app, message] of [
     ['https://a.berlin/path', /URL without a path/],
     ['ftp://a.berlin:21', /http:\/\/ or https:\/\//],
+    [`{ ${https}, cookieDomain: com }`, /invalid cookieDomain/],
+    [`{ ${https}, embedOrigins: 'https://*.example' }`, /invalid entry in embedOrigins/],
     ['{ hostHeader: a }', /"upstream" is missing/],
     [`{ ${https}, insecure: true }`, /unknown key "insecure"; valid keys are upstream, ca, pin/],
     ['{ upstream: "a.berlin:80", ca: system }', /need HTTPS/],

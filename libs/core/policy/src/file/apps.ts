@@ -89,6 +89,12 @@ const appShape = {
   requestHeaders: headers.optional(),
   responseHeaders: headers.optional(),
   corsOrigins: listOf(origin('CORS origin')).optional(),
+  embedOrigins: listOf(origin('entry in embedOrigins')).optional(),
+  cookieDomain: checked(
+    'cookieDomain',
+    "write a domain that contains the app's host name, such as apps.example",
+    (text) => /^\.?((?:[a-z0-9_-]{1,63}\.){1,16}[a-z0-9-]{1,63})$/.exec(text.toLowerCase())?.[1],
+  ).optional(),
   formPostOrigins: listOf(origin('entry in formPostOrigins', 'hidden')).optional(),
   formPostPaths: listOf(
     checked('entry in formPostPaths', 'write a path without a query, such as /saml/acs', (text) =>

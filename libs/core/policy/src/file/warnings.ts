@@ -62,6 +62,7 @@ export function findPolicyWarnings(
     ...(known?.labels === undefined ? [] : labelWarnings(policy.rules, known.labels)),
     ...shadowWarnings(policy.rules),
     ...appWarnings(policy),
+    ...cookieDomainWarnings(policy),
     ...hostHeaderWarnings(policy),
     ...policy.rules.flatMap(expiryWarnings),
     ...findApproverWarnings(policy, known?.members ?? []),
@@ -237,6 +238,17 @@ function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
           : `a user who may reach the port of ${host} can bypass this rule; set exclusive: true for the app`;
       return { message: `rule ${rule.name}: ${problem}`, paths: [pathInRule(rule.name, 'apps')] };
     }),
+  );
+}
+
+function cookieDomainWarnings({ apps }: Policy): readonly PolicyWarning[] {
+  return [...(apps ?? [])].flatMap(([host, { options: { cookieDomain = host } = {} }]) =>
+    `.${host}`.endsWith(`.${cookieDomain}`)
+      ? []
+      : {
+          message: `app ${host}: browsers refuse its cookies for ${cookieDomain}; set cookieDomain to a domain that contains the app`,
+          paths: [],
+        },
   );
 }
 

@@ -121,6 +121,8 @@ export interface AppOptions {
   readonly requestHeaders?: Readonly<Record<string, string>> | undefined;
   readonly responseHeaders?: Readonly<Record<string, string>> | undefined;
   readonly corsOrigins?: readonly string[] | undefined;
+  readonly embedOrigins?: readonly string[] | undefined;
+  readonly cookieDomain?: string | undefined;
   readonly formPostOrigins?: readonly string[] | undefined;
   readonly formPostPaths?: readonly string[] | undefined;
   readonly rewriteHosts?: readonly string[] | undefined;

@@ -1,0 +1,96 @@
+/** The pages that the root proxy itself serves at an app's host name. */
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
+
+export interface Page {
+  readonly title: string;
+  readonly html: string;
+  readonly script: string;
+  /** The sources for `frame-ancestors`. By default, the page cannot be framed. */
+  readonly ancestors?: string;
+  /** Defaults to `no-referrer`. */
+  readonly referrerPolicy?: string;
+}
+
+const STYLE = `html { color-scheme: light dark; font: 1rem/1.5 system-ui }
+body { max-width: 32em; margin: 15vh auto 0; padding: 0 1em } h1 { font-size: 1.25rem }`;
+const CHANNEL = "new BroadcastChannel('xylem-sign-in')";
+
+export const SHARE_LINK_PAGE: Page = {
+  title: 'Shared link',
+  html: '<p role="status">Opening the link. <noscript>This needs JavaScript.</noscript></p>',
+  script: `const key = location.hash.slice(1);
+history.replaceState(null, '', location.pathname);
+onhashchange = () => location.reload();
+const show = (text) => (document.querySelector('p').textContent = text);
+fetch(location.pathname, { method: 'POST', headers: { 'Xylem-Key': key } }).then(
+  async (response) => (response.ok ? location.replace(response.headers.get('Xylem-Path') ?? '/') : show(await response.text())),
+  () => show('The site cannot be reached. Open the link again.'),
+);`,
+};
+
+/** Ends the sign-in that a prompt has opened in a second tab. */
+export const SIGNED_IN_PAGE: Page = {
+  title: 'Signed in',
+  html: '<h1>You are signed in</h1><p>Close this tab, and return to the previous one.</p>',
+  script: `${CHANNEL}.postMessage(''); close();`,
+};
+
+/**
+ * Offers the sign-in in a second tab, and then reloads. The browser keeps a form and its files meanwhile, so the root
+ * proxy stores nothing for a client that it does not know.
+ */
+export function createSignInPrompt(url: string, isForm: boolean, ancestors: string): Page {
+  const link = `<a href="${escapeHtml(url)}" target="_blank">Sign in${isForm ? ' and send the form' : ''}</a>`;
+  const form = `<h1>Your form has not been sent yet</h1>
+<p>Your session has ended. Keep this tab open, and agree if the browser asks whether to resend the form.</p>`;
+  return {
+    title: 'Sign in to continue',
+    html: `${isForm ? form : ''}<p>${link}</p><p>If you use a share link, open it in another tab, then reload this page.</p>`,
+    script: `const channel = ${CHANNEL};
+document.links[0].onclick = () => {
+  channel.onmessage = () => { channel.close(); location.reload(); };
+};`,
+    ancestors,
+    // Apps check the origin of the repeated form.
+    referrerPolicy: 'same-origin',
+  };
+}
+
+/** Continues to `url` with the page's own fragment, which may hold a secret and so never reaches a server. */
+export function createFragmentRedirect(url: string): Page {
+  return {
+    title: 'Signed in',
+    html: `<a href="${escapeHtml(url)}" hidden></a>`,
+    script: 'location.replace(document.links[0].href + location.hash);',
+  };
+}
+
+export async function sendPage(
+  exchange: HttpExchange,
+  status: number,
+  page: Page,
+  extra: HeaderList = [],
+): Promise<void> {
+  const { title, html, script, ancestors = "'none'", referrerPolicy = 'no-referrer' } = page;
+  const allow = (code: string): string => `'sha256-${hash('sha256', code, 'base64')}'`;
+  const body = Buffer.from(`<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">
+<title>${title}</title><style>${STYLE}</style>${html}<script>${script}</script>`);
+  const headers: HeaderList = [
+    ['Content-Type', 'text/html; charset=utf-8'],
+    [
+      'Content-Security-Policy',
+      `default-src 'none'; script-src ${allow(script)}; style-src ${allow(STYLE)}; connect-src 'self'; frame-ancestors ${ancestors}`,
+    ],
+    ['Referrer-Policy', referrerPolicy],
+    ['Cache-Control', 'no-store'],
+    ...extra,
+  ];
+  await exchange.respond({ status, reason: undefined, headers }, { chunks: Readable.from([body]), trailers: () => [] });
+  exchange.discardBody();
+}
+
+function escapeHtml(text: string): string {
+  return text.replaceAll(/[&<"]/g, (character) => `&#${character.charCodeAt(0)};`);
+}
