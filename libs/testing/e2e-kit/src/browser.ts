@@ -5,6 +5,6 @@ import type { Browser } from 'playwright-core';
 const CHROMIUM = '/usr/bin/chromium';
 
 /** Launches a headless browser. As root, Chromium can start only without its sandbox. */
-export function openBrowser(): Promise<Browser> {
-  return chromium.launch({ executablePath: CHROMIUM, chromiumSandbox: process.getuid?.() !== 0 });
+export function openBrowser(args: string[] = []): Promise<Browser> {
+  return chromium.launch({ executablePath: CHROMIUM, chromiumSandbox: process.getuid?.() !== 0, args });
 }
