@@ -5,7 +5,7 @@ import { duplexPair } from 'node:stream';
 import { connect as startTls } from 'node:tls';
 import type { Attempt } from '../oracle/steps.ts';
 import type { Path, Place } from '../oracle/world.ts';
-import { greetOn, greetOverHttp } from './channel.ts';
+import { greetOn } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { LOOPBACK } from './nodes.ts';
@@ -18,6 +18,7 @@ import { callKubernetes, execInPod } from './paths/kubectl.ts';
 import { openStandby } from './paths/standby.ts';
 import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
 import { openFlow } from './paths/udp.ts';
+import { visitHost } from './paths/web.ts';
 import { APP_HOSTS } from './policy-text.ts';
 import { PATH_KEY } from '../oracle/world.ts';
 
@@ -69,7 +70,7 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
 
 function visit(place: Place): Opener {
   return (deployment, { as, keep, isOutsidePrefix }) =>
-    greetOverHttp(deployment.connectToRoot(), {
+    visitHost(deployment, {
       host: deployment.places[place],
       url: isOutsidePrefix ? `/${PATH_KEY}s` : `/${PATH_KEY}/push`,
       ...(as && { authorization: `Xylem-Key: ${deployment.publicationKeys.get(`${place} ${as}`) ?? 'unknown'}` }),
@@ -89,7 +90,7 @@ async function createClientHello(servername: string): Promise<Buffer> {
 function openWebAppWith(header: string): Opener {
   return (deployment, { as = '', keep, isSecondApp }) => {
     const authorization = `${header}: Bearer ${deployment.people.session(as).token}`;
-    return greetOverHttp(deployment.connectToRoot(), {
+    return visitHost(deployment, {
       host: APP_HOSTS[isSecondApp ? 'second' : 'first'],
       authorization,
       isKept: keep !== undefined,

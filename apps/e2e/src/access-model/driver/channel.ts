@@ -112,10 +112,18 @@ export function greetOn(stream: Duplex, preamble: string | Buffer = ''): Promise
   return awaitGreeting({ transcript, write: (text) => void stream.write(text), close: () => void stream.destroy() });
 }
 
+export interface HttpVisit {
+  readonly url?: string;
+  readonly host: string;
+  /** A whole header line. */
+  readonly authorization?: string;
+  readonly isKept: boolean;
+}
+
 /** Sends an HTTP request to a node that greets in the response, and switches to echoing if `isKept`. */
 export function greetOverHttp(
   stream: Duplex,
-  { url = '/', host, authorization, isKept }: { url?: string; host: string; authorization?: string; isKept: boolean },
+  { url = '/', host, authorization, isKept }: HttpVisit,
 ): Promise<Observation> {
   const transcript = Transcript.of(stream);
   const headers = [

@@ -229,7 +229,13 @@ function echoInPod(session: WebSocket, greeting: string): void {
 }
 
 function serveHttp(server: HttpServer, identify: (request: IncomingMessage) => string): HttpServer {
-  server.on('request', (request, response) => response.setHeader('X-Node', '1').end(`hello ${identify(request)};`));
+  server.on('request', (request, response) => {
+    response.setHeader('X-Node', '1');
+    if (request.method === 'PUT') request.pipe(response).write(`hello ${identify(request)};`);
+    else response.end(`hello ${identify(request)};`);
+  });
+  // The node ends neither a kept request nor a pooled connection.
+  server.requestTimeout = server.keepAliveTimeout = 0;
   const pods = new WebSocketServer({ noServer: true });
   return server.on('upgrade', (request, socket, early) => {
     if (request.headers.upgrade === 'websocket')
