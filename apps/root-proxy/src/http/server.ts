@@ -281,9 +281,8 @@ export class ProxyHttpServer {
     const answer = findAcmeAnswer(exchange.method, exchange.target, this.#options.certificate.keyAuthorizations);
     if (answer !== undefined) return sendAcmeAnswer(exchange, answer);
     const isHttps = socket instanceof TLSSocket || this.#terminated.has(socket);
-    this.#starts.begin(clientNetworkKey(source), () => {
-      if (!exchange.signal.aborted) void this.#options.apps.serve(exchange, source, isHttps);
-    });
+    const serve = (): void => void this.#options.apps.serve(exchange, source, isHttps);
+    this.#starts.begin(clientNetworkKey(source), serve, exchange.signal);
   }
 
   #acceptHttp2(socket: Socket): void {

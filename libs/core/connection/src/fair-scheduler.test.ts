@@ -75,3 +75,13 @@ test('a dial started from within another dial is scheduled normally', async () =
   assert.equal(begun, 4);
   while (begun < 20) await nextTurn();
 });
+
+test('a start that is cancelled gives up its place in the queue', async () => {
+  const [scheduler, controller, started] = [new FairScheduler(START_BUDGET), new AbortController(), []];
+  scheduler.begin('a', () => started.push('cancelled'), AbortSignal.abort());
+  for (let index = 0; index < 100; index += 1) scheduler.begin('a', () => started.push(index), controller.signal);
+  scheduler.begin('a', () => started.push('last'));
+  controller.abort();
+  await nextTurn();
+  assert.deepEqual(started, [0, 1, 2, 3, 'last']);
+});

@@ -46,14 +46,16 @@ export class FairScheduler {
     };
   }
 
-  /** Calls `start` exactly once, either immediately or in a later tick. */
-  begin(group: string, start: () => void): void {
+  /** Calls `start` once, either immediately or in a later tick. If `signal` aborts first, `start` leaves the queue. */
+  begin(group: string, start: () => void, signal?: AbortSignal): void {
+    if (signal?.aborted === true) return;
     const go = (): void => {
       throttle.close();
       start();
     };
     const throttle = this.throttle(group, go);
     if (throttle.passed(1)) go();
+    else signal?.addEventListener('abort', () => throttle.close());
   }
 
   /** Resolves when the group may start another operation. */

@@ -3,6 +3,8 @@ import type { Duplex, Readable, Writable } from 'node:stream';
 
 /** Time allowed for buffered data to be delivered after the other side of a tunnel has closed. */
 const FLUSH_MS = 60_000;
+/** An HTTP/2 stream buffers a whole window. In one chunk, it would be held again at each later stage. */
+const MAX_CHUNK_BYTES = 65_536;
 
 /** Resolves on the first of these events. Unlike `events.once`, it does not reject on 'error'. */
 export function firstEvent(emitter: EventEmitter, ...events: readonly string[]): Promise<void> {
@@ -26,9 +28,9 @@ export async function writeChunk(stream: Writable, chunk: Buffer): Promise<boole
  * Returns the next buffered data, or undefined once the stream has ended or closed. Unlike Node's async iterator, it
  * also returns the data that arrived just before a reset, such as a 413 response.
  */
-export async function readChunk(stream: Readable): Promise<Buffer | undefined> {
+export async function readChunk(stream: Readable, maxBytes = Infinity): Promise<Buffer | undefined> {
   for (;;) {
-    const chunk: unknown = stream.read();
+    const chunk: unknown = stream.read(stream.readableLength > maxBytes ? maxBytes : undefined);
     if (Buffer.isBuffer(chunk)) return chunk;
     if (stream.readableEnded || stream.destroyed) return undefined;
     await firstEvent(stream, 'readable', 'end', 'close');
@@ -41,7 +43,7 @@ export async function readChunk(stream: Readable): Promise<Buffer | undefined> {
  * @param assertComplete Called at the end of the stream. Throws if the data was cut off.
  */
 export async function* readChunks(stream: Readable, assertComplete: () => void): AsyncGenerator<Buffer> {
-  for (let chunk = await readChunk(stream); chunk !== undefined; chunk = await readChunk(stream)) yield chunk;
+  for (let chunk; (chunk = await readChunk(stream, MAX_CHUNK_BYTES)) !== undefined;) yield chunk;
   assertComplete();
 }
 
@@ -50,7 +52,7 @@ export async function discardChunks(stream: Readable, timeoutMs: number): Promis
   const { promise: timeout, resolve } = Promise.withResolvers<boolean>();
   const timer = setTimeout(resolve, timeoutMs, false).unref();
   const discard = async (): Promise<boolean> => {
-    while ((await readChunk(stream)) !== undefined);
+    while ((await readChunk(stream, MAX_CHUNK_BYTES)) !== undefined);
     return true;
   };
   const hasEnded = await Promise.race([discard(), timeout]);

@@ -6,7 +6,7 @@ import { UploadWindows } from './upload-windows.ts';
 
 const MIB = 1_048_576;
 
-for (const [name, clients, expected] of [
+for (const [name, clients, expected, waitMs = 25] of [
   ['a small request keeps the default window', [{ sent: 1_000 }], ['0.25 MiB, 0 refused']],
   ['a single upload gets the largest window', [{}], ['8 MiB, 0 refused']],
   ['a window waits for the previous change', [{ pendingSettingsAck: true }], ['0.25 MiB, 0 refused']],
@@ -15,33 +15,51 @@ for (const [name, clients, expected] of [
   [
     'whoever holds the most loses uploads, although those of another are larger',
     [
-      { owner: 'alice', held: 8 * MIB },
+      { request: { owner: 'alice' }, held: 8 * MIB },
       { count: 60, held: MIB },
     ],
     ['0.0625 MiB, 0 refused', '0.0625 MiB, 5 refused'],
   ],
+  ['a window shrinks without waiting', [{ count: 60, held: MIB, pendingSettingsAck: true }], ['0.0625 MiB, 0 refused']],
+  [
+    'among unidentified requests, the longest queue loses',
+    [
+      { count: 60, held: MIB, request: { owner: undefined } },
+      { held: 8 * MIB, request: { owner: undefined } },
+    ],
+    ['0.0625 MiB, 5 refused', '0.0625 MiB, 0 refused'],
+  ],
+  ['unsent responses count', [{ count: 65, unsent: MIB, request: { body: undefined } }], ['0.25 MiB, 2 refused'], 250],
+  [
+    'headers count, even before a timer runs',
+    [{ count: 64, request: { body: undefined, fields: [['a', 'b'.repeat(MIB)]] } }],
+    ['0.25 MiB, 1 refused'],
+    0,
+  ],
 ]) {
   test(name, (t) => {
-    t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
+    t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
     t.mock.method(performance, 'now', Date.now);
     const [windows, streams, usedBefore] = [new UploadWindows(() => 64 * MIB), [], memoryBudgetUsed()];
-    const sessions = clients.map(({ count = 1, held = 0, sent = MIB, owner = '', ...state }) => {
+    const sessions = clients.map(({ count = 1, held = 0, unsent = 0, sent = MIB, request, ...state }) => {
       const session = { ...state, socket: { bytesRead: 0 }, initialWindowSize: MIB / 4, refused: 0 };
       session.settings = (settings) => Object.assign(session, settings);
+      const exchange = { owner: '', fields: [], body: {}, refuse: () => (session.refused += 1), ...request };
       for (let index = 0; index < count; index += 1) {
-        streams.push(Object.assign(new EventEmitter(), { readableLength: held }));
-        windows.add(session, { stream: streams.at(-1), exchange: { owner, refuse: () => (session.refused += 1) } });
+        streams.push(Object.assign(new EventEmitter(), { readableLength: held, writableLength: unsent }));
+        windows.add(session, { stream: streams.at(-1), exchange });
       }
-      session.socket.bytesRead = sent;
-      return session;
+      return Object.assign(session, { sent });
     });
-    t.mock.timers.tick(25);
+    for (const { socket, sent } of sessions) socket.bytesRead = sent;
+    t.mock.timers.tick(waitMs);
     assert.deepEqual(
       sessions.map((each) => `${each.initialWindowSize / MIB} MiB, ${each.refused} refused`),
       expected,
     );
     assert.ok(memoryBudgetUsed() > usedBefore);
-    for (const stream of streams) stream.emit('end');
+    for (const stream of streams) stream.emit('close');
+    for (const session of sessions) session.pendingSettingsAck = false;
     t.mock.timers.tick(2_000);
     assert.deepEqual([sessions[0].initialWindowSize, memoryBudgetUsed()], [MIB / 4, usedBefore]);
   });

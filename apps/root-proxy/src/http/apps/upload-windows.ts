@@ -1,7 +1,8 @@
 /**
  * Sizes the HTTP/2 flow control windows for uploads. An upload moves at most one window per round trip, but a stalled
  * upload holds a whole window in memory. Node can only set one size for all streams of a session, so a session gets
- * large windows only while it has few uploads and memory is free.
+ * large windows only while it has few uploads and memory is free. If requests exceed their share of memory all the same,
+ * some of them fail.
  */
 import type { Http2Session, Http2Stream } from 'node:http2';
 import { MemoryCharge, availableMemoryBytes } from '@xylem/connection';
@@ -11,60 +12,103 @@ import type { ErrorReply, Http2Exchange } from '@xylem/http-proxy';
 const DEFAULT_WINDOW_BYTES = HTTP2_SERVER_OPTIONS.settings.initialWindowSize;
 const MIN_WINDOW_BYTES = 65_536;
 export const MAX_WINDOW_BYTES = 8 * 1_048_576;
-/** The share of this process's memory that unread request bodies may use. */
+/** The share of this process's memory that requests may use, with their unread and unsent data. */
 const MEMORY_SHARE = 1 / 8;
-/** Estimated size of a request without its body. */
+/** Estimated size of a request without its headers and bodies. */
 const REQUEST_BYTES = 16_384;
+const FIELD_BYTES = 256;
+/** The chunks of a body that are between its stream and its lane. */
+const FORWARDING_BYTES = 262_144;
+/** Unread data consists of slices, which keep the whole of each read in memory. */
+const RESIDENT_FACTOR = 2;
 const CHECK_MS = 25;
+const CHECK_WITHOUT_UPLOADS_MS = 250;
 /** A session keeps its window for this long after its last upload, because a file is often sent in many parts. */
 const LINGER_MS = 2_000;
 
 const OVERLOADED: ErrorReply = {
   status: 503,
-  text: 'The server has no memory for more uploads that apps are slow to read. Send fewer at a time.\n',
+  text: 'The server has no memory for more unfinished requests. Send fewer at a time.\n',
   headers: [['Xylem-Outcome', 'overloaded']],
 };
 
-interface Upload {
-  readonly stream: Pick<Http2Stream, 'readableLength' | 'once'>;
-  readonly exchange: Pick<Http2Exchange, 'owner' | 'refuse'>;
+interface Request {
+  readonly stream: Pick<
+    Http2Stream,
+    'readableLength' | 'readableDidRead' | 'readableEnded' | 'writableLength' | 'once'
+  >;
+  readonly exchange: Pick<Http2Exchange, 'owner' | 'refuse' | 'fields' | 'body'>;
+}
+
+interface HeldRequest extends Request {
+  readonly headBytes: number;
+  readonly session: Http2Session;
 }
 
 interface SessionState {
-  readonly uploads: Set<Upload>;
+  readonly uploads: Set<Request>;
   readonly firstByte: number;
   windowBytes: number;
   activeAt: number;
 }
 
 export class UploadWindows {
+  readonly #requests = new Set<HeldRequest>();
+  /** The sessions with recent uploads. */
   readonly #sessions = new Map<Http2Session, SessionState>();
   readonly #memory = new MemoryCharge();
   readonly #limitBytes: () => number;
-  #checking: NodeJS.Timeout | undefined;
+  /** The size that the requests added since the last check can reach. */
+  #uncheckedBytes = 0;
+  #nextCheck: NodeJS.Timeout | undefined;
 
   constructor(limitBytes = (): number => MEMORY_SHARE * availableMemoryBytes()) {
     this.#limitBytes = limitBytes;
   }
 
-  add(session: Http2Session, upload: Upload): void {
+  add(session: Http2Session, { stream, exchange }: Request): void {
+    const headBytes = exchange.fields.reduce((sum, [name, value]) => sum + FIELD_BYTES + name.length + value.length, 0);
+    const request = { stream, exchange, session, headBytes };
+    this.#requests.add(request);
+    stream.once('close', () => this.#requests.delete(request));
+    this.#uncheckedBytes += sizeOf([request]);
+    if (exchange.body !== undefined) this.#addUpload(request);
+    // Thousands of requests can arrive before any timer runs.
+    if (this.#uncheckedBytes > this.#limitBytes() / 4) this.#check();
+    else if (this.#nextCheck === undefined) this.#schedule();
+  }
+
+  #addUpload(upload: HeldRequest): void {
+    const { session, stream } = upload;
     const state = this.#sessions.get(session) ?? {
       uploads: new Set(),
       firstByte: session.socket.bytesRead,
       windowBytes: DEFAULT_WINDOW_BYTES,
       activeAt: performance.now(),
     };
+    const isFirst = this.#sessions.size === 0;
     this.#sessions.set(session, state);
     state.uploads.add(upload);
-    upload.stream.once('end', () => state.uploads.delete(upload)).once('close', () => state.uploads.delete(upload));
-    this.#checking ??= setInterval(() => this.#check(), CHECK_MS).unref();
+    stream.once('end', () => state.uploads.delete(upload)).once('close', () => state.uploads.delete(upload));
+    this.#uncheckedBytes += state.windowBytes;
+    if (isFirst) this.#schedule();
+  }
+
+  #schedule(): void {
+    clearTimeout(this.#nextCheck);
+    const isIdle = this.#sessions.size + this.#requests.size === 0;
+    const delayMs = this.#sessions.size > 0 ? CHECK_MS : CHECK_WITHOUT_UPLOADS_MS;
+    this.#nextCheck = isIdle ? undefined : setTimeout(() => this.#check(), delayMs).unref();
   }
 
   #check(): void {
-    const uploads = [...this.#sessions.values()].flatMap((state) => [...state.uploads]);
     const limitBytes = this.#limitBytes();
-    const usedBytes = this.#shed(uploads, limitBytes);
-    this.#memory.set(usedBytes);
+    const usedBytes = this.#shed(limitBytes);
+    this.#uncheckedBytes = 0;
+    const forwarding = [...this.#requests].filter(
+      ({ stream }) => stream.writableLength > 0 || (stream.readableDidRead && !stream.readableEnded),
+    );
+    this.#memory.set(RESIDENT_FACTOR * usedBytes + FORWARDING_BYTES * forwarding.length);
     const freeBytes = (limitBytes - usedBytes) / this.#sessions.size;
     for (const [session, state] of this.#sessions) {
       if (state.uploads.size > 0) state.activeAt = performance.now();
@@ -74,29 +118,39 @@ export class UploadWindows {
         setWindow(session, state, chooseWindow(state.windowBytes, freeBytes / state.uploads.size));
       }
     }
-    if (this.#sessions.size > 0) return;
-    this.#memory.set(0);
-    clearInterval(this.#checking);
-    this.#checking = undefined;
+    this.#schedule();
   }
 
-  /** Fails the largest uploads of whoever holds the most, until the rest fit. Returns the size of the rest. */
-  #shed(uploads: readonly Upload[], limitBytes: number): number {
-    let usedBytes = sizeOf(uploads);
+  /** Fails the largest requests of whoever holds the most, until the rest fit. Returns the size of the rest. */
+  #shed(limitBytes: number): number {
+    const requests = [...this.#requests];
+    let usedBytes = sizeOf(requests);
     if (usedBytes <= limitBytes) return usedBytes;
-    const sorted = uploads.toSorted((a, b) => a.stream.readableLength - b.stream.readableLength);
-    const groups = Map.groupBy(sorted, ({ exchange }) => exchange.owner);
-    const owners = [...groups.values()].map((own) => ({ own, bytes: sizeOf(own) }));
+    const groups = Map.groupBy(requests, ({ exchange }) => exchange.owner);
+    const owners = [...groups].map(([owner, own]) => ({
+      // Any user's request starts without an owner, and its size does not distinguish it from those of a flood.
+      own: owner === undefined ? interleaveSessions(own) : own.sort((a, b) => sizeOf([a]) - sizeOf([b])),
+      bytes: sizeOf(own),
+    }));
     while (usedBytes > limitBytes) {
       const largest = owners.reduce((a, b) => (b.bytes > a.bytes ? b : a));
-      const upload = largest.own.pop();
-      if (upload === undefined) break;
-      largest.bytes -= sizeOf([upload]);
-      usedBytes -= sizeOf([upload]);
-      upload.exchange.refuse(OVERLOADED);
+      const request = largest.own.pop();
+      if (request === undefined) break;
+      largest.bytes -= sizeOf([request]);
+      usedBytes -= sizeOf([request]);
+      this.#requests.delete(request);
+      request.exchange.refuse(OVERLOADED);
     }
     return usedBytes;
   }
+}
+
+/** Returns the first request of each session, then the second of each, and so on. */
+function interleaveSessions(requests: readonly HeldRequest[]): HeldRequest[] {
+  return [...Map.groupBy(requests, ({ session }) => session).values()]
+    .flatMap((own) => [...own.entries()])
+    .sort(([a], [b]) => a - b)
+    .map(([, request]) => request);
 }
 
 /**
@@ -111,12 +165,16 @@ function chooseWindow(currentBytes: number, freeBytes: number): number {
 /** Returns false if the change has to wait until the client has acknowledged the previous one. */
 function setWindow(session: Http2Session, state: SessionState, bytes: number): boolean {
   if (session.destroyed || bytes === state.windowBytes) return true;
-  if (session.pendingSettingsAck) return false;
+  // A window can halve seven times, and Node allows ten unacknowledged changes.
+  if (session.pendingSettingsAck && bytes > state.windowBytes) return false;
   state.windowBytes = bytes;
   session.settings({ initialWindowSize: bytes });
   return true;
 }
 
-function sizeOf(uploads: readonly Upload[]): number {
-  return uploads.reduce((total, { stream }) => total + REQUEST_BYTES + stream.readableLength, 0);
+function sizeOf(requests: readonly HeldRequest[]): number {
+  return requests.reduce(
+    (total, { stream, headBytes }) => total + REQUEST_BYTES + headBytes + stream.readableLength + stream.writableLength,
+    0,
+  );
 }

@@ -18,6 +18,8 @@ export const HTTP2_SERVER_OPTIONS = {
 const MAX_WRITE_BYTES = 65_536;
 /** How long a client may keep sending a body that is no longer needed. */
 const LINGER_MS = 5_000;
+/** How long a refused request may stay in memory because its client does not read the response. */
+const REFUSAL_MS = 250;
 const GRPC_CONTENT_TYPE = /^application\/grpc(?:[+;]|$)/i;
 const GRPC_UNAVAILABLE = 14;
 /** The gRPC status for an HTTP status. Server errors that are not listed become UNAVAILABLE. */
@@ -35,8 +37,8 @@ export class Http2Exchange implements HttpExchange {
   readonly isMultiplexingBrowser: boolean;
   readonly connection: object;
   readonly signal: AbortSignal;
-  /** The user whose share of memory holds the unread request body. Empty for anonymous clients. */
-  owner = '';
+  /** The user whose share of memory holds the request. Empty for visitors, and undefined until the client is known. */
+  owner: string | undefined;
   readonly #stream: ServerHttp2Stream;
   readonly #controller = new AbortController();
 
@@ -53,7 +55,7 @@ export class Http2Exchange implements HttpExchange {
     const length: HeaderList = lacksLength ? [['content-length', '0']] : [];
     const others = withoutHeaders(fromRawHeaders(rawHeaders), 'host', 'cookie');
     const fields: HeaderList = [['host', host], ...length, ...others, ...cookie];
-    this.fields = fields.map(([name, value]) => [spellHeaderName(name), value]);
+    this.fields = respell(fields);
     this.isMultiplexingBrowser = headers['user-agent']?.startsWith('Mozilla/') === true;
     this.isGrpc = GRPC_CONTENT_TYPE.test(headers['content-type'] ?? '');
     this.connection = stream.session ?? stream;
@@ -63,7 +65,8 @@ export class Http2Exchange implements HttpExchange {
     this.signal = controller.signal;
     const cancelled = (): Error => new ForwardingError('bad-request', 'the client cancelled the request');
     const hasBody = !stream.endAfterHeaders && headers['content-length'] !== '0';
-    this.body = hasBody ? readHttp2Body(stream, cancelled, () => this.signal.aborted) : undefined;
+    const body = hasBody ? readHttp2Body(stream, cancelled, () => this.signal.aborted) : undefined;
+    this.body = body && { ...body, trailers: () => respell(body.trailers()) };
   }
 
   inform({ status, headers }: ResponseHead): void {
@@ -76,10 +79,12 @@ export class Http2Exchange implements HttpExchange {
     if (status > 599)
       throw new ForwardingError('invalid-status', `the server sent status ${status}, which HTTP/2 cannot carry`);
     const stream = this.#stream;
-    const fields = { ...toHeaderObject(withoutHeaders(headers, 'upgrade')), ':status': status };
-    const options = { endStream: body === undefined, waitForTrailers: body !== undefined, sendDate: false };
-    stream.respond(fields, options);
-    if (body === undefined) return;
+    // Node sends no body with this status, and clients reject a length that differs from the body's.
+    const isEmpty = status === 205;
+    const fields = toHeaderObject(withoutHeaders(headers, 'upgrade', ...(isEmpty ? ['content-length'] : [])));
+    const endStream = body === undefined || isEmpty;
+    stream.respond({ ...fields, ':status': status }, { endStream, waitForTrailers: !endStream, sendDate: false });
+    if (endStream) return;
     for await (const chunk of body.chunks)
       for (let at = 0; at < chunk.length; at += MAX_WRITE_BYTES)
         if (this.#isClosed() || !(await writeChunk(stream, chunk.subarray(at, at + MAX_WRITE_BYTES)))) return;
@@ -114,6 +119,8 @@ export class Http2Exchange implements HttpExchange {
     this.fail(reply);
     // Stop the upload once the response is sent, without invalidating the response (RFC 9113, 8.1).
     this.#stream.close();
+    const timer = setTimeout(() => this.#stream.destroy(new Error('the request was refused')), REFUSAL_MS).unref();
+    this.#stream.once('close', () => clearTimeout(timer));
   }
 
   /** Asks the client to send the request again over HTTP/1.1 (RFC 9113, 7). */
@@ -129,4 +136,8 @@ export class Http2Exchange implements HttpExchange {
   #isClosed(): boolean {
     return this.#stream.destroyed || this.#stream.closed;
   }
+}
+
+function respell(fields: HeaderList): HeaderList {
+  return fields.map(([name, value]) => [spellHeaderName(name), value]);
 }
