@@ -4,7 +4,8 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
-import type { AddressInfo, Socket } from 'node:net';
+import type { AddressInfo } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment, ECHO_PORT, xylemCommand } from '@xylem/harness';
@@ -13,21 +14,23 @@ import type { Rig, Service } from '@xylem/harness';
 import { ECHO_APP, SHARED_ROOT_CLUSTER } from '@xylem/e2e-kit/shared/root-cluster';
 import { EXCHANGES, okResponse } from './exchanges.ts';
 import type { ScriptedExchange } from './exchanges.ts';
+import { connectOverHttp2 } from './http2-client.ts';
 import { parseMessage } from './messages.ts';
 import type { ParsedMessage } from './messages.ts';
 
 const DEADLINE_MS = 20_000;
 const NODE = `echo.berlin:${ECHO_PORT}`;
-const PATHS = ['an app', 'xylem proxy'] as const;
+const HTTP2 = 'an app over HTTP/2';
+const PATHS = ['an app', HTTP2, 'xylem proxy'] as const;
 type Path = 'direct' | (typeof PATHS)[number];
 
 /** One end of a connection, which records what it receives. */
 class Peer {
-  readonly socket: Socket;
+  readonly socket: Duplex;
   received = '';
   isClosed = false;
 
-  constructor(socket: Socket) {
+  constructor(socket: Duplex) {
     this.socket = socket.on('error', () => undefined);
     socket.on('data', (chunk: Buffer) => (this.received += chunk.toString('latin1')));
     socket.on('end', () => (this.isClosed = true)).on('close', () => (this.isClosed = true));
@@ -41,7 +44,7 @@ class Peer {
 let rig: Rig;
 let agent: Service;
 let localProxy: ChildProcess;
-const ports: Record<Path, number> = { direct: 0, 'an app': 0, 'xylem proxy': 0 };
+const ports: Record<Path, number> = { direct: 0, 'an app': 0, [HTTP2]: 0, 'xylem proxy': 0 };
 /** The server's end of every connection. */
 const accepted: Peer[] = [];
 const server = createServer({ allowHalfOpen: true }, (socket) => accepted.push(new Peer(socket)));
@@ -51,9 +54,10 @@ function sendRequest(
   { line = 'GET /', version, headers = '', body = '' }: Omit<ScriptedExchange, 'name'>,
 ): Peer {
   for (const peer of accepted) peer.received = '';
-  const client = new Peer(connect(ports[path], '127.0.0.1'));
-  const own =
-    path === 'an app' ? `Host: ${ECHO_APP}\r\nProxy-Authorization: Bearer ${rig.accessToken}` : `Host: ${NODE}`;
+  const client = new Peer(path === HTTP2 ? connectOverHttp2(ports[path]) : connect(ports[path], '127.0.0.1'));
+  const own = path.startsWith('an app')
+    ? `Host: ${ECHO_APP}\r\nProxy-Authorization: Bearer ${rig.accessToken}`
+    : `Host: ${NODE}`;
   const start = path === 'xylem proxy' ? line.replace(/ \*?/, ` http://${NODE}`) : line;
   client.send(`${start} HTTP/${version ?? '1.1'}\r\n${own}\r\n${headers}\r\n${body}`);
   return client;
@@ -76,8 +80,26 @@ function readResponses({ received, isClosed }: Peer, isHead: boolean): ParsedMes
 function withoutPrivateMark(responses: readonly ParsedMessage[]): ParsedMessage[] {
   return responses.map(({ headers, ...response }) => ({
     ...response,
-    headers: headers.filter((header) => !header.startsWith('Cache-Control: private')),
+    headers: headers.filter((header) => !/^Cache-Control: private/i.test(header)),
   }));
+}
+
+/** HTTP/2 has no reason phrase, no Upgrade and no letter case in names. Only fields of one name keep their order. */
+function asInHttp2({ request, responses }: { request: unknown; responses: readonly ParsedMessage[] }) {
+  const fold = (lines: readonly string[]) =>
+    Object.groupBy(
+      lines
+        .filter((line) => !line.startsWith('Upgrade:'))
+        .map((line) => line.replace(/^[^:]*/, (name) => name.toLowerCase())),
+      (line) => line.split(':')[0],
+    );
+  const folded = responses.map(({ firstLine, headers, trailers, ...rest }) => ({
+    ...rest,
+    status: firstLine.split(' ')[1],
+    headers: fold(headers),
+    trailers: fold(trailers),
+  }));
+  return { request, responses: folded };
 }
 
 async function run(path: Path, exchange: ScriptedExchange) {
@@ -101,7 +123,7 @@ async function run(path: Path, exchange: ScriptedExchange) {
   }
   if (exchange.closes === true) upstream.socket.end();
   const received = await eventually('the response', () => readResponses(client, line.startsWith('HEAD')));
-  const responses = path === 'an app' ? withoutPrivateMark(received) : received;
+  const responses = path.startsWith('an app') ? withoutPrivateMark(received) : received;
   // How much of an abandoned upload arrives depends on timing.
   const seen = { request: isEarly && next === undefined ? request()?.headers : request(), responses };
   client.socket.destroy();
@@ -118,7 +140,7 @@ before(
     const cluster = await SHARED_ROOT_CLUSTER.acquire();
     rig = cluster.rig;
     const root = cluster.proxy.addresses.public;
-    ports['an app'] = Number(root.split(':')[1]);
+    ports['an app'] = ports[HTTP2] = Number(root.split(':')[1]);
     agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${ports.direct}` });
     const isServed = (): boolean => accepted.length > 0;
     while (!isServed()) {
@@ -146,10 +168,12 @@ after(async () => {
 for (const path of PATHS) {
   describe(`through ${path}`, { timeout: 240_000 }, () => {
     for (const exchange of EXCHANGES) {
+      if (path === HTTP2 && exchange.overHttp2 === false) continue;
       test(`${exchange.name} is unchanged`, async () => {
-        const direct = await run('direct', exchange);
+        const direct = await run('direct', { ...exchange, ...(path === HTTP2 && exchange.overHttp2) });
         const forwarded = await run(path, exchange);
-        assert.deepEqual(forwarded.seen, direct.seen);
+        if (path === HTTP2) assert.deepEqual(asInHttp2(forwarded.seen), asInHttp2(direct.seen));
+        else assert.deepEqual(forwarded.seen, direct.seen);
         if (exchange.isLoose !== true) return;
         assert.notEqual((await run(path, { name: 'the next request' })).upstream, forwarded.upstream);
       });
@@ -160,18 +184,40 @@ for (const path of PATHS) {
       assert.equal((await run(path, { name: 'second' })).upstream, first.upstream);
     });
 
+    test('A45: data behind a response is not taken for the next response', async () => {
+      const first = await run(path, { name: 'first', response: `${okResponse()}${okResponse('X-Extra: 1\r\n')}` });
+      const second = await run(path, { name: 'second' });
+      assert.equal(first.seen.responses[0]?.rest, '');
+      assert.match(String(second.seen.responses[0]?.headers), /^Content-Length: 2$/i);
+    });
+
+    test('a client that disconnects closes its request at the server', async () => {
+      const client = sendRequest(path, {
+        line: 'PUT /',
+        headers: 'Transfer-Encoding: chunked\r\n',
+        body: '2\r\nhi\r\n',
+      });
+      const upstream = await eventually('the request', () =>
+        accepted.find(({ received }) => received.endsWith('hi\r\n')),
+      );
+      client.socket.destroy();
+      await eventually('the connection to close', () => upstream.isClosed, { timeoutMs: DEADLINE_MS });
+      assert.equal(parseMessage(upstream.received, 'request', true)?.isComplete, false);
+    });
+
+    test('a server that does not speak HTTP gets a 502 that says so', async () => {
+      const { seen } = await run(path, { name: 'SSH', response: 'SSH-2.0-OpenSSH\r\n' });
+      assert.match(`${seen.responses[0]?.firstLine} ${seen.responses[0]?.body}`, /^HTTP 502 .*does not speak HTTP/);
+    });
+
+    // HTTP/2 cannot express the remaining requests.
+    if (path === HTTP2) return;
+
     test('hop-by-hop headers are removed in both directions', async () => {
       const headers = 'Connection: X-Hop\r\nX-Hop: 1\r\nKeep-Alive: max=77\r\nProxy-Connection: x\r\nX-End: 1\r\n';
       const { seen, upstream } = await run(path, { name: 'hop', headers, response: okResponse(headers) });
       assert.doesNotMatch(upstream.received, /X-Hop|max=77|Proxy-/i);
       assert.deepEqual(seen.responses[0]?.headers, ['X-End: 1', 'Content-Length: 2']);
-    });
-
-    test('A45: data behind a response is not taken for the next response', async () => {
-      const first = await run(path, { name: 'first', response: `${okResponse()}${okResponse('X-Extra: 1\r\n')}` });
-      const second = await run(path, { name: 'second' });
-      assert.equal(first.seen.responses[0]?.rest, '');
-      assert.deepEqual(second.seen.responses[0]?.headers, ['Content-Length: 2']);
     });
 
     test('A45: data behind an upgrade that the server declines is not forwarded', async () => {
@@ -205,25 +251,6 @@ for (const path of PATHS) {
       const client = sendRequest(path, { line: 'PUT /', headers: 'Transfer-Encoding: chunked\r\n', body: 'zz\r\n' });
       await eventually('the connection to close', () => client.isClosed, { timeoutMs: DEADLINE_MS });
       assert.match(client.received, /^HTTP\/1\.1 400 /);
-    });
-
-    test('a client that disconnects closes its request at the server', async () => {
-      const client = sendRequest(path, {
-        line: 'PUT /',
-        headers: 'Transfer-Encoding: chunked\r\n',
-        body: '2\r\nhi\r\n',
-      });
-      const upstream = await eventually('the request', () =>
-        accepted.find(({ received }) => received.endsWith('hi\r\n')),
-      );
-      client.socket.destroy();
-      await eventually('the connection to close', () => upstream.isClosed, { timeoutMs: DEADLINE_MS });
-      assert.equal(parseMessage(upstream.received, 'request', true)?.isComplete, false);
-    });
-
-    test('a server that does not speak HTTP gets a 502 that says so', async () => {
-      const { seen } = await run(path, { name: 'SSH', response: 'SSH-2.0-OpenSSH\r\n' });
-      assert.match(`${seen.responses[0]?.firstLine} ${seen.responses[0]?.body}`, /^HTTP 502 .*does not speak HTTP/);
     });
   });
 }

@@ -16,6 +16,8 @@ export interface ScriptedExchange {
   readonly closes?: boolean;
   /** Whether the response has nonstandard syntax, in which case a proxy must not reuse the connection. */
   readonly isLoose?: boolean;
+  /** What arrives instead if the client speaks HTTP/2, or false if HTTP/2 cannot express the exchange. */
+  readonly overHttp2?: false | Pick<ScriptedExchange, 'headers' | 'response'>;
   /**
    * An optional second exchange. The client sends `client` once it has received `cue`, and the server then responds
    * with `server`.
@@ -36,10 +38,11 @@ export function okResponse(headers = ''): string {
   return `${OK}${headers}Content-Length: 2\r\n\r\nok`;
 }
 
-function upgrade(protocol: string): Pick<ScriptedExchange, 'headers' | 'response' | 'next'> {
+function upgrade(protocol: string): Pick<ScriptedExchange, 'headers' | 'response' | 'next' | 'overHttp2'> {
   const headers = `Connection: Upgrade\r\nUpgrade: ${protocol}\r\n`;
   return {
     headers,
+    overHttp2: false,
     response: `HTTP/1.1 101 Switching Protocols\r\n${headers}X-Name: ${utf8('é')}\r\n\r\ngreeting`,
     next: { cue: 'greeting', client: ALL_BYTES, server: `${ALL_BYTES}goodbye` },
   };
@@ -58,12 +61,18 @@ export const EXCHANGES: readonly ScriptedExchange[] = [
   ...['PROPFIND', 'PATCH', 'QUERY', 'DELETE', 'POST'].map((method) => ({
     name: `${method} without a body`,
     line: `${method} /`,
+    ...(method === 'POST' && { overHttp2: { headers: 'Content-Length: 0\r\n' } }),
   })),
   { name: 'OPTIONS *', line: 'OPTIONS *' },
   {
     name: 'header case, order and repetition',
+    overHttp2: { headers: 'X-B: 1\r\nX-A: 2\r\nX-B: 3\r\nUser-Agent: a\r\nUser-Agent: b\r\nEmpty:\r\n' },
     headers: 'x-b: 1\r\nX-A: 2\r\nx-B: 3\r\nUser-Agent: a\r\nUser-Agent: b\r\nEmpty:\r\n',
     response: okResponse('eTAG: 1\r\nX-A: 2\r\nETag: 3\r\nEmpty:\r\n'),
+  },
+  {
+    name: 'the usual spelling of headers',
+    headers: 'SOAPAction: a\r\nDNT: 1\r\nsec-ch-ua: b\r\nX-Requested-With: c\r\n',
   },
   { name: 'raw UTF-8 in headers', headers: FILE_NAME, response: okResponse(FILE_NAME) },
   { name: 'raw UTF-8 after Content-Length', response: `${OK}Content-Length: 2\r\n${FILE_NAME}\r\nok` },
@@ -71,6 +80,7 @@ export const EXCHANGES: readonly ScriptedExchange[] = [
   { name: 'raw UTF-8 in a response to HEAD', line: 'HEAD /', response: `${OK}Content-Length: 5\r\n${FILE_NAME}\r\n` },
   {
     name: 'cookies',
+    overHttp2: { headers: 'Cookie: a=1;b="x y";  c; d=4\r\n' },
     headers: 'Cookie: a=1;b="x y";  c\r\nCookie: d=4\r\n',
     response: okResponse('Set-Cookie: a=1;Expires=Wed, 21 Oct 2037 07:28:00 GMT\r\nset-cookie: b=2\r\n'),
   },
@@ -80,18 +90,27 @@ export const EXCHANGES: readonly ScriptedExchange[] = [
   },
   {
     name: 'an unregistered status and reason',
+    overHttp2: false,
     response: `HTTP/1.1 799 ${utf8('Très bien')}\r\nContent-Length: 0\r\n\r\n`,
   },
   { name: 'no reason phrase', response: 'HTTP/1.1 200\r\nContent-Length: 0\r\n\r\n' },
   { name: '64 KiB of headers', headers: LARGE_HEADERS, response: okResponse(LARGE_HEADERS) },
   {
     name: 'thousands of headers before Content-Length',
+    // HTTP/2 adds 32 bytes to the size of each header, which takes these beyond the limit.
+    overHttp2: false,
     line: 'POST /',
     headers: `${MANY_HEADERS}Content-Length: 2\r\n`,
     body: 'hi',
     response: okResponse(MANY_HEADERS),
   },
   { name: 'HEAD with a chunked resource', line: 'HEAD /', response: `${OK}${CHUNKED}\r\n` },
+  { name: '205 in chunks', response: `HTTP/1.1 205 Reset Content\r\n${CHUNKED}\r\n0\r\n\r\n` },
+  {
+    name: '205 with a body',
+    response: 'HTTP/1.1 205 Reset Content\r\nContent-Length: 2\r\n\r\nok',
+    overHttp2: { response: `HTTP/1.1 205\r\n${CHUNKED}\r\n0\r\n\r\n` },
+  },
   { name: '204', response: 'HTTP/1.1 204 No Content\r\n\r\n' },
   {
     name: '304 with a length',
@@ -156,9 +175,10 @@ export const EXCHANGES: readonly ScriptedExchange[] = [
     closes: true,
     next: { cue: 'event-stream', client: '', server: 'data: 1\n\n' },
   },
-  { name: 'an HTTP/1.0 client', version: '1.0', response: `${OK}${CHUNKED}\r\n2\r\nok\r\n0\r\n\r\n` },
+  { name: 'an HTTP/1.0 client', version: '1.0', overHttp2: false, response: `${OK}${CHUNKED}\r\n2\r\nok\r\n0\r\n\r\n` },
   { name: 'an HTTP/1.0 server without a length', response: `HTTP/1.0 200 OK\r\n\r\n${ALL_BYTES}`, closes: true },
   { name: 'a body that is cut off', response: `${OK}Content-Length: 9\r\n\r\nhalf`, closes: true },
+  { name: 'chunks that are cut off', response: `${OK}${CHUNKED}\r\n4\r\nhalf\r\n`, closes: true },
   { name: 'bare line feeds', response: 'HTTP/1.1 200 OK\nX-A: 1\nContent-Length: 2\n\nok', isLoose: true },
   { name: 'bare line feeds in chunks', response: `${OK}${CHUNKED}\r\n2\nok\n0\n\n`, isLoose: true },
   { name: 'folded lines', response: okResponse('X-A: 1\r\n  2\r\n\t3\r\n'), isLoose: true },
@@ -182,6 +202,7 @@ export const EXCHANGES: readonly ScriptedExchange[] = [
   },
   {
     name: 'an upgrade that the server declines with a large page',
+    overHttp2: false,
     headers: 'Connection: Upgrade\r\nUpgrade: websocket\r\n',
     response: `${OK}Content-Length: 2000000\r\n\r\n${'x'.repeat(2_000_000)}`,
   },
