@@ -1,8 +1,8 @@
 /** Runs twice the load of `bench -- memory` and simultaneous transfers while the kernel limits one process's memory. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { randomBytes, randomUUID } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { readFileSync, rmdirSync } from 'node:fs';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { test } from 'node:test';
@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { createMemoryGroup, launcherIn, withoutMemoryGroups } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { LoadConnection, timeDial } from './load.ts';
 import type { ClientEndpoint } from './load.ts';
@@ -32,26 +33,6 @@ import { createUserHome, startUp } from './user-home.ts';
 const NODE = `echo.berlin:${ECHO_PORT}`;
 const MIB = 1_048_576;
 const [ROUNDS, WORKERS, DIALS, BULK_BYTES] = [3, 32, 2_000, 384 * MIB];
-
-/** Creates a cgroup, and returns its directory. Returns undefined if that is not allowed. */
-function createMemoryGroup(bytes: number): string | undefined {
-  try {
-    const own = readFileSync('/proc/self/cgroup', 'utf8');
-    const v1 = /:memory:(.*)/.exec(own)?.[1];
-    // In cgroup v2, the children of a group that holds processes get no controllers, so the new group is at the top.
-    const group = `/sys/fs/cgroup${v1 === undefined ? '' : `/memory${v1}`}/xylem-${randomUUID()}`;
-    const limit = `${group}/${v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes'}`;
-    mkdirSync(group);
-    if (!existsSync(limit)) {
-      rmdirSync(group);
-      return undefined;
-    }
-    writeFileSync(limit, `${bytes}`);
-    return group;
-  } catch {
-    return undefined;
-  }
-}
 
 async function assertIntact(connection: LoadConnection, bytes = 32_768): Promise<void> {
   const message = randomBytes(bytes);
@@ -134,8 +115,7 @@ async function runBurst(
 async function startCapped(t: TestContext, name: string, limitMib = 256) {
   const group = createMemoryGroup(limitMib * MIB);
   assert.ok(group !== undefined);
-  const launcher = ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] as const;
-  const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcher } });
+  const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcherIn(group) } });
   t.after(() => rig.close().then(() => rmdirSync(group)));
   await rig.startRegistry();
   const { service: proxy, addresses } = await rig.startProxy('p1');
@@ -155,9 +135,7 @@ async function startCapped(t: TestContext, name: string, limitMib = 256) {
   return { rig, services, endpoints, breakLink, root: addresses.public };
 }
 
-const probe = createMemoryGroup(MIB);
-if (probe !== undefined) rmdirSync(probe);
-const skip = probe === undefined && 'cannot create a cgroup with a memory limit';
+const skip = withoutMemoryGroups();
 
 for (const [name, subject] of [
   ['berlin/a1', 'the agent'],

@@ -1,6 +1,7 @@
-/** JupyterLab, Gitea and a login through Keycloak in Chromium, by sign-in and by link; and Caddy with passthrough. */
+/** JupyterLab, Gitea, Node-RED and a Keycloak login in Chromium, by sign-in and by link; and Caddy with passthrough. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -13,26 +14,27 @@ import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
 import { startKeycloak } from '@xylem/e2e-kit/keycloak';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { openConnect } from '@xylem/harness';
-import { freeAddress, guardChild, installCondaPackage, startPebble } from '@xylem/testkit';
+import { freeAddress, guardChild, installCondaPackage, installNpmPackage, startPebble } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { startAppSite } from './app-site.ts';
 
 const LIMIT = { timeout: 900_000 };
 const SLOW = { timeoutMs: 240_000, intervalMs: 1_000, retryErrors: true };
 const WAYS = ['sign-in', 'link'];
+const LARGE = randomBytes(40_000_000);
 const ports = [];
 let site, browser, home;
 
 before(async () => {
-  while (ports.length < 5) ports.push(Number((await freeAddress()).split(':')[1]));
+  while (ports.length < 6) ports.push(Number((await freeAddress()).split(':')[1]));
   site = await startAppSite(...ports);
   browser = await openBrowser();
   home = site.deployment.directory;
 }, LIMIT);
 after(() => Promise.all([browser.close(), site.deployment.close()]));
 
-async function start(t, condaPackage, program, args) {
-  const bin = await installCondaPackage(condaPackage);
+async function start(t, spec, program, args, install = installCondaPackage) {
+  const bin = await install(spec);
   const env = { PATH: `${bin}:${process.env.PATH}`, HOME: home, USER: userInfo().username };
   const child = spawn(join(bin, program), args, { env, cwd: home, stdio: 'ignore' });
   guardChild(child);
@@ -41,7 +43,19 @@ async function start(t, condaPackage, program, args) {
 
 const answers = (port) => eventually('the app to start', () => fetch(`http://127.0.0.1:${port}/`), SLOW);
 
-test('JupyterLab runs a cell, and reloads from the cache of the browser', LIMIT, async (t) => {
+async function enterOverHttp2(host, by) {
+  const page = await site.enter(browser, host, by);
+  assert.equal(await page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol"), 'h2');
+  return page;
+}
+
+function writeLargeFile(name) {
+  mkdirSync(join(home, 'outbox'), { recursive: true });
+  writeFileSync(join(home, 'outbox', name), LARGE);
+  return join(home, 'outbox', name);
+}
+
+test('JupyterLab runs a cell, takes a large file, and reloads from the cache of the browser', LIMIT, async (t) => {
   const offline = [
     'news_url=None',
     'check_for_updates_class=jupyterlab.NeverCheckForUpdate',
@@ -62,10 +76,24 @@ test('JupyterLab runs a cell, and reloads from the cache of the browser', LIMIT,
   await answers(ports[0]);
   await site.xylem('apps add lab.localhost app.berlin:80');
   for (const by of WAYS) {
-    const page = await site.enter(browser, 'lab.localhost', by);
+    const page = await enterOverHttp2('lab.localhost', by);
+    await page.goto(`https://lab.localhost:${site.port}/lab/workspaces/http2-${by}`);
+    const notebook = page.locator('.jp-LauncherCard[data-category=Notebook]');
+    await notebook.click();
+    await page.getByText('| Idle').waitFor();
+    await page.locator('.jp-Cell .cm-content').fill('1234 * 2');
+    await page.keyboard.press('Shift+Enter');
+    await page.getByText('2468').waitFor();
+    const [chooser] = await Promise.all([
+      page.waitForEvent('filechooser'),
+      page.getByTitle('Upload Files').first().click(),
+    ]);
+    await chooser.setFiles(writeLargeFile(`${by}.bin`));
+    await page.locator('.jp-Dialog .jp-mod-accept').click();
+    await eventually('the upload', () => readFileSync(join(home, `${by}.bin`)).equals(LARGE), SLOW);
+    page.on('dialog', (dialog) => dialog.accept());
     // Chromium caches nothing under a certificate that it does not trust, so this uses plain HTTP on loopback.
     await page.goto(`http://lab.localhost:${site.port}/lab/workspaces/${by}`);
-    const notebook = page.locator('.jp-LauncherCard[data-category=Notebook]');
     await notebook.waitFor();
     await page.reload();
     await notebook.waitFor();
@@ -74,11 +102,6 @@ test('JupyterLab runs a cell, and reloads from the cache of the browser', LIMIT,
     );
     t.diagnostic(`a reload by ${by} transfers ${bytes} bytes`);
     assert.ok(bytes < 1_000_000, `${bytes} bytes`);
-    await notebook.click();
-    await page.getByText('| Idle').waitFor();
-    await page.locator('.jp-Cell .cm-content').fill('1234 * 2');
-    await page.keyboard.press('Shift+Enter');
-    await page.getByText('2468').waitFor();
     await page.close();
   }
 });
@@ -137,11 +160,11 @@ http://code.localhost {\nreverse_proxy ${gitea}\n}\nhttp://diary.localhost {\nre
   },
 );
 
-test('Gitea registers a user', LIMIT, async (t) => {
+test('Gitea registers a user, who commits a large file', LIMIT, async (t) => {
   await startGitea(t, ports[1]);
   await site.xylem('apps add git.localhost app.berlin:81');
   for (const by of WAYS) {
-    const page = await site.enter(browser, 'git.localhost', by);
+    const page = await enterOverHttp2('git.localhost', by);
     await page.getByRole('link', { name: 'Register' }).click();
     const fields = {
       user_name: `by-${by}`,
@@ -152,6 +175,53 @@ test('Gitea registers a user', LIMIT, async (t) => {
     for (const [id, value] of Object.entries(fields)) await page.locator(`#${id}`).fill(value);
     await page.getByRole('button', { name: 'Register Account' }).click();
     await page.getByText('Account was successfully created').waitFor();
+    await page.goto(`https://git.localhost:${site.port}/repo/create`);
+    await page.locator('#repo_name').fill('files');
+    await page.locator('input[name=auto_init]').check();
+    await page.getByRole('button', { name: 'Create Repository' }).click();
+    const repository = `https://git.localhost:${site.port}/by-${by}/files`;
+    await page.waitForURL(repository);
+    await page.goto(`${repository}/_upload/main/`);
+    await page.locator('.dz-hidden-input').setInputFiles(writeLargeFile('large.bin'));
+    await page.locator('.dz-success').waitFor();
+    await page.locator('#commit-button').click();
+    await page.getByRole('link', { name: 'large.bin', exact: true }).click();
+    const [download] = await Promise.all([page.waitForEvent('download'), page.locator('a[download]').first().click()]);
+    assert.ok(readFileSync(await download.path()).equals(LARGE));
+    await page.close();
+  }
+});
+
+test("Node-RED deploys a flow, and shows a large upload in the editor's debug panel", LIMIT, async (t) => {
+  const flow = [
+    { id: 'tab', type: 'tab', label: 'Uploads' },
+    { id: 'in', type: 'http in', url: '/upload', method: 'post', upload: true, wires: [['size', 'out']] },
+    { id: 'size', type: 'debug', active: true, tosidebar: true, complete: 'req.files[0].size', wires: [] },
+    { id: 'out', type: 'http response', wires: [] },
+  ].map((node, index) => (index === 0 ? node : { ...node, z: 'tab', x: 400, y: 80 * index }));
+  const editorTheme = { tours: false, palette: { catalogues: [] } };
+  const settings = { uiHost: '127.0.0.1', uiPort: ports[5], telemetry: { enabled: false }, editorTheme };
+  writeFileSync(join(home, 'flows.json'), JSON.stringify(flow));
+  writeFileSync(join(home, 'settings.js'), `module.exports = ${JSON.stringify(settings)}`);
+  await start(t, 'node-red@5.0.7', 'node-red', ['--userDir', home, 'flows.json'], installNpmPackage);
+  await answers(ports[5]);
+  await site.xylem('apps add red.localhost app.berlin:85');
+  for (const by of WAYS) {
+    const page = await enterOverHttp2('red.localhost', by);
+    await page.locator('g#in').dblclick();
+    await page.locator('#node-input-url').fill(`/${by}`);
+    await page.locator('#node-dialog-ok').click();
+    await page.locator('#red-ui-header-button-deploy:not(.disabled)').click();
+    await page.getByText('Successfully deployed').waitFor();
+    await page.evaluate("RED.actions.invoke('core:show-debug-tab')");
+    const status = await page.evaluate(async (path) => {
+      const body = new FormData();
+      body.set('file', new Blob([new Uint8Array(40_000_000)]));
+      return (await fetch(path, { method: 'POST', body })).status;
+    }, `/${by}`);
+    assert.equal(status, 200);
+    // Debug messages arrive over a WebSocket.
+    await page.locator('.red-ui-debug-msg').getByText('40000000').waitFor();
     await page.close();
   }
 });

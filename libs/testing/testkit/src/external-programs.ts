@@ -59,6 +59,14 @@ export async function installCondaPackage(spec: string): Promise<string> {
   return join(directory, 'bin');
 }
 
+/** Installs an npm package such as `node-red@5.0.7`, and returns the directory of its programs. */
+export async function installNpmPackage(spec: string): Promise<string> {
+  const directory = await installOnce(spec.replaceAll(/[^\w.]+/g, '-'), (prefix) =>
+    run('npm', ['install', '--prefix', prefix, '--ignore-scripts', '--no-audit', '--no-fund', spec]),
+  );
+  return join(directory, 'node_modules', '.bin');
+}
+
 async function run(command: string, args: readonly string[]): Promise<string> {
   const { stdout } = await promisify(execFile)(command, args, { timeout: INSTALL_TIMEOUT_MS, maxBuffer: 2 ** 26 });
   return stdout;
