@@ -83,7 +83,8 @@ export class Http2Exchange implements HttpExchange {
     const isEmpty = status === 205;
     const fields = toHeaderObject(withoutHeaders(headers, 'upgrade', ...(isEmpty ? ['content-length'] : [])));
     const endStream = body === undefined || isEmpty;
-    stream.respond({ ...fields, ':status': status }, { endStream, waitForTrailers: !endStream, sendDate: false });
+    const options = { endStream, waitForTrailers: !endStream, sendDate: false };
+    stream.respond({ ...fields, ':status': status }, options);
     if (endStream) return;
     for await (const chunk of body.chunks)
       for (let at = 0; at < chunk.length; at += MAX_WRITE_BYTES)
