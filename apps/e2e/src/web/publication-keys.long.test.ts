@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, request } from 'node:http';
+import { connect } from 'node:http2';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
@@ -54,7 +55,11 @@ before(
       seen.push({ url: incoming.url, ...incoming.headers });
       response.setHeader('cache-control', 'public, max-age=600').setHeader('x-accel-expires', '600');
       if (incoming.url.startsWith('/repo.git')) files.emit('request', incoming, response);
-      else void text(incoming).then((body) => response.setHeader('content-type', 'text/html').end(`private${body}`));
+      else
+        void text(incoming).then(
+          (body) => response.setHeader('content-type', 'text/html').end(`private${body}`),
+          () => undefined,
+        );
     }).on('upgrade', (_, socket) => {
       socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n');
       socket.on('error', () => undefined).pipe(socket);
@@ -133,6 +138,26 @@ test("a key's WebSockets close when it expires, and those of other keys stay", L
   assert.match(await withKey(secret), / 401$/);
   other.socket.end('still here');
   assert.equal(String(await once(other.socket, 'data')), 'still here');
+});
+
+test('over HTTP/2, revoking a key ends its request and its idle connection to the app', LIMIT, async (t) => {
+  app.keepAliveTimeout = 0;
+  const session = connect(`http://${root}`);
+  t.after(() => session.destroy());
+  const send = (secret: string, method = 'GET') =>
+    session.request({ ':method': method, ':authority': HOST, 'xylem-key': secret }).resume();
+  const statusOf = async (stream) => (await once(stream, 'response'))[0][':status'];
+  const { secret } = await addKey('pooled');
+  const sockets = [];
+  for (const [key, method] of [[secret, 'PUT'], [secret], [hook]]) {
+    const stream = send(key, method);
+    sockets.push((await once(app, 'request'))[0].socket);
+    if (method === undefined) assert.equal(await statusOf(stream), 200);
+  }
+  await xylem(`publish rm ${HOST} --key pooled`);
+  // An idle timeout would also have closed the connection of the other key.
+  await eventually(() => sockets.map(({ destroyed }) => destroyed).join(), /^true,true,false$/);
+  assert.deepEqual([await statusOf(send(secret)), await statusOf(send(hook))], [401, 200]);
 });
 
 test('A246: a key opens no other host, works for no other site, and cannot be guessed at speed', LIMIT, async () => {
