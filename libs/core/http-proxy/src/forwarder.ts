@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { quote } from '@xylem/base';
-import { ForwardingError, LateDialError } from './forwarding-error.ts';
+import { ForwardingError, UpstreamDialError } from './forwarding-error.ts';
 import { endToEndHeaders, endToEndTrailers, headerTokens, headerValues, withoutHeaders } from './headers.ts';
 import type { HeaderList } from './headers.ts';
 import type { HttpBody, HttpExchange, UpstreamRequest, UpstreamResponse, UpstreamRoute } from './types.ts';
@@ -46,7 +46,7 @@ export class HttpForwarder {
     } catch (error) {
       void response?.release();
       if (exchange.signal.aborted) return;
-      throw error instanceof LateDialError ? error.cause : error;
+      throw error instanceof UpstreamDialError ? error.cause : error;
     }
     await response.release();
     exchange.discardBody();

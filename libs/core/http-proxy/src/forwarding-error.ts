@@ -51,10 +51,11 @@ export class ForwardingError extends Error {
   }
 }
 
-/** Carries the error of a dial whose stream was already in use. `HttpForwarder.forward` rejects with its cause. */
-export class LateDialError extends ForwardingError {
-  constructor(cause: unknown) {
-    super('reset', 'the connection to the server could not be opened');
+/** Carries the error of a dial whose stream may already be in use. `HttpForwarder.forward` rejects with its cause. */
+export class UpstreamDialError extends ForwardingError {
+  /** @param isServerFault Whether the dial failed at the server, rather than at a rule, a limit or a tunnel. */
+  constructor(cause: unknown, isServerFault: boolean) {
+    super(isServerFault ? 'reset' : 'tunnel-lost', 'the connection to the server could not be opened');
     this.cause = cause;
   }
 }

@@ -17,6 +17,6 @@ export type {
   UpstreamTls,
   UpstreamTransport,
 } from './types.ts';
-export { ForwardingError, LateDialError } from './forwarding-error.ts';
+export { ForwardingError, UpstreamDialError } from './forwarding-error.ts';
 export type { ForwardingFailure } from './forwarding-error.ts';
 export { joinTunnel, readChunk, writeChunk } from './streams.ts';

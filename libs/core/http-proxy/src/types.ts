@@ -92,7 +92,7 @@ export interface UpstreamRoute {
   /** Identifies the server, if several pool keys lead to it. */
   readonly serverKey?: string;
   /**
-   * Opens a connection. It may resolve before the server has accepted, and then report a failure as a LateDialError.
+   * Opens a connection. It may resolve before the server accepts, and then report a failure as an UpstreamDialError.
    *
    * @param expectedDials How many more dials will probably follow soon.
    */

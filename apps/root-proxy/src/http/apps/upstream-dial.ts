@@ -1,7 +1,7 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { MAX_EARLY_DATA_BYTES } from '@xylem/connection';
-import { LateDialError } from '@xylem/http-proxy';
+import { ForwardingError, UpstreamDialError } from '@xylem/http-proxy';
 import type { UpstreamTransport } from '@xylem/http-proxy';
 import { NotConnectedError, carryOnPair } from '@xylem/proxy/routing/in-process';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
@@ -16,7 +16,7 @@ const GATHER_MS = 2;
 
 /**
  * Opens a connection to an app. It resolves as soon as a lane can take early data, so that the first request, or the
- * TLS ClientHello, travels with the dial. A failure before that rejects with a NotConnectedError.
+ * TLS ClientHello, travels with the dial. A failure is an UpstreamDialError around a NotConnectedError.
  */
 export function dialUpstream(
   dials: Pick<DialRouter, 'dial' | 'setPooled'>,
@@ -43,13 +43,15 @@ export function dialUpstream(
   for (const end of [near, stream]) end.on('error', () => undefined);
   void dials.dial({ ...order, earlyData, hops: 0, timeoutMs: 0 }).answer.then((answer) => {
     if (answer.outcome !== 'connected') {
-      const error = new NotConnectedError(answer.outcome, answer.detail, answer.reason);
-      stream.destroy(new LateDialError(error));
+      const cause = new NotConnectedError(answer.outcome, answer.detail, answer.reason);
+      const error = new UpstreamDialError(cause, answer.outcome === 'refused' || answer.outcome === 'timed-out');
+      stream.destroy(error);
       return reject(error);
     }
     open = answer.connection;
     onGranted(open.dial.grant);
-    carryOnPair([near, stream], open, undefined, tunnelLostError);
+    const onDenied = (): void => void stream.destroy(new ForwardingError('tunnel-lost', 'access to the app has ended'));
+    carryOnPair([near, stream], open, undefined, tunnelLostError, onDenied);
     dials.setPooled(open, onEvicted);
     resolve(transport);
   });

@@ -4,7 +4,7 @@ import { checkServerIdentity, connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { quote } from '@xylem/base';
 import { installTrustedCas } from '@xylem/net';
-import { ForwardingError, LateDialError } from '../forwarding-error.ts';
+import { ForwardingError, UpstreamDialError } from '../forwarding-error.ts';
 import { firstEvent, ignoreError } from '../streams.ts';
 import type { UpstreamRoute, UpstreamTls, UpstreamTransport } from '../types.ts';
 
@@ -42,7 +42,7 @@ export async function connectUpstream(
     return { stream: socket, transport };
   } catch (error) {
     stream.destroy();
-    throw stream.errored instanceof LateDialError ? stream.errored : error;
+    throw stream.errored instanceof UpstreamDialError ? stream.errored : error;
   }
 }
 

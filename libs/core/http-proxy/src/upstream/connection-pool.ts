@@ -25,6 +25,10 @@ const QUEUEING_MS = 250;
 const STALLED_MS = 1_000;
 /** How long browsers are held to their usual number of connections after the server has failed to serve more. */
 const SMALL_SERVER_MS = 3_600_000;
+/** The same for one client, after a failure on the way to the server. */
+const HELD_CLIENT_MS = 60_000;
+
+type ConnectionHistory = Pick<PooledConnection, 'isExtra' | 'isAnswered'>;
 
 /** What the pools of all clients know about one server. */
 export interface ServerState {
@@ -56,8 +60,10 @@ export class Http1ConnectionPool {
   readonly #waiting: Waiter[] = [];
   /** The number of connections that paced requests may use, besides the long-running ones. */
   #allowance = BROWSER_CONNECTIONS;
+  /** Until this time the allowance does not grow, because an extra connection of this client has failed. */
+  #heldUntil = 0;
   #fastestMs = Infinity;
-  /** When a request last got a connection. */
+  /** When a request last got a connection, or the error of its dial. */
   #servedAt = performance.now();
   /** When an idle connection was last closed for the sake of a blocked one. */
   #gaveWayAt = -Infinity;
@@ -99,7 +105,7 @@ export class Http1ConnectionPool {
     const tookMs = now - connection.usedAt;
     // A server with few workers accepts a connection, but serves it only when another has closed.
     const wasInBacklog = tookMs >= STALLED_MS && now - this.#gaveWayAt <= this.#fastestMs + QUEUEING_MS;
-    if (wasInBacklog || status === 429 || status === 503) this.failed(connection);
+    if (wasInBacklog || status === 429 || status === 503) this.#holdBack(connection, true);
     connection.isAnswered = true;
     connection.isLongRunning ||= isEventStream;
     this.#fastestMs = Math.min(this.#fastestMs, tookMs);
@@ -108,15 +114,21 @@ export class Http1ConnectionPool {
     this.#dispatch();
   }
 
-  /** Records that the server did not serve a connection. */
-  failed({ isExtra, isAnswered }: Pick<PooledConnection, 'isExtra' | 'isAnswered'>): void {
-    if (isExtra && !isAnswered) this.#server.smallUntil = performance.now() + SMALL_SERVER_MS;
+  /** Records that a connection failed. A denial, a limit or a lost tunnel says nothing about the server's size. */
+  failed(connection: ConnectionHistory, error: unknown): void {
+    this.#holdBack(connection, error instanceof ForwardingError && error.failure !== 'tunnel-lost');
+  }
+
+  #holdBack({ isExtra, isAnswered }: ConnectionHistory, isServerFault: boolean): void {
+    if (!isExtra || isAnswered) return;
+    if (isServerFault) this.#server.smallUntil = performance.now() + SMALL_SERVER_MS;
+    else this.#heldUntil = performance.now() + HELD_CLIENT_MS;
   }
 
   /** Ends a request. Unless the connection is reusable, the caller closes it. */
   release(connection: PooledConnection, isReusable: boolean): void {
     this.#busy.delete(connection);
-    const isSurplus = connection.isExtra && this.#isServerSmall() && this.#countBrief() >= BROWSER_CONNECTIONS;
+    const isSurplus = connection.isExtra && this.#isHeldBack() && this.#countBrief() >= BROWSER_CONNECTIONS;
     if (isReusable && !isSurplus && !connection.isBroken) return this.#offer(connection);
     if (isReusable) connection.close();
     this.#dispatch();
@@ -168,21 +180,23 @@ export class Http1ConnectionPool {
     this.#dequeue(waiter)?.resolve(connection);
   }
 
-  #mayOpen({ isPaced }: Waiter): boolean {
-    if (this.#isServerSmall()) this.#allowance = BROWSER_CONNECTIONS;
-    return this.#busy.size + this.#opening < MAX_ACTIVE && (!isPaced || this.#countBrief() < this.#allowance);
+  #mayOpen({ isPaced, need }: Waiter): boolean {
+    if (this.#isHeldBack()) this.#allowance = BROWSER_CONNECTIONS;
+    const allowance = need === 'any' ? this.#allowance : BROWSER_CONNECTIONS;
+    return this.#busy.size + this.#opening < MAX_ACTIVE && (!isPaced || this.#countBrief() < allowance);
   }
 
   #countBrief(): number {
     return this.#opening + [...this.#busy].filter(({ isLongRunning }) => !isLongRunning).length;
   }
 
-  #isServerSmall(): boolean {
-    return performance.now() < this.#server.smallUntil;
+  #isHeldBack(): boolean {
+    return performance.now() < Math.max(this.#server.smallUntil, this.#heldUntil);
   }
 
   async #open(waiter: Waiter): Promise<void> {
     const isExtra = waiter.isPaced && this.#busy.size + this.#opening >= BROWSER_CONNECTIONS;
+    const isTrial = waiter.isPaced && this.#countBrief() >= BROWSER_CONNECTIONS;
     this.#makeRoom();
     this.#opening += 1;
     // The allowance doubles with each round trip, and preparing a dial takes several.
@@ -193,13 +207,14 @@ export class Http1ConnectionPool {
       opened = await connectUpstream(waiter.route, 'http/1.1', expectedDials);
     } catch (error) {
       this.#opening -= 1;
-      this.failed({ isExtra, isAnswered: false });
+      this.failed({ isExtra, isAnswered: false }, error);
+      this.#servedAt = performance.now();
       if (isExtra && !waiter.wasRefused) waiter.wasRefused = true;
       else this.#dequeue(waiter)?.reject(error);
       return this.#dispatch();
     }
     this.#opening -= 1;
-    this.#offer(new PooledConnection(opened, isExtra));
+    this.#offer(new PooledConnection(opened, { isExtra, isTrial }));
   }
 
   /** Closes an idle connection in exchange for a new one, so that keeping connections does not add to their number. */

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { ForwardingError } from '../forwarding-error.ts';
 import { Http1UpstreamClient } from './http1-client.ts';
 
 const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
@@ -22,17 +23,19 @@ function simulate(
 ) {
   t.mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'] });
   t.mock.method(performance, 'now', Date.now);
-  const seen = { open: new Set(), dials: 0, peak: 0, resets: 0, excess: 0, requests: 0, mayStayIdle: true };
+  const seen = { open: new Set(), capacity, dials: 0, peak: 0, resets: 0, excess: 0, requests: 0, mayStayIdle: true };
   let freeAt = 0;
   const dial = async () => {
     if (dialMs > 0) await new Promise((resolve) => setTimeout(resolve, dialMs));
     seen.dials += 1;
-    if (seen.open.size >= capacity) seen.excess += 1;
-    if (seen.open.size >= capacity && excess === 'refuse') throw new Error('refused');
+    if (seen.open.size >= seen.capacity) seen.excess += 1;
+    if (seen.open.size >= seen.capacity && excess === 'refuse') throw new ForwardingError('reset', 'refused');
+    if (seen.open.size >= seen.capacity && excess === 'deny') throw new Error('denied');
     let answeredAt = Infinity;
     const serve = (target) => {
-      const isExcess = [...seen.open].indexOf(stream) >= capacity;
+      const isExcess = [...seen.open].indexOf(stream) >= seen.capacity;
       if (isExcess && excess === 'backlog') return setTimeout(serve, STEP_MS, target);
+      if (isExcess && excess === 'cut') return stream.destroy(new ForwardingError('tunnel-lost', 'denied'));
       if (isExcess || target === '/crash' || Date.now() - answeredAt >= idleMs) return stream.push(farewell || null);
       seen.requests += 1;
       freeAt = answeredAt = Math.max(freeAt, Date.now()) + serial;
@@ -108,6 +111,31 @@ for (const excess of ['refuse', 'close', 'backlog']) {
   });
 }
 
+test('a POST is not the first request on a connection that the device may have no socket for', async (t) => {
+  const { seen, run } = simulate(t, { capacity: 7, excess: 'close' });
+  assert.deepEqual([await run(60, 3_000, { method: 'POST' }), seen.requests], [{ 200: 60 }, 60]);
+});
+
+test('a POST does not take a connection that was opened on trial for a picture', async (t) => {
+  const { run } = simulate(t, { capacity: 6, excess: 'close', dialMs: 50 });
+  const pictures = await run(12, 0);
+  assert.deepEqual([await run(20, 3_000, { method: 'POST' }), pictures], [{ 200: 20 }, { 200: 12 }]);
+});
+
+test('requests that queue behind slowly failing dials get the error of the dial', async (t) => {
+  const { run } = simulate(t, { capacity: 0, excess: 'refuse', dialMs: 10_000 });
+  assert.deepEqual(await run(48, 81_000), { reset: 48 });
+});
+
+for (const excess of ['deny', 'cut']) {
+  test(`other users keep their speed if the proxy has to ${excess} one user's connections`, async (t) => {
+    const { seen, run } = simulate(t, { capacity: 7, excess });
+    assert.deepEqual(await run(60, 75_000), { 200: 60 });
+    seen.capacity = Infinity;
+    assert.deepEqual(await run(200, 800, { user: 'bob' }), { 200: 200 });
+  });
+}
+
 for (const [target, waitMs] of [
   ['/events', 100],
   ['/poll', 1_000],
@@ -115,6 +143,7 @@ for (const [target, waitMs] of [
   test(`six open requests for ${target} hold up no others`, async (t) => {
     const { run } = simulate(t);
     await run(6, waitMs, { target });
+    assert.deepEqual(await run(1, 100, { method: 'POST' }), { 200: 1 });
     assert.deepEqual(await run(6, 100), { 200: 6 });
   });
 }

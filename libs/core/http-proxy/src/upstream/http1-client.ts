@@ -44,7 +44,7 @@ export class Http1UpstreamClient {
         await response.release();
       } catch (error) {
         const isUnanswered = !reader.hasReceived && !request.signal.aborted;
-        if (isUnanswered) pool.failed(connection);
+        if (isUnanswered) pool.failed(connection, error);
         pool.release(connection, false);
         if (!mayRepeat || !isUnanswered) throw error;
       }

@@ -19,6 +19,8 @@ export class PooledConnection implements UpstreamConnection {
   readonly transport: UpstreamTransport;
   /** Whether the connection is beyond those that the browser itself would have opened. */
   readonly isExtra: boolean;
+  /** Whether it was opened only for speed, so that a request that cannot be repeated need not be its first. */
+  readonly #isTrial: boolean;
   /** Whether the server has ever answered on it. */
   isAnswered = false;
   /** Whether its current request is an event stream, a long poll or a long transfer. */
@@ -33,10 +35,11 @@ export class PooledConnection implements UpstreamConnection {
   #idleSince = 0;
   #stopWatching: (() => void) | undefined;
 
-  constructor({ stream, transport }: UpstreamConnection, isExtra: boolean) {
+  constructor({ stream, transport }: UpstreamConnection, { isExtra, isTrial }: { isExtra: boolean; isTrial: boolean }) {
     this.stream = stream;
     this.transport = transport;
     this.isExtra = isExtra;
+    this.#isTrial = isTrial;
   }
 
   get idleMs(): number {
@@ -55,7 +58,7 @@ export class PooledConnection implements UpstreamConnection {
 
   meets(need: ConnectionNeed): boolean {
     if (need === 'any') return !this.isExpired;
-    return performance.now() - this.usedAt < FRESH_MS && (need === 'fresh' || !this.isAnswered);
+    return performance.now() - this.usedAt < FRESH_MS && (this.isAnswered ? need === 'fresh' : !this.#isTrial);
   }
 
   /** Calls `onBroken` if the connection breaks before `stopIdling` is called. */
