@@ -42,3 +42,22 @@ test('spare lanes are requested once, and kept for two minutes while the tunnel 
     assert.equal(lanes.filter(({ isOpen }) => isOpen).length, expected);
   }
 });
+
+for (const [name, arrivals, afterMs, expected] of [
+  ['spare lanes are requested again if the previous ones came promptly', 4, 1_000, 7],
+  ['no spare lanes are requested if the previous ones came late', 4, 2_000, 0],
+  ['a dial requests only its own lane while others are overdue', 0, 2_000, 1],
+]) {
+  test(name, (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+    t.mock.method(performance, 'now', Date.now);
+    const pool = new AgentLanePool();
+    const tunnel = { hello: { leaf: 'berlin', agent: 'a1' }, send: t.mock.fn() };
+    pool.tunnelOpened(tunnel);
+    void pool.take(tunnel, 60_000, undefined, { spareLanes: 3 });
+    t.mock.timers.tick(afterMs);
+    for (let index = 0; index < arrivals; index += 1) pool.opened('berlin', 'a1', { isOpen: true, idle() {} }, false);
+    void pool.take(tunnel, 60_000, undefined, { spareLanes: 9 });
+    assert.equal(tunnel.send.mock.callCount() - 4, expected);
+  });
+}

@@ -9,6 +9,8 @@ interface Agent {
   /** The number of requested lanes that have not arrived, and the time of the latest request. */
   requested: number;
   requestedAt: number;
+  /** Until this time no spare lanes are requested, because their handshakes would congest the link. */
+  slowUntil: number;
   /**
    * Dials that are waiting for a lane, in one queue per user or publication. The queues are served round-robin, so that
    * a long queue does not delay the others.
@@ -20,6 +22,8 @@ interface Agent {
 const MAX_FREE = 256;
 /** A requested lane that takes longer than this is no longer counted on. */
 const REQUEST_MS = 1_500;
+/** How long an agent counts as slow after such a delay. */
+const SLOW_AGENT_MS = 600_000;
 
 interface LaneDemand {
   readonly isSealed?: boolean;
@@ -42,6 +46,7 @@ export class AgentLanePool {
       idle: new IdleLanePool(),
       requested: 0,
       requestedAt: 0,
+      slowUntil: 0,
       waiting: new Map(),
     };
     agent.tunnels += 1;
@@ -77,9 +82,10 @@ export class AgentLanePool {
       agent.requestedAt = performance.now();
       tunnel.send({ $case: 'laneWanted', value: isSealed ? { sealed: true } : {} });
     };
-    if (performance.now() - agent.requestedAt > REQUEST_MS) agent.requested = 0;
-    if (spareLanes !== undefined) {
-      agent.idle.keepWarm(() => tunnel.allowsIdle);
+    expireRequests(agent);
+    if (spareLanes !== undefined) agent.idle.keepWarm(() => tunnel.allowsIdle);
+    const wantsSpares = spareLanes !== undefined && performance.now() >= agent.slowUntil;
+    if (wantsSpares) {
       const needed = [...agent.waiting.values()].reduce((total, { size }) => total + size, 1 + spareLanes);
       for (let missing = needed - agent.idle.size - agent.requested; missing > 0; missing -= 1) request();
     }
@@ -87,7 +93,7 @@ export class AgentLanePool {
       if (!lane.hasPendingMessage) return lane;
       lane.fail('protocol-error', 'unexpected message from the agent on an idle lane');
     }
-    const isRequested = spareLanes !== undefined && agent.requested > 0;
+    const isRequested = wantsSpares && agent.requested > 0;
     if (!isRequested) request();
     // The agent does not report a lane that it failed to open.
     const again = isRequested ? setTimeout(request, 2 * REQUEST_MS) : undefined;
@@ -117,6 +123,7 @@ export class AgentLanePool {
   /** Adds a lane that an agent has opened. */
   opened(leaf: string, agent: string, lane: Lane, arrivedViaPeer: boolean): void {
     const known = this.#agents.get(`${leaf}/${agent}`);
+    if (known !== undefined) expireRequests(known);
     if (known !== undefined && known.requested > 0) known.requested -= 1;
     if (arrivedViaPeer) this.#viaPeer.add(lane);
     this.#put(`${leaf}/${agent}`, lane);
@@ -133,6 +140,12 @@ export class AgentLanePool {
     const [next] = queue;
     next?.(lane);
   }
+}
+
+function expireRequests(agent: Agent): void {
+  if (agent.requested === 0 || performance.now() - agent.requestedAt <= REQUEST_MS) return;
+  agent.requested = 0;
+  agent.slowUntil = performance.now() + SLOW_AGENT_MS;
 }
 
 function agentOf({ hello }: Tunnel): string {

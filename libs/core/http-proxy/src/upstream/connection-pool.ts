@@ -128,7 +128,8 @@ export class Http1ConnectionPool {
   /** Ends a request. Unless the connection is reusable, the caller closes it. */
   release(connection: PooledConnection, isReusable: boolean): void {
     this.#busy.delete(connection);
-    const isSurplus = connection.isExtra && this.#isHeldBack() && this.#countBrief() >= BROWSER_CONNECTIONS;
+    const isSurplus =
+      connection.isExtra && this.#isHeldBack() && this.#countBrief() - this.#opening >= BROWSER_CONNECTIONS;
     if (isReusable && !isSurplus && !connection.isBroken) return this.#offer(connection);
     if (isReusable) connection.close();
     this.#dispatch();
@@ -183,7 +184,10 @@ export class Http1ConnectionPool {
   #mayOpen({ isPaced, need }: Waiter): boolean {
     if (this.#isHeldBack()) this.#allowance = BROWSER_CONNECTIONS;
     const allowance = need === 'any' ? this.#allowance : BROWSER_CONNECTIONS;
-    return this.#busy.size + this.#opening < MAX_ACTIVE && (!isPaced || this.#countBrief() < allowance);
+    const open = this.#busy.size + this.#opening;
+    if (!isPaced || open < allowance) return open < MAX_ACTIVE;
+    // Requests also look long-running on a slow link, which concurrent handshakes would congest further.
+    return open < MAX_ACTIVE && this.#countBrief() < allowance && this.#opening <= allowance - BROWSER_CONNECTIONS;
   }
 
   #countBrief(): number {

@@ -148,6 +148,12 @@ for (const [target, waitMs] of [
   });
 }
 
+test('requests that look long-running on a slow link cause one dial at a time', async (t) => {
+  const { seen, run } = simulate(t, { dialMs: 3_000 });
+  await run(60, 8_000, { target: '/poll' });
+  assert.equal(seen.dials, 7);
+});
+
 test('connections stay open between clicks while that is allowed, and none is reset', async (t) => {
   const { seen, run, pass } = simulate(t);
   await run(200, 60_000);
