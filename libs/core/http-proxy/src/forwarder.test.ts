@@ -51,6 +51,8 @@ test('a connection that NTLM authenticated is used by its own client only', asyn
 });
 
 test('only a safe request is repeated after a pooled connection fails', async (t) => {
+  // A POST reuses a connection only within a second of its last use.
+  t.mock.method(performance, 'now', () => 0);
   const used = new WeakSet<object>();
   const proxy = await startProxy(t, ({ socket }, response) => {
     if (used.has(socket)) return void socket.end();
