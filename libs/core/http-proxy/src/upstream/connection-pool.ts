@@ -23,6 +23,8 @@ const MAX_BROWSER_CONNECTIONS = 48;
 const QUEUEING_MS = 250;
 /** Requests count as long-running if none of them has finished for this long. */
 const STALLED_MS = 1_000;
+/** The same where a wrong guess could lose a request: the server is small, or a queued request cannot be repeated. */
+const CAUTIOUS_STALLED_MS = 10_000;
 /** How long browsers are held to their usual number of connections after the server has failed to serve more. */
 const SMALL_SERVER_MS = 3_600_000;
 /** The same for one client, after a failure on the way to the server. */
@@ -107,6 +109,7 @@ export class Http1ConnectionPool {
     const wasInBacklog = tookMs >= STALLED_MS && now - this.#gaveWayAt <= this.#fastestMs + QUEUEING_MS;
     if (wasInBacklog || status === 429 || status === 503) this.#holdBack(connection, true);
     connection.isAnswered = true;
+    connection.isEventStream = isEventStream;
     connection.isLongRunning ||= isEventStream;
     this.#fastestMs = Math.min(this.#fastestMs, tookMs);
     if (this.#waiting.length > 0 && tookMs <= this.#fastestMs + QUEUEING_MS)
@@ -121,6 +124,7 @@ export class Http1ConnectionPool {
 
   #holdBack({ isExtra, isAnswered }: ConnectionHistory, isServerFault: boolean): void {
     if (!isExtra || isAnswered) return;
+    for (const busy of this.#busy) busy.isLongRunning = busy.isEventStream;
     if (isServerFault) this.#server.smallUntil = performance.now() + SMALL_SERVER_MS;
     else this.#heldUntil = performance.now() + HELD_CLIENT_MS;
   }
@@ -150,7 +154,9 @@ export class Http1ConnectionPool {
       this.#dequeue(waiter)?.reject(this.#tooManyRequests());
     // Each further group of long-running requests takes longer to recognize, because a slow server looks the same.
     const groups = Math.ceil(this.#busy.size / BROWSER_CONNECTIONS);
-    if (now - this.#servedAt >= groups * STALLED_MS) for (const busy of this.#busy) busy.isLongRunning = true;
+    const isCautious = this.#isHeldBack() || this.#waiting.some(({ need }) => need !== 'any');
+    const stalledMs = Math.max(groups * STALLED_MS, isCautious ? CAUTIOUS_STALLED_MS : 0);
+    if (now - this.#servedAt >= stalledMs) for (const busy of this.#busy) busy.isLongRunning = true;
     this.#dispatch();
   }
 
@@ -176,7 +182,7 @@ export class Http1ConnectionPool {
   #assign(connection: PooledConnection, waiter: Waiter): void {
     this.#removeIdle(connection);
     this.#busy.add(connection);
-    connection.isLongRunning = false;
+    connection.isLongRunning = connection.isEventStream = false;
     connection.usedAt = this.#servedAt = performance.now();
     this.#dequeue(waiter)?.resolve(connection);
   }

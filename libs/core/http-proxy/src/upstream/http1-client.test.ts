@@ -116,6 +116,13 @@ test('a POST is not the first request on a connection that the device may have n
   assert.deepEqual([await run(60, 3_000, { method: 'POST' }), seen.requests], [{ 200: 60 }, 60]);
 });
 
+for (const method of ['GET', 'POST']) {
+  test(`a small device that answers slowly loses no ${method}`, async (t) => {
+    const { run } = simulate(t, { capacity: 7, excess: 'close', serial: 1_500 });
+    assert.deepEqual(await run(20, 31_000, { method }), { 200: 20 });
+  });
+}
+
 test('a POST does not take a connection that was opened on trial for a picture', async (t) => {
   const { run } = simulate(t, { capacity: 6, excess: 'close', dialMs: 50 });
   const pictures = await run(12, 0);

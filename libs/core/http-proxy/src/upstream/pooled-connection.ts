@@ -25,6 +25,7 @@ export class PooledConnection implements UpstreamConnection {
   isAnswered = false;
   /** Whether its current request is an event stream, a long poll or a long transfer. */
   isLongRunning = false;
+  isEventStream = false;
   /** Whether it was ever idle, so that the server may have closed it. */
   wasIdle = false;
   /**
