@@ -1,7 +1,9 @@
 /** A release creates a deployment, and this checkout opens it: store, identities, configuration and audit files. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { connect } from 'node:tls';
 import { freeAddress, readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
@@ -108,10 +110,7 @@ async function visibleStateSince06(site: CompatibilityDeployment): Promise<reado
   return outputs.map((output): unknown => JSON.parse(output));
 }
 
-/** A release without notifications must open and back up a store that has a receiver, and leave the receiver in it. */
-async function checkReceiverSurvives(site: CompatibilityDeployment, release: Release): Promise<void> {
-  const url = `http://${await freeAddress()}`;
-  await site.xylem(['notifications', 'add', 'ops', '--only', 'requests', ...site.adminFlags], url);
+async function rollBackAndUpgrade(site: CompatibilityDeployment, release: Release): Promise<void> {
   await site.stop();
   site.program = await shippedReleaseCommand(release);
   await site.start('registry');
@@ -119,7 +118,33 @@ async function checkReceiverSurvives(site: CompatibilityDeployment, release: Rel
   await site.stop();
   site.program = xylemCommand();
   await site.start('registry');
+}
+
+/** A release without notifications must open and back up a store that has a receiver, and leave the receiver in it. */
+async function checkReceiverSurvives(site: CompatibilityDeployment, release: Release): Promise<void> {
+  const url = `http://${await freeAddress()}`;
+  await site.xylem(['notifications', 'add', 'ops', '--only', 'requests', ...site.adminFlags], url);
+  await rollBackAndUpgrade(site, release);
   assert.match(await site.administer('notifications', 'ls'), /^ops +slack +requests /m);
+}
+
+/** Returns the protocol that the root proxy chooses for a browser that opens the app. */
+async function negotiateProtocol({ addresses }: CompatibilityDeployment): Promise<string> {
+  const [host, port] = addresses.public.split(':');
+  const offer = { servername: 'wiki.apps.test', ALPNProtocols: ['h2', 'http/1.1'] };
+  const socket = connect({ host, port: Number(port), ...offer, rejectUnauthorized: false });
+  await once(socket, 'secureConnect');
+  socket.destroy();
+  return String(socket.alpnProtocol);
+}
+
+/** Browsers keep HTTP/1.1 until the command. The release ignores the setting, and leaves it in the store. */
+async function checkHttp2IsOptional(site: CompatibilityDeployment, release: Release): Promise<void> {
+  assert.equal(await negotiateProtocol(site), 'http/1.1');
+  await site.administer('apps', 'http2', 'on');
+  assert.equal(await negotiateProtocol(site), 'h2');
+  await rollBackAndUpgrade(site, release);
+  assert.equal(await site.administer('apps', 'http2'), 'HTTP/2 to browsers: on\n');
 }
 
 /** Declares the test for one release and one kind of store. */
@@ -187,6 +212,7 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     }
     await site.xylem(site.joinAgent('t1'), token);
     if (release.name === '0.5' && etcd === undefined) await checkReceiverSurvives(site, release);
+    if (release.name === '0.6' && etcd !== undefined) await checkHttp2IsOptional(site, release);
     await site.stop();
     assert.ok(readFileSync(site.path('registry.audit'), 'utf8').startsWith(auditBefore));
     await site.xylem(['audit', 'verify', site.path('registry.audit')]);

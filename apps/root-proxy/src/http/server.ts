@@ -17,6 +17,7 @@ import { clientNetworkKey, extractHost, isLoopback } from '@xylem/proxy/net/clie
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import { findAcmeAnswer, sendAcmeAnswer } from './acme-challenge.ts';
 import type { WebAppProxy } from './apps/apps.ts';
+import { chooseDowngrade } from './apps/browser-protocol.ts';
 import { AppHttp2Sessions } from './apps/http2-sessions.ts';
 import { answerHealthCheck } from './health-checks.ts';
 import { isTransportRequest, UPGRADE_MISSING_REJECTION, upgradeTransport } from './transport-upgrade.ts';
@@ -287,8 +288,18 @@ export class ProxyHttpServer {
 
   #acceptHttp2(socket: Socket): void {
     const source = this.#browserAt(socket);
-    if (source === undefined) socket.destroy();
-    else this.#http2.accept(socket, (exchange) => this.#serveApp(exchange, socket, this.#sourceOf(exchange, source)));
+    if (source === undefined) return void socket.destroy();
+    const prefersHttp2 = (host: string): boolean => this.#options.apps.prefersHttp2(host);
+    const serverName = socket instanceof TLSSocket ? socket.servername : undefined;
+    // Otherwise the client has offered only HTTP/2.
+    const wasPreferred = typeof serverName === 'string' && prefersHttp2(serverName);
+    this.#http2.accept(socket, (exchange, session) => {
+      const downgrade = wasPreferred ? chooseDowngrade(exchange, serverName, prefersHttp2) : undefined;
+      if (downgrade === 'misdirected')
+        return exchange.fail({ status: 421, text: 'This host needs a connection of its own.\n', headers: [] });
+      if (downgrade === 'goaway') session.close();
+      this.#serveApp(exchange, socket, this.#sourceOf(exchange, source));
+    });
   }
 
   #installCertificates(): void {

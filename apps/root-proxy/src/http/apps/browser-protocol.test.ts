@@ -1,8 +1,24 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { asksForConnectionLogin, chooseProtocol, needsHttp1 } from './browser-protocol.ts';
+import {
+  asksForConnectionLogin,
+  chooseDowngrade,
+  chooseProtocol,
+  needsHttp1,
+  readHttp2Setting,
+} from './browser-protocol.ts';
 
 const [OFF, ON] = [{ deployment: 'http1' }, { deployment: 'http2' }];
+
+test('a host gets only its own setting, and an older registry means HTTP/1.1', () => {
+  for (const [setting, deployment, host] of [
+    [undefined, 'http1', undefined],
+    [{ isEnabled: true, hosts: [{ host: 'b', isEnabled: false }] }, 'http2', undefined],
+    [{ isEnabled: true, hosts: [{ host: 'a', isEnabled: false }] }, 'http2', 'http1'],
+    [{ isEnabled: false, hosts: [{ host: 'a', isEnabled: true }] }, 'http1', 'http2'],
+  ])
+    assert.deepEqual(readHttp2Setting(setting, 'a'), { deployment, host });
+});
 
 test('a browser is offered the protocol of the host, or else of the deployment', () => {
   for (const [settings, expected] of [
@@ -17,13 +33,24 @@ test('a browser is offered the protocol of the host, or else of the deployment',
     assert.equal(chooseProtocol(settings), expected, JSON.stringify(settings));
 });
 
+test('a browser leaves a connection only for a host that gets HTTP/1.1', () => {
+  for (const [serverName, headers, isMultiplexingBrowser, expected] of [
+    ['on', { host: 'on' }, true, undefined],
+    ['on', { host: 'off' }, true, 'misdirected'],
+    ['off', { host: 'off' }, true, 'goaway'],
+    ['on', { host: 'off' }, false, undefined],
+    ['on', { host: 'off', 'x-forwarded-for': '192.0.2.1' }, true, undefined],
+  ])
+    assert.equal(
+      chooseDowngrade({ headers, isMultiplexingBrowser }, serverName, (host) => host === 'on'),
+      expected,
+    );
+});
+
 test('a client is sent back to HTTP/1.1 only if it can follow', () => {
   const headers = { authorization: 'NTLM abc' };
   for (const [request, settings, expected] of [
     [{}, ON, false],
-    [{}, OFF, false],
-    [{}, { ...ON, host: 'http1' }, true],
-    [{ isMultiplexingBrowser: false }, { ...ON, host: 'http1' }, false],
     [{ headers }, ON, true],
     [{ headers }, OFF, false],
     [{ headers }, { ...ON, upstream: 'http2' }, false],

@@ -31,16 +31,25 @@ export function chooseProtocol({ deployment, host, upstream, bindsConnections }:
 }
 
 /**
- * Reports whether the client must repeat an HTTP/2 request over HTTP/1.1. Its connection may have been opened for
- * another host of the same certificate, or before the choice changed.
+ * Decides how to move a browser off a connection that got HTTP/2 for `serverName`, if its request is for a host that gets
+ * HTTP/1.1. HTTP_1_1_REQUIRED does not serve, because Chromium applies it to the whole connection.
  */
+export function chooseDowngrade(
+  { headers, isMultiplexingBrowser }: Pick<HttpExchange, 'headers' | 'isMultiplexingBrowser'>,
+  serverName: string,
+  prefersHttp2: (host: string) => boolean,
+): 'goaway' | 'misdirected' | undefined {
+  if (!isMultiplexingBrowser || 'x-forwarded-for' in headers || prefersHttp2(headers.host ?? '')) return undefined;
+  return prefersHttp2(serverName) ? 'misdirected' : 'goaway';
+}
+
+/** Reports whether the client must repeat an HTTP/2 request over HTTP/1.1, because its login is bound to a connection. */
 export function needsHttp1(
-  exchange: Pick<HttpExchange, 'headers' | 'isGrpc' | 'isMultiplexingBrowser'>,
+  exchange: Pick<HttpExchange, 'headers' | 'isGrpc'>,
   { deployment, host, upstream }: ProtocolSettings,
 ): boolean {
   // Neither a gRPC client nor a load balancer can change its protocol.
   if (exchange.isGrpc || 'x-forwarded-for' in exchange.headers) return false;
-  if (host === 'http1') return exchange.isMultiplexingBrowser;
   return (host ?? deployment) === 'http2' && upstream !== 'http2' && authenticatesConnection(exchange);
 }
 

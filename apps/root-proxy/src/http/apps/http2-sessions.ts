@@ -18,7 +18,7 @@ export class AppHttp2Sessions {
   readonly #uploads = new UploadWindows();
 
   /** Takes ownership of a connection whose client speaks HTTP/2, and calls `serve` for each request. */
-  accept(socket: Socket, serve: (exchange: HttpExchange) => void): void {
+  accept(socket: Socket, serve: (exchange: HttpExchange, session: ServerHttp2Session) => void): void {
     const session = performServerHandshake(socket, HTTP2_SERVER_OPTIONS);
     this.#sessions.add(session);
     let requests = 0;
@@ -35,7 +35,7 @@ export class AppHttp2Sessions {
       });
       const exchange = new Http2Exchange(stream, headers, raw);
       if (exchange.body !== undefined) this.#uploads.add(session, { stream, exchange });
-      serve(exchange);
+      serve(exchange, session);
     });
     session.once('connect', () => session.destroyed || session.setLocalWindowSize(SESSION_WINDOW_BYTES));
     session.on('error', () => socket.destroy());
