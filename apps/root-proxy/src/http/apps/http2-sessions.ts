@@ -34,7 +34,7 @@ export class AppHttp2Sessions {
         idle.refresh();
       });
       const exchange = new Http2Exchange(stream, headers, raw);
-      if (exchange.body !== undefined) this.#uploads.add(session, { stream, exchange });
+      this.#uploads.add(session, { stream, exchange });
       serve(exchange, session);
     });
     session.once('connect', () => session.destroyed || session.setLocalWindowSize(SESSION_WINDOW_BYTES));
