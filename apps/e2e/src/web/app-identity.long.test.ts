@@ -86,9 +86,11 @@ test('a guest supplies no identity, and a failed pipeline does not revoke her ke
   assert.equal((await runPolicy('set', '')).status, 2);
   assert.match((await runPolicy('diff', APP_POLICY)).err, /permanently revokes its keys: guest/);
   const names = ['Xylem.User', 'Xylem_User', 'xylem_email', 'X_Role', 'X.Role', 'Remote_User'];
-  const seen = await visit(`-HXylem-Key: ${key.secret}`, ...names.map((name) => `-H${name}: forged value`));
-  assert.equal(seen.HTTP_X_ROLE, 'guest');
-  assert.ok(!Object.values(seen).includes('forged value'));
+  for (const version of ['--http1.1', '--http2']) {
+    const seen = await visit(version, `-HXylem-Key: ${key.secret}`, ...names.map((name) => `-H${name}: forged value`));
+    assert.equal(seen.HTTP_X_ROLE, 'guest');
+    assert.ok(!Object.values(seen).includes('forged value'));
+  }
 });
 
 test("after a sign-out, Chromium does not show the previous user's page", LIMIT, async (t) => {
