@@ -10,7 +10,7 @@ import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import { Http1Exchange, Http1UpgradeExchange, isUpgradeForwardable, MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
 import type { TlsSource } from '@xylem/pki';
-import { connectionKey, formatRemoteAddress, peek, WebSocketStream } from '@xylem/net';
+import { connectionKey, formatRemoteAddress, peek, WebSocketStream, setSilenceTimer } from '@xylem/net';
 import type { PeekLimits } from '@xylem/net';
 import type { ForwardedForResolver } from '../net/forwarded-for.ts';
 import { clientNetworkKey, extractHost, isLoopback } from '@xylem/proxy/net/clients';
@@ -489,7 +489,7 @@ class WaitingClient {
    */
   readonly key: string;
   readonly #settled: () => void;
-  readonly #timer: NodeJS.Timeout;
+  readonly #cancelTimer: () => void;
   #over = false;
 
   /** @param onTimeout Called if the client neither sends a request nor disconnects within `timeoutMs`. */
@@ -499,7 +499,7 @@ class WaitingClient {
     this.loopback = isLoopback(extractHost(source));
     this.key = connectionKey(socket);
     this.#settled = settled;
-    this.#timer = setTimeout(() => {
+    this.#cancelTimer = setSilenceTimer(() => {
       if (this.settle()) onTimeout();
     }, timeoutMs);
     socket.once('close', () => this.settle());
@@ -509,7 +509,7 @@ class WaitingClient {
   settle(): boolean {
     if (this.#over) return false;
     this.#over = true;
-    clearTimeout(this.#timer);
+    this.#cancelTimer();
     this.#settled();
     return true;
   }

@@ -1,4 +1,4 @@
-import { withDeadline } from '@xylem/net';
+import { withDeadline, setSilenceTimer } from '@xylem/net';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { backoffMs, errorMessage } from '@xylem/base';
 import { IdleLanePool, openLane } from '@xylem/connection';
@@ -57,6 +57,8 @@ export class Peer {
   readonly #idle = new IdleLanePool();
   /** Open lanes that end at the peer or are relayed by it. */
   readonly #lanes = new Set<CarriedLane>();
+  /** The lanes whose dials have no other route, and therefore outlast a stall of the peer. */
+  readonly #lastResorts = new WeakSet<CarriedLane>();
   /** The peer's TLS identity on each lane that this root proxy opened. */
   readonly #identities = new WeakMap<CarriedLane, StreamPeer>();
   #channel: GrpcChannel | undefined;
@@ -72,6 +74,8 @@ export class Peer {
   #failures = 0;
   #roundTripsMs: readonly number[] = [];
   #lostAt = -Infinity;
+  /** Aborts the lanes that are being opened when the peer is lost. */
+  #loss = new AbortController();
   #closed = false;
 
   constructor(at: PeerAddress, deps: PeerDeps) {
@@ -83,6 +87,11 @@ export class Peer {
   /** Whether the peer left its latest health check or handshake unanswered. Dials then prefer other routes. */
   get isSilent(): boolean {
     return this.#isSilent;
+  }
+
+  /** Whether the peer has a connection, on which it may be merely slow to answer. */
+  get isConnected(): boolean {
+    return this.#channel !== undefined;
   }
 
   /** The minimum round-trip time of the last four health checks. The minimum filters out event loop delays. */
@@ -102,13 +111,19 @@ export class Peer {
   }
 
   /** Resolves to an idle lane, or to undefined if the peer cannot be reached in time. */
-  async takeLane(withinMs: number): Promise<Lane | undefined> {
+  async takeLane(withinMs: number, isLastResort = false): Promise<Lane | undefined> {
+    const lane = await this.#findLane(withinMs);
+    if (lane !== undefined && isLastResort) this.#lastResorts.add(lane);
+    return lane;
+  }
+
+  async #findLane(withinMs: number): Promise<Lane | undefined> {
     const startedAt = performance.now();
     const idle = this.#idle.take();
     if (idle !== undefined) return idle;
     if ((await this.#ready(withinMs)) === undefined) return undefined;
     const timeoutMs = Math.max(1, Math.ceil(withinMs - (performance.now() - startedAt)));
-    const options = { ...this.#to(), timeoutMs };
+    const options = { ...this.#to(), timeoutMs, signal: this.#loss.signal };
     // The dial that requested the lane reports the failure.
     const opened = await openLane(options).catch(() => undefined);
     if (opened === undefined && timeoutMs >= STALL.afterMs) this.#isSilent = true;
@@ -131,6 +146,7 @@ export class Peer {
   }
 
   releaseLane(lane: Lane): void {
+    this.#lastResorts.delete(lane);
     this.#idle.put(lane);
   }
 
@@ -195,6 +211,8 @@ export class Peer {
   #lose(detail: string): void {
     this.#channel = undefined;
     this.#lostAt = performance.now();
+    this.#loss.abort();
+    this.#loss = new AbortController();
     for (const lane of [...this.#lanes]) lane.fail('tunnel-lost', `root proxy ${this.at.proxy}: ${detail}`);
   }
 
@@ -269,7 +287,8 @@ export class Peer {
       this.#isSilent = true;
       for (const onSilent of [...this.#waiting]) onSilent();
       const unused = [...this.#lanes].filter(({ use }) => use === 'requesting' || use === 'idle');
-      for (const lane of unused) lane.fail('tunnel-lost', `root proxy ${this.at.proxy} does not respond`);
+      for (const lane of unused)
+        if (!this.#lastResorts.has(lane)) lane.fail('tunnel-lost', `root proxy ${this.at.proxy} does not respond`);
     }
     this.#stallCheck = undefined;
     if (isWaiting()) this.#watchRequests();
@@ -285,8 +304,12 @@ export class Peer {
 }
 
 function responds(channel: GrpcChannel, deadlineMs: number): Promise<boolean> {
-  return channel.unary(health.HealthService.check, { service: '' }, deadlineMs).then(
-    () => true,
-    () => false,
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  const cancelTimer = setSilenceTimer(() => resolve(false), deadlineMs);
+  // The call's own deadline only frees it. It would also count a stall of this process.
+  channel.unary(health.HealthService.check, { service: '' }, 20 * deadlineMs).then(
+    () => resolve(true),
+    () => resolve(false),
   );
+  return promise.finally(cancelTimer);
 }

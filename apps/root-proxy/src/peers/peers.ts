@@ -52,8 +52,8 @@ export class PeerPool {
   }
 
   /** Resolves to an idle lane to a peer, or to undefined if none is available in time. Never rejects. */
-  takeLane(proxy: string, withinMs: number): Promise<Lane | undefined> {
-    return this.#peers.get(proxy)?.takeLane(withinMs) ?? Promise.resolve(undefined);
+  takeLane(proxy: string, withinMs: number, isLastResort = false): Promise<Lane | undefined> {
+    return this.#peers.get(proxy)?.takeLane(withinMs, isLastResort) ?? Promise.resolve(undefined);
   }
 
   releaseLane(proxy: string, lane: Lane): void {

@@ -124,7 +124,12 @@ export class NextHopDialler {
 
   #acquireLane(route: LaneRoute, withinMs: number, request: RouterDialRequest): Promise<Lane | undefined> {
     const { lanePool, peers } = this.#deps;
-    if (route.kind === 'peer') return peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
+    if (route.kind === 'peer')
+      return peers.takeLane(
+        route.proxy,
+        route.isLastResort === true ? withinMs : Math.min(withinMs, PEER_CONNECT_MS),
+        route.isLastResort,
+      );
     const { connection, isUnresponsive } = route.tunnel;
     // Normally the wait for a lane ends early if the relaying peer stops responding. An unresponsive tunnel is selected
     // only as a last resort, so it gets the full timeout.

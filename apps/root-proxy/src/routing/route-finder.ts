@@ -3,7 +3,7 @@ import type { ClaimingProxy } from '@xylem/discovery';
 import type { peer } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
 import { selectRoute, noRoute } from './select-route.ts';
-import type { RouteAttempts } from './select-route.ts';
+import type { LaneRoute, RouteAttempts } from './select-route.ts';
 import { describeLocalRoute, SiteLocator } from './site-locator.ts';
 import { CANCELLED } from './pending-dial.ts';
 import type { AttemptResult, PendingDial } from './pending-dial.ts';
@@ -20,6 +20,8 @@ const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offlin
  * interval.
  */
 const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
+/** A dial with less time left than this tries no further peer. */
+const MIN_ATTEMPT_MS = 1_000;
 
 /** Tries the local tunnels and the peers that may lead to a dial's target, until one of them gives a final result. */
 export class RouteFinder {
@@ -63,8 +65,9 @@ export class RouteFinder {
   async route(pending: PendingDial, timeoutMs: number): Promise<AttemptResult> {
     const waitUntil = now() + Math.min(MOVING.waitMs, timeoutMs / 2);
     const { request } = pending;
+    const slowPeers = new Set<string>();
     let tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
-    let result = await this.#tryRoutes(pending, tried);
+    let result = await this.#tryRoutes(pending, tried, slowPeers);
     while (request.hops === 0 && pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome)) {
       const found = await this.#locator.search(request, request.user);
       if (found === undefined)
@@ -74,7 +77,9 @@ export class RouteFinder {
         );
       if (found.isKnown) this.rememberLeaves([request.leaf]);
       if (found.isOffered) tried = { peers: new Set(), unlisted: undefined };
-      result = await this.#tryRoutes(pending, tried);
+      result = await this.#tryRoutes(pending, tried, slowPeers);
+      if (pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome))
+        result = (await this.#awaitSlowPeers(pending, slowPeers)) ?? result;
       // A resume does not wait here, because the user's endpoint retries it.
       const mayWait = this.#mayBeOffline(request.leaf, result) && request.resume === undefined && now() < waitUntil;
       if (!mayWait || !this.#locator.areAgentsMoving) break;
@@ -99,10 +104,35 @@ export class RouteFinder {
     return (this.#deps.runner.link.view()?.selectedFor(leaf).length ?? 0) > 0;
   }
 
+  /** Gives the rest of a dial's time to the peers that were too slow before. Returns undefined if none has the site. */
+  async #awaitSlowPeers(pending: PendingDial, slowPeers: Set<string>): Promise<AttemptResult | undefined> {
+    for (const proxy of slowPeers) {
+      slowPeers.delete(proxy);
+      const isConnected = (): boolean => this.#deps.peers.get(proxy)?.isConnected === true;
+      if (pending.isOver || !isConnected()) continue;
+      pending.route = { kind: 'peer', proxy };
+      const answer = await this.#forward(pending, { ...pending.route, isLastResort: true });
+      if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
+      pending.route = { kind: 'none' };
+      if (answer?.outcome === 'no-such-node') return answer;
+      if (answer === undefined && isConnected() && pending.deadline - now() < MIN_ATTEMPT_MS)
+        return noRoute(
+          'timed-out',
+          `root proxy ${proxy}, which serves site ${pending.request.leaf}, did not respond in time; try again`,
+        );
+    }
+    return undefined;
+  }
+
+  #forward(pending: PendingDial, route: LaneRoute): Promise<AttemptResult | undefined> {
+    const { leaf, node, port, user, hops } = pending.request;
+    return this.#nextHop.sendOpenRequest(pending, route, { target: { leaf, node, port }, hops: hops + 1, user });
+  }
+
   /** Tries routes in order of preference. Once a request has reached an agent, no other route is tried. */
-  async #tryRoutes(pending: PendingDial, tried: RouteAttempts): Promise<AttemptResult> {
+  async #tryRoutes(pending: PendingDial, tried: RouteAttempts, slowPeers: Set<string>): Promise<AttemptResult> {
     const { request } = pending;
-    const { leaf, node, port, user } = request;
+    const { leaf } = request;
     let overload: AttemptResult | undefined;
     while (!pending.isOver) {
       const tunnels = [...(this.#deps.tunnels.get(leaf) ?? [])];
@@ -117,8 +147,12 @@ export class RouteFinder {
         continue;
       }
       tried.peers.add(route.proxy);
-      const open = { target: { leaf, node, port }, hops: request.hops + 1, user };
-      const answer = await this.#nextHop.sendOpenRequest(pending, route, open);
+      // A resume is retried by the user's endpoint, so it waits for no slow peer.
+      const mayWait = request.resume === undefined;
+      const peer = this.#deps.peers.get(route.proxy);
+      const answer =
+        mayWait && peer?.isSilent === true && peer.isConnected ? undefined : await this.#forward(pending, route);
+      if (answer === undefined && mayWait) slowPeers.add(route.proxy);
       if (answer === undefined || answer.outcome === 'tunnel-lost' || NOT_DIALLED.has(answer.outcome))
         this.#locator.forget(request, route.proxy);
       // If `via` names only the peer, the peer itself is overloaded and has not contacted an agent. Try the next peer

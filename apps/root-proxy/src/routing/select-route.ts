@@ -9,7 +9,12 @@ import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 /** The next hop of a dial: a local tunnel or a peer. */
 export type LaneRoute =
   | { readonly kind: 'tunnel'; readonly tunnel: Tunnel }
-  | { readonly kind: 'peer'; readonly proxy: string };
+  | {
+      readonly kind: 'peer';
+      readonly proxy: string;
+      /** Whether no other route is left, so that the peer gets all of the dial's time. */
+      readonly isLastResort?: boolean;
+    };
 export type DialRoute = LaneRoute | { readonly kind: 'none' };
 
 /** The reason why no route exists, with a one-line message for the user. */

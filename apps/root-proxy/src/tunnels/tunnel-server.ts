@@ -34,6 +34,7 @@ import { checkAgentHello } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import { AgentInventory } from './agent-inventory.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
+import { setSilenceTimer } from '@xylem/net';
 
 export interface TunnelServerOptions {
   readonly maxTunnels: number;
@@ -253,12 +254,12 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   async #awaitHello(stream: ControlStream, messages: AsyncIterator<wire.AttachRequest>): Promise<wire.AgentHello> {
-    const timer = setTimeout(
+    const cancelTimer = setSilenceTimer(
       () => stream.cancel('timed out waiting for the hello message', status.DEADLINE_EXCEEDED),
       HELLO_TIMEOUT_MS,
     );
     const first = await messages.next();
-    clearTimeout(timer);
+    cancelTimer();
     const kind = first.done === true ? undefined : first.value.kind;
     if (kind?.$case !== 'hello') throw new StatusError(status.INVALID_ARGUMENT, 'the first message must be a hello');
     return kind.value;

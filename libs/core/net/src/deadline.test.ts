@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { withDeadline } from './deadline.ts';
+import { withDeadline, setSilenceTimer } from './deadline.ts';
 
 test('work that finishes in time gives its outcome and cancels the deadline', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
@@ -23,4 +23,25 @@ test('late work gives the outcome of the handler, and its own failure is ignored
   );
   work.reject(new Error('too late'));
   await nextTurn();
+});
+
+test("this process's stall is not the other side's silence, but excuses it only once", (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  for (const [stallMs, cancels, expected] of [
+    [250, false, [1, 1]],
+    [251, false, [0, 1]],
+    [251, true, [0, 0]],
+  ]) {
+    const onSilence = t.mock.fn();
+    const cancel = setSilenceTimer(onSilence, 1_000);
+    const pass = () => {
+      now += 1_000 + stallMs;
+      t.mock.timers.tick(1_000);
+      if (cancels) cancel();
+      return onSilence.mock.callCount();
+    };
+    assert.deepEqual([pass(), pass()], expected);
+  }
 });

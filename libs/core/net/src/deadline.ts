@@ -18,3 +18,19 @@ export async function withDeadline(work: unknown, timeoutMs: number, onTimeout?:
 }
 
 const EXPIRED = Symbol('expired');
+
+/** A timer that fires later than this shows that the process did not run. */
+const STALL_MS = 250;
+
+/**
+ * Calls `onSilence` once the other side has had `timeoutMs` to respond. If this process was stalled when the time ran
+ * out, the other side gets the time once more. Returns a function that cancels the timer.
+ */
+export function setSilenceTimer(onSilence: () => void, timeoutMs: number): () => void {
+  const dueAt = performance.now() + timeoutMs;
+  let timer = setTimeout(() => {
+    if (performance.now() - dueAt > STALL_MS) timer = setTimeout(onSilence, timeoutMs);
+    else onSilence();
+  }, timeoutMs);
+  return () => clearTimeout(timer);
+}

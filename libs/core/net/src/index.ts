@@ -7,7 +7,7 @@ export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
 export { ConnectError, serverClosedError, toConnectError, connectTimeoutError } from './connect-error.ts';
 export type { ConnectReason, ConnectStage } from './connect-error.ts';
-export { withDeadline } from './deadline.ts';
+export { setSilenceTimer, withDeadline } from './deadline.ts';
 export {
   checkDescriptorReserve,
   countOpenDescriptors,

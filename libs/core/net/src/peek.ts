@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { setSilenceTimer } from './deadline.ts';
 
 export type PeekResult<T> =
   | { readonly kind: 'seen'; readonly value: T }
@@ -32,7 +33,7 @@ export function peek<T>(
   return new Promise((resolve) => {
     let bytes: Buffer = Buffer.alloc(0);
     const finish = (result: PeekResult<T>): void => {
-      clearTimeout(timer);
+      cancelTimer();
       socket.off('readable', onReadable).off('end', onGone).off('close', onGone).off('error', onGone);
       if (bytes.length > 0 && !socket.destroyed) socket.unshift(bytes);
       resolve(result);
@@ -46,7 +47,7 @@ export function peek<T>(
       else if (bytes.length >= limits.maxBytes) finish({ kind: 'too-long' });
     };
     const onGone = (): void => finish({ kind: 'gone' });
-    const timer = setTimeout(() => finish({ kind: 'deadline' }), limits.deadlineMs);
+    const cancelTimer = setSilenceTimer(() => finish({ kind: 'deadline' }), limits.deadlineMs);
     socket.on('readable', onReadable).once('end', onGone).once('close', onGone).once('error', onGone);
   });
 }

@@ -331,3 +331,17 @@ test('leaving does not wait for an unresponsive or unreachable registry', () => 
 test('refuses to start without a registry', () => {
   assert.throws(() => new Bench([]), /registries must name at least one/);
 });
+
+test('a stall of the root proxy does not end its session, unless the registry is silent afterwards too', () => {
+  const bench = new Bench();
+  bench.wait(0);
+  bench.welcome(1);
+  const survivesStall = () => {
+    bench.now += 8_000;
+    bench.tell({ type: 'timeout' });
+    return bench.link.status().state === 'connected';
+  };
+  assert.equal(survivesStall(), true);
+  bench.tell({ type: 'heartbeatAcked', session: 1, sequence: 2n });
+  assert.deepEqual([survivesStall(), survivesStall()], [true, false]);
+});

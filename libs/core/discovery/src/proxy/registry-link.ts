@@ -19,6 +19,8 @@ const DRAIN_RETRY_MS = 1_000;
 const BACKOFF = { minMs: 100, maxMs: 5_000 };
 /** Time allowed between opening a session and receiving its welcome. */
 const WELCOME_TIMEOUT_MS = 5_000;
+/** A timer that fires later than this shows that the process did not run. */
+const STALL_MS = 500;
 
 const PROBLEMS: ReadonlySet<RegistryRefusal> = new Set(['duplicate-id', 'version', 'invalid', 'denied']);
 
@@ -72,6 +74,8 @@ export class RegistryLink {
   #replica: number;
   #attempts = 0;
   #lastSequence = 0n;
+  /** Whether the current wait for an acknowledgement was already extended. */
+  #isStallExcused = false;
   /** View received on the current session. It can be older than `#view` if the replica lags. */
   #chain: RegistryView | undefined;
   #view: RegistryView | undefined;
@@ -254,6 +258,7 @@ export class RegistryLink {
   }
 
   #acked(now: Instant): void {
+    this.#isStallExcused = false;
     if (this.#state.kind === 'connected') this.#deadlines.set('ack', now + this.#ackTimeoutMs());
   }
 
@@ -355,6 +360,11 @@ export class RegistryLink {
   // ---- timeouts ----------------------------------------------------------------------------------------------------
 
   #timeouts(now: Instant): void {
+    // The registry cannot have answered a heartbeat that this process was too stalled to send.
+    if (now - (this.#deadlines.get('heartbeat') ?? now) > STALL_MS && !this.#isStallExcused) {
+      this.#isStallExcused = true;
+      this.#deadlines.set('ack', Math.max(this.#deadlines.get('ack') ?? now, now + this.#ackTimeoutMs() / 2));
+    }
     for (let key = this.#deadlines.takeDue(now); key !== undefined; key = this.#deadlines.takeDue(now)) {
       switch (key) {
         case 'connect':

@@ -40,13 +40,14 @@ export class StoreWatch {
   readonly #check: NodeJS.Timeout;
   #lastReceivedAt: Instant;
   #lastProbeAt: Instant;
+  #checkedAt: Instant;
   /** Events from the fragments of an incomplete response. */
   #parts: mvcc.Event[] = [];
   #ended = false;
 
   constructor(options: WatchOptions) {
     this.#options = options;
-    this.#lastReceivedAt = this.#lastProbeAt = options.now();
+    this.#lastReceivedAt = this.#lastProbeAt = this.#checkedAt = options.now();
     const { endpoint, credentials, tls } = options;
     this.#client = new Client(endpoint.target, credentials, clientOptions(endpoint, tls));
     const metadata = new Metadata();
@@ -89,6 +90,9 @@ export class StoreWatch {
 
   #checkAlive(): void {
     const now = this.#options.now();
+    // The time for which this process did not run is not the store's silence.
+    this.#lastReceivedAt = Math.min(now, this.#lastReceivedAt + Math.max(0, now - this.#checkedAt - CHECK_MS));
+    this.#checkedAt = now;
     if (now - this.#lastReceivedAt > DEAD_MS)
       return this.#end({ kind: 'lost', detail: `no response from etcd for ${DEAD_MS} ms` });
     if (now - this.#lastReceivedAt < QUIET_MS || now - this.#lastProbeAt < QUIET_MS) return;
