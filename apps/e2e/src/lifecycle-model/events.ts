@@ -27,6 +27,8 @@ const CLOCK_ERRORS = [-2, 2, YEAR_HOURS, -20 * YEAR_HOURS, 11 * YEAR_HOURS];
 const LONG_ABSENCE_HOURS = 40 * 24;
 /** libfaketime and the services each read the clock once a second. */
 const CLOCK_NOTICED_MS = 3_000;
+/** Long enough to notice a silent tunnel, and then to remove an ephemeral machine. */
+const OUTAGE_MS = 120_000;
 
 const countMembers = ({ machines }: World): number => machines.filter(({ isRemoved }) => !isRemoved).length;
 const isCurrent = (world: World): boolean => !world.isDowngraded(world.server);
@@ -41,6 +43,13 @@ export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
   wait: { weight: 5, run: () => delay(CERTIFICATE_TTL_MS * 1.2) },
   join: { weight: 2, isCommand, when: hasRoom, run: (world) => world.join() },
   'join-unattended': { weight: 1, isCommand, when: hasRoom, run: (world) => world.join('--unattended-return') },
+  // These two are only scripted, because an ephemeral machine that other events switch off is rightly removed.
+  'join-ephemeral': {
+    weight: 0,
+    isCommand,
+    run: (world) => world.join('--uses', '1', '--shared', '--ephemeral', '20s'),
+  },
+  'unreachable-server': { weight: 0, run: cutServerOff },
   'new-port': { weight: 4, isCommand, when: isCurrent, run: changePort },
   'close-port': {
     weight: 5,
@@ -117,6 +126,11 @@ export const MACHINE_EVENTS: Readonly<Record<string, LifeEvent<Machine>>> = {
     run: renameMachine,
   },
 };
+
+async function cutServerOff(world: World): Promise<void> {
+  world.disconnectServer();
+  await delay(OUTAGE_MS);
+}
 
 function changePort(world: World): Promise<void> {
   world.earlierPorts.push(world.port);

@@ -7,6 +7,7 @@ import type { World } from './world.ts';
 
 export const OPENINGS: Readonly<Record<string, string>> = {
   'new-port': 'join, check, new-port, check-unaided',
+  outage: 'join, join-ephemeral, check, wait, unreachable-server, check-unaided',
   'rolled-back-disk': 'join, check, wait, roll-back-disk m1, check',
   'unattended-return':
     'join, join-unattended, allow-unattended m1, check, wait, roll-back-disk m1, roll-back-disk m2, check-unaided',

@@ -121,13 +121,18 @@ export class World {
       [, this.#pin = ''] = await eventually(() => server.service?.output ?? '', banner, LONG_WAIT);
     };
     await server.stop('SIGTERM');
-    for (const host of this.#answering) this.#route('del', host);
+    this.disconnectServer();
     this.keepNeededHosts();
     if (killAtChange !== undefined) {
       await server.interrupt([...args, ...flags], killAtChange);
       await start([]);
     }
     await start(flags);
+  }
+
+  /** Makes the server unreachable until `keepNeededHosts` is called. */
+  disconnectServer(): void {
+    for (const host of this.#answering) this.#route('del', host);
   }
 
   /** An earlier host answers only for a machine that may know no later one, which is an exception to the guarantee. */
@@ -146,8 +151,9 @@ export class World {
   async join(...tokenFlags: readonly string[]): Promise<void> {
     const machine = this.createMachine();
     const { name, nodeHost, device } = machine;
+    const only = tokenFlags.includes('--uses') ? [] : ['--name', name];
     const addToken = async (): Promise<string | undefined> =>
-      /xylem-join\S+/.exec(await this.admin(['tokens', 'add', '--site', name, '--name', name, ...tokenFlags]))?.[0];
+      /xylem-join\S+/.exec(await this.admin(['tokens', 'add', '--site', name, ...only, ...tokenFlags]))?.[0];
     const args = ['join', '--name', name, '--node', `node=${nodeHost}:${NODE_PORT}`, '--dir', device.dir, '--no-start'];
     if (this.killAtChange !== undefined) await device.interrupt(args, this.killAtChange, await addToken());
     await eventually(async () => device.run(args, await addToken()), /^0 /);

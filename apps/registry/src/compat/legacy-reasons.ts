@@ -9,3 +9,8 @@ export function isLegacyAcmeRateLimit(detail: string): boolean {
 export function isLegacyEphemeralRemoval(reason: string): boolean {
   return reason === 'the ephemeral device was offline';
 }
+
+/** Reports whether an inventory entry without `presence` is that of an agent that said it was stopping. */
+export function isLegacyAgentStop(detail: string): boolean {
+  return detail === 'the agent was stopped';
+}

@@ -7,6 +7,7 @@ import { describeKnownAgent } from '../membership/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../labels/label-record.ts';
 import { isLegacyEphemeralRemoval } from '../compat/legacy-reasons.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Absences } from './absences.ts';
 import {
   FLEET_DEVICES_PREFIX,
   FLEET_TOKENS_PREFIX,
@@ -46,18 +47,17 @@ export function isRemovedEphemeralDevice({ revoked }: Pick<IdentityRecord, 'revo
 /** Sweeps periodically until it is closed. Every replica may run one, because all deletions are conditional. */
 export class FleetSweeper {
   readonly #deps: FleetSweeperDeps;
-  /**
-   * The monotonic time since which agents have been able to connect. Offline time counts from here, so that devices are
-   * not removed because of a server outage.
-   */
+  /** The monotonic time since which the store and a root proxy have been running. Offline time counts from here. */
   #reachableSince = performance.now();
   /** When each ephemeral device was last known to be online, by its ID. */
   readonly #onlineAt = new Map<string, number>();
+  readonly #absences: Absences;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(deps: FleetSweeperDeps) {
     this.#deps = deps;
+    this.#absences = new Absences(deps.store.mirror, deps.replica);
     this.#schedule();
   }
 
@@ -89,27 +89,39 @@ export class FleetSweeper {
       await store.commit(planDeletion(fleetTokenKey(token.hash)));
     }
     for (const id of this.#onlineAt.keys()) if (mirror.get(fleetDeviceKey(id)) === undefined) this.#onlineAt.delete(id);
-    for (const device of mirror.decodeUnder(FLEET_DEVICES_PREFIX, decodeFleetDevice)) {
-      if (device !== undefined && this.#isObsolete(device)) await this.#remove(device.id);
-    }
+    const devices = mirror.decodeUnder(FLEET_DEVICES_PREFIX, decodeFleetDevice).filter((each) => each !== undefined);
+    // A late sweep counts for one interval, because the delay may be a stall of this process.
+    this.#absences.advance(devices.filter((each) => this.#offlineMs(each) > 0).map(formatDeviceIdentity), INTERVAL_MS);
+    for (const device of devices) if (this.#isObsolete(device)) await this.#remove(device.id);
   }
 
   #isObsolete(device: FleetDeviceRecord): boolean {
     const { mirror } = this.#deps.store;
     if (device.state !== 'joined') return mirror.get(fleetTokenKey(device.token)) === undefined;
-    const text = mirror.get(identityKey(formatDeviceIdentity(device)));
-    if (text === undefined) return true;
-    const identity = device.ephemeralMs === 0 ? undefined : decodeIdentity(text);
-    if (identity === undefined) return false;
+    const name = formatDeviceIdentity(device);
+    return (
+      mirror.get(identityKey(name)) === undefined ||
+      this.#absences.exceeds(name, this.#offlineMs(device), device.ephemeralMs)
+    );
+  }
+
+  /** Returns 0 for a device that is online or not ephemeral. */
+  #offlineMs(device: FleetDeviceRecord): number {
+    if (device.state !== 'joined' || device.ephemeralMs === 0) return 0;
+    const { mirror } = this.#deps.store;
+    const identity = mirror.decode(identityKey(formatDeviceIdentity(device)), decodeIdentity);
+    if (identity === undefined) return 0;
     // Treat a device with a claim as online, because one root proxy may report a disconnect while the agent is still
     // connected to another. In a shared leaf cluster, the claim may be another agent's, so it counts only while the
     // device's certificate is valid.
     const isClaimed = this.#deps.replica.claimsOf(device.leaf) > 0;
-    if (isClaimed && (!device.isShared || identity.notAfterMs > Date.now()))
+    if (isClaimed && (!device.isShared || identity.notAfterMs > Date.now())) {
       this.#onlineAt.set(device.id, performance.now());
+      return 0;
+    }
     const onlineAt = Math.max(this.#reachableSince, this.#onlineAt.get(device.id) ?? 0);
     const offlineMs = Number(describeKnownAgent(mirror, identity).absentMs);
-    return Math.min(offlineMs, performance.now() - onlineAt) > device.ephemeralMs;
+    return Math.min(offlineMs, performance.now() - onlineAt);
   }
 
   /** Deletes a device. A joined device is also revoked, because its certificate could otherwise still be renewed. */

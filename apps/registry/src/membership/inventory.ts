@@ -24,6 +24,7 @@ const record = z.object({
   /** Absent if the agent, or the root proxy that reported it, is of an older release. */
   addresses: addressReportSchema,
   root: rootReportSchema,
+  presence: z.object({ distance: z.int(), isMetered: z.boolean(), wasStopped: z.boolean() }).optional(),
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -139,10 +140,12 @@ export class RegistryInventory {
     // Keep the stored port if none is reported. The root proxy at the end of a relayed tunnel cannot see which port
     // accepted it.
     if (root?.acceptedPort === 0) root.acceptedPort = known?.root?.acceptedPort ?? 0;
-    const entry = { leaf, agent, nodes, addresses, root, seenAtMs: Date.now() - absentMs, proxy, detail };
+    const { presence } = reported;
+    const entry = { leaf, agent, nodes, addresses, root, presence, seenAtMs: Date.now() - absentMs, proxy, detail };
     const isSame =
       known !== undefined &&
-      JSON.stringify([known.nodes, known.addresses, known.root]) === JSON.stringify([nodes, addresses, root]);
+      JSON.stringify([known.nodes, known.addresses, known.root, known.presence]) ===
+        JSON.stringify([nodes, addresses, root, presence]);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;
     if (isSame && absentMs > 0 && known.detail !== '' && entry.seenAtMs < known.seenAtMs + SAME_DEPARTURE_MS) {
       return undefined;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { AgentId, LeafId } from '@xylem/base';
 import { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
-import { AgentInventory } from './agent-inventory.ts';
+import { AgentInventory, describeArrival } from './agent-inventory.ts';
 
 test('reports the absence of an agent that has just disconnected from the disconnect, not from its last registry update', async () => {
   const hello = { leaf: 'berlin' as LeafId, agent: 'a1' as AgentId, nodes: [] };
@@ -85,4 +85,17 @@ test('remembers a reported disconnect while the registry is unreachable', async 
   assert.equal(detail, 'the connection was lost');
   assert.ok(absentMs > 0n && absentMs < 3_600_000n);
   inventory.close();
+});
+
+test("an agent's distance tells which outages would cut it off", () => {
+  for (const [address, expected] of [
+    ['127.0.0.1:1', 0],
+    ['192.0.2.1:1', 0],
+    ['[::ffff:10.0.0.5]:1', 1],
+    ['[fd00::5]:1 via p2', 1],
+    ['198.51.100.7:1', 2],
+  ]) {
+    const tunnel = { hello: {}, peer: { address }, connection: { socket: { localAddress: '::ffff:192.0.2.1' } } };
+    assert.equal(describeArrival(tunnel).presence.distance, expected, address);
+  }
 });

@@ -1,11 +1,14 @@
 import type { Target } from '@xylem/base';
+import { formatHostPort, isPrivateAddress } from '@xylem/net';
 import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { now } from '@xylem/proxy/clock';
+import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
+import type { Tunnel } from './tunnel.ts';
 
 export interface AgentInventoryDeps {
   readonly link: Pick<RegistryChannel, 'unary'>;
@@ -14,7 +17,8 @@ export interface AgentInventoryDeps {
 }
 
 interface PendingReport {
-  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'root' | 'isOfferDeferred'>;
+  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'root' | 'isOfferDeferred'> &
+    Pick<access.KnownAgent, 'presence'>;
   /** When and why the agent disconnected, or undefined if this report is about a new connection. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
 }
@@ -44,6 +48,22 @@ function keyOf({ leaf, agent }: { readonly leaf: string; readonly agent: string 
   return `${leaf}/${agent}`;
 }
 
+/**
+ * Adds to a tunnel's hello where the tunnel came from, and the local port on which it arrived. For an agent of 0.5 or
+ * earlier, that port is the only evidence of which address the agent uses.
+ */
+export function describeArrival({ hello, peer, connection: { port = 0, socket } }: Tunnel): PendingReport['hello'] {
+  const unmapped = (address = ''): string => address.replace(/^::ffff:/, '');
+  const host = unmapped(extractHost(peer.address.replace(/ via .*/, '')));
+  const isOwn = isLoopback(host) || host === unmapped(socket.localAddress);
+  const distance = isOwn ? 0 : isPrivateAddress(formatHostPort({ host, port })) ? 1 : 2;
+  return {
+    ...hello,
+    root: { configured: '', inUse: '', known: [], learns: false, ...hello.root, acceptedPort: port },
+    presence: { distance, isMetered: hello.metered === true, wasStopped: false },
+  };
+}
+
 /** Tells the registry when agents connect and disconnect, and fetches the list of known agents. */
 export class AgentInventory {
   readonly #deps: AgentInventoryDeps;
@@ -64,7 +84,8 @@ export class AgentInventory {
   agentDisconnected(hello: PendingReport['hello'], { cause, detail }: TunnelEnd): void {
     const why = DEPARTURES.get(cause);
     if (why === undefined || (cause === 'goodbye' && detail !== 'leaving')) return;
-    this.#add({ hello, left: { at: now(), why } });
+    const presence = hello.presence && { ...hello.presence, wasStopped: cause === 'goodbye' };
+    this.#add({ hello: { ...hello, presence }, left: { at: now(), why } });
   }
 
   /** Fetches the known agents from the registry. Falls back to the last response if no registry is reachable. */
@@ -172,7 +193,10 @@ export class AgentInventory {
     return { ...known, absentMs: upMs, detail: 'no root proxy observed the disconnect' };
   }
 
-  #message({ hello: { leaf, agent, nodes, addresses, root }, left }: PendingReport): access.KnownAgent | undefined {
+  #message({
+    hello: { leaf, agent, nodes, addresses, root, presence },
+    left,
+  }: PendingReport): access.KnownAgent | undefined {
     if (left !== undefined && this.#deps.isAttached(leaf, agent)) return undefined;
     return {
       leaf,
@@ -180,6 +204,7 @@ export class AgentInventory {
       nodes: [...nodes],
       ...(addresses && { addresses }),
       ...(root && { root }),
+      ...(presence && { presence }),
       absentMs: left === undefined ? 0n : BigInt(Math.max(1, Math.round(now() - left.at))),
       lastProxy: '',
       detail: left?.why ?? '',

@@ -32,7 +32,7 @@ import { Tunnel } from './tunnel.ts';
 import type { ControlStream, TunnelConnection, TunnelObserver } from './tunnel.ts';
 import { checkAgentHello } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
-import { AgentInventory } from './agent-inventory.ts';
+import { AgentInventory, describeArrival } from './agent-inventory.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 import { setSilenceTimer } from '@xylem/net';
 
@@ -321,7 +321,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
       value: { version: hello.version, proxy, incarnation, pingIntervalMs, deadAfterMs, maxIdleMs, via, software },
     });
     this.#deps.recorder.tunnelAttached(tunnel.summary);
-    this.inventory.agentConnected(withAcceptedPort(tunnel));
+    this.inventory.agentConnected(describeArrival(tunnel));
     const { leaf, agent, nonce, replaces } = hello;
     this.#deps.lanePool.tunnelOpened(tunnel);
     this.emit('opened', tunnel);
@@ -371,7 +371,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   offered(tunnel: Tunnel): void {
-    this.inventory.agentConnected(withAcceptedPort(tunnel));
+    this.inventory.agentConnected(describeArrival(tunnel));
   }
 
   policyNeeded(tunnel: Tunnel, isRequested: boolean): void {
@@ -406,7 +406,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#deps.lanePool.tunnelClosed(tunnel);
     this.emit('closed', tunnel, end);
     this.#deps.recorder.tunnelClosed(tunnel.summary, end);
-    this.inventory.agentDisconnected(withAcceptedPort(tunnel), end);
+    this.inventory.agentDisconnected(describeArrival(tunnel), end);
     this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
   }
 
@@ -448,14 +448,6 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         return unreachable(effect);
     }
   }
-}
-
-/**
- * Adds the local port on which the tunnel arrived. For an agent of 0.5 or earlier, that port is the only evidence of
- * which address the agent uses.
- */
-function withAcceptedPort({ hello, connection: { port = 0 } }: Tunnel): AcceptedHello {
-  return { ...hello, root: { configured: '', inUse: '', known: [], learns: false, ...hello.root, acceptedPort: port } };
 }
 
 /** Formats a reason for logs, for example `REASON_CLAIM_HELD` as `claim-held`. */

@@ -261,7 +261,22 @@ export interface KnownAgent {
     | undefined;
   /** The validity of the agent's latest certificate in Unix milliseconds, if a registry has told a root proxy. */
   notBeforeMs?: bigint | undefined;
-  notAfterMs?: bigint | undefined;
+  notAfterMs?:
+    | bigint
+    | undefined;
+  /** Set only in a root proxy's report to a registry. Root proxies up to 0.6 omit it. */
+  presence?: AgentPresence | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The facts from which a registry tells an agent's absence from an outage of the server. */
+export interface AgentPresence {
+  /** Where the tunnel came from: 0 for the root proxy's own host, 1 for a private address, and 2 for any other. */
+  distance: number;
+  /** A metered tunnel can look connected for many minutes after its network has failed. */
+  isMetered: boolean;
+  /** The agent said that it was stopping. */
+  wasStopped: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2912,6 +2927,7 @@ function createBaseKnownAgent(): KnownAgent {
     root: undefined,
     notBeforeMs: undefined,
     notAfterMs: undefined,
+    presence: undefined,
     _unknownFields: {},
   };
 }
@@ -2956,6 +2972,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
         throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
       }
       writer.uint32(80).uint64(message.notAfterMs);
+    }
+    if (message.presence !== undefined) {
+      AgentPresence.encode(message.presence, writer.uint32(90).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3061,6 +3080,14 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.notAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.presence = AgentPresence.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3104,6 +3131,104 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
       ? BigInt(object.notAfterMs)
       : undefined;
+    message.presence = (object.presence !== undefined && object.presence !== null)
+      ? AgentPresence.fromPartial(object.presence)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseAgentPresence(): AgentPresence {
+  return { distance: 0, isMetered: false, wasStopped: false, _unknownFields: {} };
+}
+
+export const AgentPresence: MessageFns<AgentPresence> = {
+  encode(message: AgentPresence, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.distance !== 0) {
+      writer.uint32(8).uint32(message.distance);
+    }
+    if (message.isMetered !== false) {
+      writer.uint32(16).bool(message.isMetered);
+    }
+    if (message.wasStopped !== false) {
+      writer.uint32(24).bool(message.wasStopped);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgentPresence {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgentPresence();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.distance = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isMetered = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.wasStopped = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AgentPresence>, I>>(base?: I): AgentPresence {
+    return AgentPresence.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AgentPresence>, I>>(object: I): AgentPresence {
+    const message = createBaseAgentPresence();
+    message.distance = object.distance ?? 0;
+    message.isMetered = object.isMetered ?? false;
+    message.wasStopped = object.wasStopped ?? false;
     return message;
   },
 };
