@@ -53,7 +53,9 @@ export async function openMutualTls(options: MutualTlsOptions, protocol: string)
   const offers = new WeakMap<TLSSocket, SessionOffer>();
   const isUser =
     protocol === HTTP2_PROTOCOL && options.transport !== undefined && options.transport === clientTransport();
-  const protocols = isUser ? [protocol, USER_HINT] : [protocol];
+  // A registry's enrolment listener serves gRPC only to a client that offers nothing but HTTP/2.
+  const isForRegistry = options.serverName?.startsWith('enrol.') === true;
+  const protocols = isUser && !isForRegistry ? [protocol, USER_HINT] : [protocol];
   const startTls = (tcp: Socket, host: string): TLSSocket => {
     const { tls, serverName = host } = options;
     const material = tls.current();
