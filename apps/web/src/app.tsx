@@ -40,7 +40,7 @@ const isDeviceApproval =
 
 async function enter(): Promise<void> {
   // Check for a sign-in link first, because loadSession removes the link from the URL.
-  const wasLink = location.hash.startsWith('#link=') && screen.value !== 'open';
+  const wasLink = location.hash.startsWith('#link=');
   try {
     await loadSession();
   } catch (error) {

@@ -220,8 +220,7 @@ async function submitCredentials(url: string, credentials: object): Promise<void
 export async function loadSession(): Promise<void> {
   if (location.pathname === RETURN) await completeSingleSignOn();
   const link = /^#link=(([^.]+)\..+)$/.exec(location.hash);
-  // At /open/, the fragment belongs to an app.
-  if (link !== null && !location.pathname.startsWith('/open/')) {
+  if (link !== null) {
     history.replaceState(undefined, '', location.pathname);
     const [, code, proxy = ''] = link;
     // Never replace an existing session. Otherwise an attacker could send a link that signs the user in to the

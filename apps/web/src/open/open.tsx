@@ -13,9 +13,10 @@ import { Logo } from '../ui/logo.tsx';
 const REDIRECT_LOOP_MS = 5_000;
 const DETOUR = 'embedded apps';
 const DETOUR_MS = 300_000;
+const PROBE_MS = 5_000;
 const ENTRANCE = '/.xylem/enter';
 
-/** Redirects a signed-in user from `/open/<host>?<path>#<fragment>` to that web app. Apps share the web UI's port. */
+/** Redirects a signed-in user from `/open/<host>#<encoded path>` to that web app. Apps share the web UI's port. */
 export function OpenScreen() {
   const problem = useSignal('');
   const host = path.value.slice('/open/'.length);
@@ -46,20 +47,10 @@ export function OpenScreen() {
 /** A sign-in to `host` that first passes through the apps that it embeds, because a picture cannot sign in. */
 interface Detour {
   readonly host: string;
-  readonly wanted: Wanted;
+  readonly wanted: string;
   /** The embedded apps whose turn has come. An app that fails is not tried again. */
   readonly tried: readonly string[];
   readonly atMs: number;
-}
-
-type Wanted = readonly [path: string, fragment: string];
-
-function readWanted(): Wanted {
-  const { search, hash } = location;
-  // Root proxies before 0.7 put the path in the fragment.
-  return search.startsWith('?/')
-    ? [decodeURIComponent(search.slice(1)), hash]
-    : [decodeURIComponent(hash.slice(1)), ''];
 }
 
 async function open(host: string): Promise<void> {
@@ -67,10 +58,13 @@ async function open(host: string): Promise<void> {
   const { pass, embedded = [] } = (await answer.json()) as { pass: string; embedded?: readonly string[] };
   const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
   const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
-  const asked = readWanted();
-  if (asked[0] === '' && detour?.tried.at(-1) === host) return enter(host, { pass, embedder: detour.host }, '');
+  const asked = decodeURIComponent(location.hash.slice(1));
+  if (asked === '' && detour?.tried.at(-1) === host)
+    return (await isReachable(host))
+      ? enter(host, { pass, embedder: detour.host }, '')
+      : location.replace(`/open/${detour.host}`);
   const resumed = detour?.host === host ? detour : undefined;
-  const [wanted, tried] = [asked[0] === '' ? (resumed?.wanted ?? asked) : asked, resumed?.tried ?? []];
+  const [wanted, tried] = [asked === '' ? (resumed?.wanted ?? asked) : asked, resumed?.tried ?? []];
   const next = embedded.find((each) => !tried.includes(each));
   if (next !== undefined) {
     sessionStorage.setItem(DETOUR, JSON.stringify({ host, wanted, tried: [...tried, next], atMs: Date.now() }));
@@ -78,7 +72,8 @@ async function open(host: string): Promise<void> {
   }
   sessionStorage.removeItem(DETOUR);
   detectRedirectLoop(host);
-  const [target, fragment] = wanted;
+  const [target = ''] = wanted.split('#', 1);
+  const fragment = wanted.slice(target.length);
   enter(host, { pass, path: target, ...(fragment !== '' && { hasFragment: 'true' }) }, fragment);
 }
 
@@ -93,11 +88,22 @@ function detectRedirectLoop(host: string): void {
   sessionStorage.setItem(key, `${Date.now()} ${returns}`);
 }
 
+function formatEntrance(host: string): string {
+  return `${location.protocol}//${host}${location.port === '' ? '' : `:${location.port}`}${ENTRANCE}`;
+}
+
+/** A host without a DNS record or a trusted certificate would end the sign-in on the browser's error page. */
+function isReachable(host: string): Promise<boolean> {
+  return fetch(formatEntrance(host), { method: 'HEAD', mode: 'no-cors', signal: AbortSignal.timeout(PROBE_MS) }).then(
+    () => true,
+    () => false,
+  );
+}
+
 function enter(host: string, fields: Readonly<Record<string, string>>, fragment: string): void {
   const form = document.createElement('form');
   form.method = 'post';
-  const port = location.port === '' ? '' : `:${location.port}`;
-  form.action = `${location.protocol}//${host}${port}${ENTRANCE}${fragment}`;
+  form.action = formatEntrance(host) + fragment;
   for (const [name, value] of Object.entries(fields)) {
     const field = document.createElement('input');
     Object.assign(field, { type: 'hidden', name, value });

@@ -102,6 +102,8 @@ async function addHosts({ xylem, port }: AppSite): Promise<ReadonlyMap<Host, str
   const origin = `https://app.apps.localhost:${port}`;
   const exceptions = ` --embed-origin ${origin} --cors-origin ${origin} --cookie-domain apps.localhost`;
   const links = new Map<Host, string | undefined>();
+  // The browsers cannot resolve this host, which must not keep them from signing in to `app`.
+  await xylem(`apps add absent.test app.berlin:80 --embed-origin ${origin}`);
   for (const host of HOSTS) {
     await xylem(`apps add ${host}.apps.localhost app.berlin:80${host === 'open' ? exceptions : ''}`);
     await xylem(`publish ${host}.public.localhost:app.berlin:80`);

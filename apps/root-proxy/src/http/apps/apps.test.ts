@@ -18,6 +18,7 @@ const HOST = 'wiki.apps.example';
 const POLICY = `apps:
   ${HOST}: wiki.berlin:80
   other.apps.example: other.berlin:80
+  panel.apps.example: { upstream: 'other.berlin:80', embedOrigins: 'http://${HOST}' }
 rules:
   - { name: all, allow: [alice], leaves: ['*'], nodes: [wiki] }
 `;
@@ -137,12 +138,13 @@ describe('an app', { timeout: 60_000 }, () => {
   test('redirects browsers to the sign-in page, and tells other clients how to authenticate', async () => {
     const person = await send('/a?b=c', { accept: 'text/html' });
     assert.equal(person.statusCode, 302);
-    assert.equal(person.headers.location, `${page()}/open/${HOST}?/a?b=c`);
+    assert.equal(person.headers.location, `${page()}/open/${HOST}#${encodeURIComponent('/a?b=c')}`);
     // The pass may be posted only to the web UI's port, because other ports may be untrusted.
     const policyAt = async (path: string): Promise<string> =>
       String((await send(path, {}, { host: 'page:1234' })).headers['content-security-policy']);
     assert.match(await policyAt(`/open/${HOST}`), /form-action https:\/\/wiki\.apps\.example:1234 http:/);
-    assert.match(await policyAt(`/open/${HOST}:666`), /form-action 'none'/);
+    assert.match(await policyAt(`/open/${HOST}`), /connect-src 'self' https:\/\/wiki\.apps\.example:1234 http:/);
+    assert.match(await policyAt(`/open/${HOST}:666`), /connect-src 'self'; form-action 'none'/);
     const program = await send('/a');
     assert.equal(program.statusCode, 401);
     assert.match(await text(program), /Xylem-Authorization: Bearer/);
@@ -299,6 +301,22 @@ describe('an app', { timeout: 60_000 }, () => {
     const headers = { cookie, connection: 'upgrade', upgrade: 'websocket', 'content-length': hidden.length };
     assert.equal((await send('/live', headers, { body: hidden })).statusCode, 400);
     assert.deepEqual([...new Set(users)], ['alice']);
+  });
+
+  test('gives its users no access to an app that it may embed', async () => {
+    const host = 'panel.apps.example';
+    const body = new URLSearchParams({ pass: await passFor(host), embedder: HOST }).toString();
+    const { headers } = (await send('/.xylem/enter', { origin: page() }, { method: 'POST', body, host })).resume();
+    assert.equal(headers['refresh'], `0; url=${page()}/open/${HOST}`);
+    const picture = { 'sec-fetch-site': 'same-site', 'sec-fetch-mode': 'no-cors', referer: `http://${HOST}/` };
+    for (const [sent, status] of [
+      [cookie, 401],
+      [headers['set-cookie']?.[0]?.split(';', 1)[0], 403],
+    ] as const) {
+      const response = await send('/', { ...picture, cookie: sent }, { host });
+      assert.equal(response.statusCode, status);
+      assert.doesNotMatch(await text(response), /Cross-site/);
+    }
   });
 
   test('A40: accepts sign-ins only from the web UI, and its cookie is valid for no other host', async () => {

@@ -212,10 +212,7 @@ export class WebAppProxy {
           : error;
       const fail = (): void => this.#fail(exchange, failure, request, client?.user ?? '');
       if (!(failure instanceof SignInPromptError)) return fail();
-      await sendPage(exchange, failure.status, failure.page, [
-        ['WWW-Authenticate', 'Bearer'],
-        ['Xylem-Outcome', 'denied'],
-      ]).catch(fail);
+      await sendPage(exchange, failure.status, failure.page, Object.entries(failure.headers)).catch(fail);
     }
   }
 

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { PUBLICATION_KEY_PREFIX } from '@xylem/api';
 import { WebAppProxy } from './apps.ts';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin, restrictFraming } from './cors.ts';
+import { buildAppRequestHeaders } from './headers.ts';
 import { authenticateAppRequest, secondFactorRequired } from './sign-in.ts';
 
+const KEY = `${PUBLICATION_KEY_PREFIX}${'a'.repeat(43)}`;
 const BOARD = 'https://board.example';
 const [EMBED, CORS] = [{ embedOrigins: [BOARD] }, { corsOrigins: [BOARD] }];
 const [REFERER, ORIGIN, HTML] = [{ referer: `${BOARD}/a` }, { origin: BOARD }, { accept: 'text/html' }];
@@ -53,7 +56,12 @@ test("pages get frame-ancestors, unless that would weaken the app's own protecti
     [request(page), 200, [deny, ['Content-Security-Policy', 'frame-ancestors *']], "frame-ancestors 'self'"],
     [request(page), 200, [['X-Frame-Options', 'ALLOWALL']], "frame-ancestors 'self'"],
     [request(page), 200, [deny]],
+    [request(page, {}, { corsOrigins: ['https://a;sandbox', 'https://a,b'] }), 200, [], "frame-ancestors 'self'"],
     [request(page), 304, []],
+    [request(page), 304, [['Content-Security-Policy', "img-src 'self'"]], "frame-ancestors 'self'"],
+    [request(page, { authorization: 'Bearer of-the-app' }), 200, [], "frame-ancestors 'self'"],
+    [request(page, { authorization: `Basic ${btoa(`:${KEY}`)}` }), 200, [], "frame-ancestors 'self'"],
+    [request(page, { authorization: `Bearer ${KEY}` }), 200, []],
     [request(page, { 'xylem-key': 'k' }), 200, []],
     [request('GET same-origin no-cors image'), 200, []],
     [request('GET', HTML), 200, []],
@@ -61,12 +69,25 @@ test("pages get frame-ancestors, unless that would weaken the app's own protecti
     assert.equal(restrictFraming(own, status, sent)[own.length]?.[1], expected, JSON.stringify([sent, status, own]));
 });
 
+test('an embedded frame is fetched whole, so that it gets the current frame-ancestors', () => {
+  const validators = Object.entries({ 'If-None-Match': '"1"', 'If-Modified-Since': 'Fri, 01 Jan 2027 00:00:00 GMT' });
+  for (const [line, kept] of [
+    ['GET same-site navigate iframe', 0],
+    ['GET same-origin navigate iframe', 2],
+    ['GET same-site no-cors image', 2],
+  ]) {
+    const sent = buildAppRequestHeaders(validators, request(line, REFERER, EMBED), { user: '' });
+    assert.equal(sent.filter(([name]) => name.startsWith('If-')).length, kept, line);
+  }
+});
+
 test("without a cookie, a page leads to the sign-in, and only the app's own form is kept for sending", async () => {
   const deps = { browsers: { page: 'xylem.example' } };
   const show = ({ status, headers, page, message }) => `${status} ${headers.Location ?? page?.html ?? message}`;
   for (const [line, headers, expected] of [
-    ['GET none navigate document', {}, /^302 https:..xylem.example.open.app.example\?.a%252F\?b$/],
-    ['GET same-origin same-origin empty', HTML, /^302/],
+    ['GET', HTML, /^302 https:..xylem.example.open.app.example#%2Fa%252F%3Fb$/],
+    ['GET none navigate document', {}, /^401 <a href="https:..xylem.example.open.app.example#%2Fa%252F%3Fb" hidden/],
+    ['GET same-origin same-origin empty', HTML, /^401 <a .* hidden/],
     ['GET same-origin same-origin empty', {}, /^401 Sign in at https:..app.example,/],
     ['GET same-origin cors empty', HTML, /^401 Sign in at/],
     ['GET same-site navigate iframe', REFERER, /^401 .*>Sign in</],

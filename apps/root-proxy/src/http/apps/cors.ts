@@ -1,6 +1,7 @@
 /** Decides which other origins may call or embed a web app, and adds the response headers that tell browsers so. */
-import { headerTokens, headerValues, withHeader } from '@xylem/http-proxy';
+import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList } from '@xylem/http-proxy';
+import { readAuthorizationKey } from '../../published/keys.ts';
 import { findPageTarget, isEmbedding, isFormPost, mayLoadTab, readOrigin } from './fetch-metadata.ts';
 import type { AppRequest } from './types.ts';
 import { isAllowedFormPost, nameOrigin } from './form-posts.ts';
@@ -37,25 +38,38 @@ function isAllowedEmbedding({ app, exchange }: AppRequest): boolean {
 
 /** Includes `corsOrigins`, whose pages may post a form into a frame. */
 export function listFrameAncestors({ app: { options } }: AppRequest): string {
-  return ["'self'", ...(options?.embedOrigins ?? []), ...(options?.corsOrigins ?? [])].join(' ');
+  const origins = [...(options?.embedOrigins ?? []), ...(options?.corsOrigins ?? [])];
+  // A URL's host may contain the separators of directives and policies.
+  return ["'self'", ...origins.filter((origin) => !/[;,]/.test(origin))].join(' ');
 }
 
 /** Makes the browser refuse the frames that the root proxy cannot see, because of a service worker or a cache. */
 export function restrictFraming(headers: HeaderList, status: number, request: AppRequest): HeaderList {
   const sent = request.exchange.headers;
-  // The policy of a 304 would replace the app's own policy in the browser's cache.
-  if (status === 304 || sent['sec-fetch-mode'] === undefined || findPageTarget(request.exchange) === undefined)
-    return headers;
+  if (sent['sec-fetch-mode'] === undefined || findPageTarget(request.exchange) === undefined) return headers;
+  const policies = headerValues(headers, 'content-security-policy');
+  // Any policy in a 304 replaces all that the browser has cached, so it must have both the app's and this one, or neither.
+  if (status === 304 && policies.length === 0) return headers;
   // Credentials that a browser does not attach by itself are valid from any origin.
   const credentials = sent['xylem-key'] ?? sent['xylem-authorization'] ?? sent['proxy-authorization'];
-  if (credentials !== undefined || /^bearer /i.test(sent.authorization ?? '')) return headers;
+  const { authorization = '' } = sent;
+  const hasBearerKey =
+    /^bearer /i.test(authorization) && readAuthorizationKey(['authorization', authorization]) !== undefined;
+  if (credentials !== undefined || hasBearerKey) return headers;
   // Browsers ignore X-Frame-Options once any policy has `frame-ancestors`.
   const isStricter =
     headerTokens(headers, 'x-frame-options').some((value) => value === 'deny' || value === 'sameorigin') &&
-    !/frame-ancestors/i.test(headerValues(headers, 'content-security-policy').join());
+    !/frame-ancestors/i.test(policies.join());
   return isStricter
     ? headers
     : [...headers, ['Content-Security-Policy', `frame-ancestors ${listFrameAncestors(request)}`]];
+}
+
+/** Asks for the whole of an embedded page. After a 304, the browser would obey the `frame-ancestors` in its cache. */
+export function removeFrameValidators(headers: HeaderList, request: AppRequest): HeaderList {
+  return isAllowedEmbedding(request) && findPageTarget(request.exchange) === 'frame'
+    ? withoutHeaders(headers, 'if-none-match', 'if-modified-since')
+    : headers;
 }
 
 /** Returns the one setting that would admit a refused request, or says why there is none. */

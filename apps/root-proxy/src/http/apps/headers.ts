@@ -2,7 +2,7 @@ import { withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import { isSessionCookie } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
-import { addCorsHeaders, restrictFraming } from './cors.ts';
+import { addCorsHeaders, removeFrameValidators, restrictFraming } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import type { AppRequest } from './types.ts';
 import { readAuthorizationKey } from '../../published/keys.ts';
@@ -49,7 +49,7 @@ export function buildAppRequestHeaders(
 ): HeaderList {
   const { hostHeader, requestHeaders } = request.app.options ?? {};
   let headers = withHeader(
-    limitPageEncodings(removeProxyFields(fields, request), request),
+    limitPageEncodings(removeFrameValidators(removeProxyFields(fields, request), request), request),
     'Host',
     hostHeader ?? request.authority,
   );
@@ -74,7 +74,8 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
   return withoutHeaders(fields, 'alt-svc').flatMap(([name, value]): HeaderField[] => {
     if (name.toLowerCase() === 'clear-site-data') return /"(?:storage|\*)"/.test(value) ? [[name, '"storage"']] : [];
     if (name.toLowerCase() !== 'set-cookie') return [[name, rewriteRedirect(name, value, request)]];
-    if (isSessionCookie(cookieName(value))) return [];
+    // Browsers return a cookie without a name as its bare value, so `=a=b` comes back as `a=b`.
+    if (isSessionCookie(cookieName(value.replace(/^\s*=/, '')))) return [];
     const [cookie = '', ...attributes] = value.split(';');
     const kept = attributes.filter((attribute) => {
       const domain = /^\s*domain\s*(?:=|$)\s*\.?(.*)/is.exec(attribute)?.[1];

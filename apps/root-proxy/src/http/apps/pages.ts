@@ -58,6 +58,15 @@ document.links[0].onclick = () => {
   };
 }
 
+/** Continues to `url`, which ends in the encoded path, and appends the page's own fragment to that path. */
+export function createSignInRedirect(url: string): Page {
+  return {
+    title: 'Sign in to continue',
+    html: `<a href="${escapeHtml(url)}" hidden></a><noscript>The sign-in needs JavaScript.</noscript>`,
+    script: 'location.replace(document.links[0].href + encodeURIComponent(location.hash));',
+  };
+}
+
 /** Continues to `url` with the page's own fragment, which may hold a secret and so never reaches a server. */
 export function createFragmentRedirect(url: string): Page {
   return {

@@ -11,7 +11,7 @@ import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
 import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin, listFrameAncestors } from './cors.ts';
 import { findPageTarget, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
-import { SIGNED_IN_PAGE, createFragmentRedirect, createSignInPrompt, sendPage } from './pages.ts';
+import { SIGNED_IN_PAGE, createFragmentRedirect, createSignInPrompt, createSignInRedirect, sendPage } from './pages.ts';
 import type { Page } from './pages.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
@@ -32,12 +32,13 @@ const TOKEN_HEADER = 'Xylem-Authorization';
 const PASS_MS = 60_000;
 const FORM_TIMEOUT_MS = 30_000;
 
-/** Asks for a sign-in with a page, where a redirect would lose a form or lead a frame to the web UI. */
+/** Asks for a sign-in with a page, where a redirect would lose a form or a fragment, or lead a frame to the web UI. */
 export class SignInPromptError extends HttpStatusError {
   readonly page: Page;
+  declare readonly headers: Readonly<Record<string, string>>;
 
-  constructor(page: Page) {
-    super(401, 'Sign in first.');
+  constructor(page: Page, headers: Readonly<Record<string, string>> = {}) {
+    super(401, 'Sign in first.', { ...headers, 'WWW-Authenticate': 'Bearer', 'Xylem-Outcome': 'denied' });
     this.page = page;
   }
 }
@@ -142,8 +143,9 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
       503,
       'The sign-in address is not configured. Set the "root" key in the registry configuration.',
     );
-  // The URL has no fragment, so that the browser carries over the fragment of the original URL.
-  const signInFor = (wanted: string): string => `${formatOrigin(scheme, page)}/open/${host}?${encodeURI(wanted)}`;
+  // The path may hold a secret, so it goes in the fragment, which browsers never send to a server.
+  const signInFor = (wanted: string): string =>
+    `${formatOrigin(scheme, page)}/open/${host}#${encodeURIComponent(wanted)}`;
   if (needsPrompt(request))
     return new SignInPromptError(
       createSignInPrompt(signInFor(APP_SIGN_IN_PATH), exchange.method === 'POST', listFrameAncestors(request)),
@@ -159,10 +161,11 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
       : `Sign in at ${scheme}://${authority}, ${publications.length > 0 ? 'send a key in the Xylem-Key header, ' : ''}or ${remedy}`;
     return new HttpStatusError(401, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
   }
-  return new HttpStatusError(302, 'Sign in first.', {
-    Location: signInFor(path),
-    'Set-Cookie': formatExpiredCookie(exchange.headers),
-  });
+  const forget = { 'Set-Cookie': formatExpiredCookie(exchange.headers) };
+  // A client without this header may run no scripts.
+  return exchange.headers['sec-fetch-dest'] === undefined
+    ? new HttpStatusError(302, 'Sign in first.', { Location: signInFor(path), ...forget })
+    : new SignInPromptError(createSignInRedirect(signInFor(path)), forget);
 }
 
 /** Formats an origin as browsers do, without the default port. */

@@ -14,7 +14,7 @@ import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError } from '.
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
  * are not.
  *
- * @param formsTo The value of `form-action`.
+ * @param formsTo The value of `form-action`. Scripts may also connect there, to check that it is reachable.
  */
 export function contentSecurityPolicy(formsTo = "'none'"): string {
   return [
@@ -22,7 +22,7 @@ export function contentSecurityPolicy(formsTo = "'none'"): string {
     "script-src 'self'",
     "style-src 'self' 'unsafe-inline'",
     "img-src 'self' data:",
-    "connect-src 'self'",
+    formsTo === "'none'" ? "connect-src 'self'" : `connect-src 'self' ${formsTo}`,
     `form-action ${formsTo}`,
     "base-uri 'none'",
     "frame-ancestors 'none'",
