@@ -174,6 +174,8 @@ test('turning HTTP/2 off also moves a browser that is connected, and loses no re
 
   await http2('on', 'wiki.team.localhost');
   assert.deepEqual(JSON.parse(await http2('off', '--json')).hosts[1], { host: 'wiki.team.localhost', isEnabled: true });
+  // If Chromium has a connection for this very host, it serves one more request before its GOAWAY.
+  await visit(page, 'photos');
   assert.deepEqual([await visit(page, 'photos'), await visit(page, 'wiki')], ['http/1.1', 'h2']);
   assert.match((await deployment.administer('apps', 'show', 'photos.team.localhost')).out, /: xylem apps http2 on$/m);
 
