@@ -3,14 +3,13 @@ import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 
 import type { Socket } from 'node:net';
 import { Http2Exchange, HTTP2_SERVER_OPTIONS } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
-import { MAX_WINDOW_BYTES, UploadWindows } from './upload-windows.ts';
+import { SESSION_WINDOW_BYTES } from './stream-window.ts';
+import { UploadWindows } from './upload-windows.ts';
 
 /** How long a session without requests stays open. */
 const IDLE_MS = 180_000;
 /** Time allowed for the client to close the connection after GOAWAY. */
 const CLOSE_MS = 5_000;
-/** Node returns this credit as data arrives, so only the windows of the streams bound memory. */
-const SESSION_WINDOW_BYTES = 2 * MAX_WINDOW_BYTES;
 
 /** Manages the HTTP/2 connections that browsers and gRPC clients open to reach web apps. */
 export class AppHttp2Sessions {

@@ -6,7 +6,7 @@ import { UploadWindows } from './upload-windows.ts';
 
 const MIB = 1_048_576;
 
-for (const [name, clients, expected, waitMs = 25] of [
+for (const [name, clients, expected, waitMs = 50] of [
   ['a small request keeps the default window', [{ sent: 1_000 }], ['0.25 MiB, 0 refused']],
   ['a single upload gets the largest window', [{}], ['8 MiB, 0 refused']],
   ['a window waits for the previous change', [{ pendingSettingsAck: true }], ['0.25 MiB, 0 refused']],
@@ -20,7 +20,11 @@ for (const [name, clients, expected, waitMs = 25] of [
     ],
     ['0.0625 MiB, 0 refused', '0.0625 MiB, 5 refused'],
   ],
-  ['a window shrinks without waiting', [{ count: 60, held: MIB, pendingSettingsAck: true }], ['0.0625 MiB, 0 refused']],
+  [
+    'a window does not shrink while data may be queued',
+    [{ count: 60, held: MIB, state: { localWindowSize: 1 } }],
+    ['0.25 MiB, 0 refused'],
+  ],
   [
     'among unidentified requests, the longest queue loses',
     [
@@ -42,7 +46,14 @@ for (const [name, clients, expected, waitMs = 25] of [
     t.mock.method(performance, 'now', Date.now);
     const [windows, streams, usedBefore] = [new UploadWindows(() => 64 * MIB), [], memoryBudgetUsed()];
     const sessions = clients.map(({ count = 1, held = 0, unsent = 0, sent = MIB, request, ...state }) => {
-      const session = { ...state, socket: { bytesRead: 0 }, initialWindowSize: MIB / 4, refused: 0 };
+      const session = {
+        state: { localWindowSize: 0 },
+        setLocalWindowSize() {},
+        ...state,
+        socket: { bytesRead: 0 },
+        initialWindowSize: MIB / 4,
+        refused: 0,
+      };
       session.settings = (settings) => Object.assign(session, settings);
       const exchange = { owner: '', fields: [], body: {}, refuse: () => (session.refused += 1), ...request };
       for (let index = 0; index < count; index += 1) {
@@ -52,15 +63,14 @@ for (const [name, clients, expected, waitMs = 25] of [
       return Object.assign(session, { sent });
     });
     for (const { socket, sent } of sessions) socket.bytesRead = sent;
-    t.mock.timers.tick(waitMs);
+    for (let ms = 0; ms < waitMs; ms += 25) t.mock.timers.tick(25);
     assert.deepEqual(
       sessions.map((each) => `${each.initialWindowSize / MIB} MiB, ${each.refused} refused`),
       expected,
     );
     assert.ok(memoryBudgetUsed() > usedBefore);
     for (const stream of streams) stream.emit('close');
-    for (const session of sessions) session.pendingSettingsAck = false;
     t.mock.timers.tick(2_000);
-    assert.deepEqual([sessions[0].initialWindowSize, memoryBudgetUsed()], [MIB / 4, usedBefore]);
+    assert.equal(memoryBudgetUsed(), usedBefore);
   });
 }

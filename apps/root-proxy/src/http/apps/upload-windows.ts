@@ -1,17 +1,14 @@
 /**
  * Sizes the HTTP/2 flow control windows for uploads. An upload moves at most one window per round trip, but a stalled
  * upload holds a whole window in memory. Node can only set one size for all streams of a session, so a session gets
- * large windows only while it has few uploads and memory is free. If requests exceed their share of memory all the same,
+ * large windows only while it has few uploads and memory is free. If requests still exceed their share of memory,
  * some of them fail.
  */
 import type { Http2Session, Http2Stream } from 'node:http2';
 import { MemoryCharge, availableMemoryBytes } from '@xylem/connection';
-import { HTTP2_SERVER_OPTIONS } from '@xylem/http-proxy';
 import type { ErrorReply, Http2Exchange } from '@xylem/http-proxy';
+import { MIN_WINDOW_BYTES, StreamWindow } from './stream-window.ts';
 
-const DEFAULT_WINDOW_BYTES = HTTP2_SERVER_OPTIONS.settings.initialWindowSize;
-const MIN_WINDOW_BYTES = 65_536;
-export const MAX_WINDOW_BYTES = 8 * 1_048_576;
 /** The share of this process's memory that requests may use, with their unread and unsent data. */
 const MEMORY_SHARE = 1 / 8;
 /** Estimated size of a request without its headers and bodies. */
@@ -23,8 +20,6 @@ const FORWARDING_BYTES = 262_144;
 const RESIDENT_FACTOR = 2;
 const CHECK_MS = 25;
 const CHECK_WITHOUT_UPLOADS_MS = 250;
-/** A session keeps its window for this long after its last upload, because a file is often sent in many parts. */
-const LINGER_MS = 2_000;
 
 const OVERLOADED: ErrorReply = {
   status: 503,
@@ -48,14 +43,14 @@ interface HeldRequest extends Request {
 interface SessionState {
   readonly uploads: Set<Request>;
   readonly firstByte: number;
-  windowBytes: number;
-  activeAt: number;
+  readonly window: StreamWindow;
 }
 
 export class UploadWindows {
   readonly #requests = new Set<HeldRequest>();
-  /** The sessions with recent uploads. */
+  /** The sessions with uploads. */
   readonly #sessions = new Map<Http2Session, SessionState>();
+  readonly #windows = new WeakMap<Http2Session, StreamWindow>();
   readonly #memory = new MemoryCharge();
   readonly #limitBytes: () => number;
   /** The size that the requests added since the last check can reach. */
@@ -83,14 +78,14 @@ export class UploadWindows {
     const state = this.#sessions.get(session) ?? {
       uploads: new Set(),
       firstByte: session.socket.bytesRead,
-      windowBytes: DEFAULT_WINDOW_BYTES,
-      activeAt: performance.now(),
+      window: this.#windows.get(session) ?? new StreamWindow(session),
     };
+    this.#windows.set(session, state.window);
     const isFirst = this.#sessions.size === 0;
     this.#sessions.set(session, state);
     state.uploads.add(upload);
     stream.once('end', () => state.uploads.delete(upload)).once('close', () => state.uploads.delete(upload));
-    this.#uncheckedBytes += state.windowBytes;
+    this.#uncheckedBytes += state.window.bytes;
     if (isFirst) this.#schedule();
   }
 
@@ -110,13 +105,9 @@ export class UploadWindows {
     );
     this.#memory.set(RESIDENT_FACTOR * usedBytes + FORWARDING_BYTES * forwarding.length);
     const freeBytes = (limitBytes - usedBytes) / this.#sessions.size;
-    for (const [session, state] of this.#sessions) {
-      if (state.uploads.size > 0) state.activeAt = performance.now();
-      if (session.destroyed || performance.now() - state.activeAt >= LINGER_MS) {
-        if (setWindow(session, state, DEFAULT_WINDOW_BYTES)) this.#sessions.delete(session);
-      } else if (state.uploads.size > 0 && session.socket.bytesRead - state.firstByte >= MIN_WINDOW_BYTES) {
-        setWindow(session, state, chooseWindow(state.windowBytes, freeBytes / state.uploads.size));
-      }
+    for (const [session, { uploads, window, firstByte }] of this.#sessions) {
+      if (session.destroyed || uploads.size === 0) this.#sessions.delete(session);
+      else window.fit(freeBytes / uploads.size, session.socket.bytesRead - firstByte >= MIN_WINDOW_BYTES);
     }
     this.#schedule();
   }
@@ -151,25 +142,6 @@ function interleaveSessions(requests: readonly HeldRequest[]): HeldRequest[] {
     .flatMap((own) => [...own.entries()])
     .sort(([a], [b]) => a - b)
     .map(([, request]) => request);
-}
-
-/**
- * Returns a window for which half of an upload's free memory is enough. A window shrinks only once it no longer fits,
- * because every change applies to the uploads that are in progress.
- */
-function chooseWindow(currentBytes: number, freeBytes: number): number {
-  const fitting = Math.min(MAX_WINDOW_BYTES, 2 ** Math.floor(Math.log2(Math.max(MIN_WINDOW_BYTES, freeBytes / 2))));
-  return currentBytes > freeBytes ? fitting : Math.max(currentBytes, fitting);
-}
-
-/** Returns false if the change has to wait until the client has acknowledged the previous one. */
-function setWindow(session: Http2Session, state: SessionState, bytes: number): boolean {
-  if (session.destroyed || bytes === state.windowBytes) return true;
-  // A window can halve seven times, and Node allows ten unacknowledged changes.
-  if (session.pendingSettingsAck && bytes > state.windowBytes) return false;
-  state.windowBytes = bytes;
-  session.settings({ initialWindowSize: bytes });
-  return true;
 }
 
 function sizeOf(requests: readonly HeldRequest[]): number {
