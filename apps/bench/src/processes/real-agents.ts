@@ -75,7 +75,7 @@ async function settle(line: string): Promise<void> {
 const commands = createInterface({ input: process.stdin });
 commands.on('close', () => process.exit(0));
 commands.on('line', (line) => {
-  if (line === 'collect') return void globalThis.gc?.();
+  if (line === 'collect') return globalThis.gc?.();
   if (line !== 'count') return void settle(line);
   const claimed = agents.filter((agent) => agent.status().claimed > 0).length;
   process.stdout.write(`${JSON.stringify({ event: 'agents.counted', claimed })}\n`);

@@ -33,7 +33,7 @@ for (const [name, state, minutes, limit, expected] of [
     true,
   ],
 ]) {
-  test(`a machine that is offline ${name} is ${expected ? 'removed' : 'kept'}`, () => {
+  test(`a machine that is offline (${JSON.stringify(name)}) is ${expected ? 'removed' : 'kept'}`, () => {
     const absences = create(state);
     absences.advance([GONE], minutes * MINUTE);
     assert.equal(absences.exceeds(GONE, minutes * MINUTE, limit * MINUTE), expected);

@@ -95,7 +95,7 @@ test("an agent's distance tells which outages would cut it off", () => {
     ['[fd00::5]:1 via p2', 1],
     ['198.51.100.7:1', 2],
   ]) {
-    const tunnel = { hello: {}, peer: { address }, connection: { socket: { localAddress: '::ffff:192.0.2.1' } } };
-    assert.equal(describeArrival(tunnel).presence.distance, expected, address);
+    const arrived = { hello: {}, peer: { address }, connection: { socket: { localAddress: '::ffff:192.0.2.1' } } };
+    assert.equal(describeArrival(arrived).presence.distance, expected, address);
   }
 });

@@ -3,14 +3,14 @@ import { test } from 'node:test';
 import { HandshakeScheduler } from './handshake-scheduler.ts';
 
 /** Simulates a process whose timers fire `lateMs` late. */
-function simulate({ utilization = 1, lateMs = 0, handshakesPerSecond = undefined } = {}) {
+function simulate({ utilization = 1, lateMs = 0, handshakesPerSecond } = {}) {
   const clock = { time: 0, timer: undefined, now: () => clock.time };
   clock.at = (at, ring) => {
     clock.timer = { at: at + lateMs, ring };
     return () => undefined;
   };
   const scheduler = new HandshakeScheduler(clock, { handshakesPerSecond, readUtilization: () => utilization });
-  const offer = (count, claimed = 'agent', network = undefined) => {
+  const offer = (count, claimed = 'agent', network = null) => {
     const times = { started: [], refused: [], withdrawals: [] };
     const decide = (isAdmitted) => (isAdmitted ? times.started : times.refused).push(clock.time);
     for (let index = 0; index < count; index += 1)

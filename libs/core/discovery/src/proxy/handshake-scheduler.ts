@@ -95,7 +95,7 @@ export class HandshakeScheduler {
   readonly #options: HandshakeSchedulerOptions;
   readonly #classes: Readonly<Record<HandshakeClass, ClassState>>;
   #utilization = 1;
-  #cancelTick: (() => void) | undefined;
+  #isTickScheduled = false;
 
   constructor(clock: Clock, options: HandshakeSchedulerOptions) {
     this.#clock = clock;
@@ -123,11 +123,13 @@ export class HandshakeScheduler {
   }
 
   #scheduleTick(now: Instant): void {
-    this.#cancelTick ??= this.#clock.at(now + TICK_MS, () => this.#tick(now));
+    if (this.#isTickScheduled) return;
+    this.#isTickScheduled = true;
+    this.#clock.at(now + TICK_MS, () => this.#tick(now));
   }
 
   #tick(previous: Instant): void {
-    this.#cancelTick = undefined;
+    this.#isTickScheduled = false;
     const [now, classes] = [this.#clock.now(), Object.values(this.#classes)];
     for (const state of classes) {
       state.tokens = Math.min(state.burst, state.tokens + state.perMs * Math.min(now - previous, MAX_TICK_MS));
