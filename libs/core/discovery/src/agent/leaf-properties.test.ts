@@ -37,6 +37,7 @@ class WildShell {
   now = 0;
   #tunnelCount = 0;
   #left = false;
+  #deferrals = 0;
 
   constructor(seed: number) {
     const config = { ...defaultLeafConfig('l' as LeafId, 'a1' as AgentId), maxPermits: 3 };
@@ -93,6 +94,7 @@ class WildShell {
   }
 
   answer(dial: DialId, reason: DialFailure, retryAfterMs = 0): void {
+    if (retryAfterMs > 0) this.#deferrals += 1;
     this.dials.delete(dial);
     this.tell({ type: 'dialFailed', dial, reason, retryAfterMs });
   }
@@ -152,7 +154,9 @@ class WildShell {
     const status = this.core.status();
     assert.equal(status.dialsInFlight, this.dials.size, 'permits in use are dials in flight');
     assert.ok(status.dialsInFlight <= 3, 'permits bound what is in flight');
-    const due = status.dialsInFlight > 0 || (status.nextDialAt !== undefined && status.nextDialAt - this.now <= 8_000);
+    // Repeated requests to retry later raise the delay to 15 s, which jitter can double.
+    const limitMs = this.#deferrals > 1 ? 30_000 : 8_000;
+    const due = status.dialsInFlight > 0 || (status.nextDialAt ?? Infinity) - this.now <= limitMs;
     if (status.wanted > 0)
       assert.ok(
         due,
