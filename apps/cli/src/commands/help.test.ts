@@ -104,7 +104,9 @@ it('every remedy in the sources names a command and options that exist', () => {
   );
   const remedies = files
     .filter((file) => !file.endsWith('.test.ts'))
-    .flatMap((file) => [...readFileSync(join(root, file), 'utf8').matchAll(/\w: (?:sudo )?xylem((?: [a-z-]+)+)/g)])
+    .flatMap((file) => [
+      ...readFileSync(join(root, file), 'utf8').matchAll(/\w: (?:sudo )?xylem((?: [a-z-][a-z\d-]*)+)/g),
+    ])
     .map(([, words]) => words.trim());
   const exists = (command, [word, ...rest]) => {
     if (word === undefined || word === '--' || word === '--help') return true;
