@@ -13,6 +13,7 @@ import { APP_POLICY, signIn, startAppSite } from './app-site.ts';
 
 const LIMIT = { timeout: 300_000 };
 const [PHOTOS, PRIVATE] = ['photos.localhost', 'private.localhost'];
+const VERSIONS = ['--http1.1', '--http2'];
 const SCRIPT = `<?php header('Cache-Control: max-age=600'); header('Vary: Xylem-User'); echo json_encode($_SERVER);`;
 const APPS = `apps:
   ${PHOTOS}: { upstream: 'app.berlin:80', requestHeaders: { X-Role: guest, Remote-User: '' } }
@@ -58,12 +59,15 @@ test('a user of one app reaches neither its port nor another host there', LIMIT,
     ['-HConnection: Host, Xylem-User'],
     ['-HHost: PHOTOS.localhost.:8443'],
     ['-HConnection: Upgrade', '-HUpgrade: h2c'],
-  ]) {
+  ].flatMap((headers) => VERSIONS.map((version) => [version, ...headers]))) {
     const seen = await visit(bearer(carol), ...args);
     assert.deepEqual([seen.HTTP_HOST, seen.HTTP_XYLEM_USER], [`${PHOTOS}:${site.port}`, 'carol'], args.join());
     assert.doesNotMatch(JSON.stringify(seen), /private\.localhost|HTTP_UPGRADE/);
   }
-  await assert.rejects(visit(bearer(carol), '--request-target', `https://${PRIVATE}/`), /error: 4\d\d/);
+  const absolute = [bearer(carol), '--request-target', `https://${PRIVATE}/`];
+  await assert.rejects(visit('--http1.1', ...absolute), /error: 4\d\d/);
+  // HTTP/2 has no absolute form, so the stream is reset.
+  await assert.rejects(visit('--http2', ...absolute), /curl: \(92\)/);
   const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(site.deployment.directory, 'carol')];
   const { apps } = JSON.parse((await site.deployment.xylem(['ls', '--json', ...login])).out);
   assert.deepEqual(apps, [{ url: `https://${PHOTOS}:${site.port}`, address: 'app.berlin:80' }]);
@@ -86,7 +90,7 @@ test('a guest supplies no identity, and a failed pipeline does not revoke her ke
   assert.equal((await runPolicy('set', '')).status, 2);
   assert.match((await runPolicy('diff', APP_POLICY)).err, /permanently revokes its keys: guest/);
   const names = ['Xylem.User', 'Xylem_User', 'xylem_email', 'X_Role', 'X.Role', 'Remote_User'];
-  for (const version of ['--http1.1', '--http2']) {
+  for (const version of VERSIONS) {
     const seen = await visit(version, `-HXylem-Key: ${key.secret}`, ...names.map((name) => `-H${name}: forged value`));
     assert.equal(seen.HTTP_X_ROLE, 'guest');
     assert.ok(!Object.values(seen).includes('forged value'));
