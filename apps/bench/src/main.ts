@@ -27,6 +27,7 @@ import { benchPostgres } from './pgbench.ts';
 import { benchPolicy } from './policy.ts';
 import { benchRecordedSsh } from './recorded-ssh.ts';
 import { benchRecordings } from './recordings.ts';
+import { benchRegistry } from './registry/measure.ts';
 import { Report } from './report.ts';
 import { benchRoundTrips } from './round-trips.ts';
 import type { BenchOptions, BenchRun } from './run.ts';
@@ -52,6 +53,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   idle: benchIdle,
   outage: benchOutage,
   overload: benchOverload,
+  registry: benchRegistry,
   join: benchJoin,
   pgbench: benchPostgres,
   database: benchDatabase,
@@ -91,6 +93,9 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--agents 500]
   overload    agents return together to a root proxy with a fraction of a core, while users dial (needs root)
               [--agents 500] [--cores 0.1] [--seconds 100] [--bulk] [--checkout <source tree of older agents>]
+  registry    cost of a stored fleet and its renewals to a registry, also across a pause and a restart, and the time of
+              commands that concern the whole fleet (needs etcd)
+              [--agents 500] [--seconds 20]
   join        time for 1,000 devices behind one address to join with one fleet token
   pgbench     PostgreSQL directly, through two plain relays and through a root proxy
               [--rounds 3] [--seconds 20]
@@ -199,7 +204,7 @@ async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Pr
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }
-  const report = new Report(name, flags);
+  const report = new Report(name, flags, name === 'registry' ? `${name}-${options.agents}` : name);
   const startedAt = performance.now();
   const readStealPercent = watchStealTime();
   try {

@@ -26,14 +26,15 @@ const RESULT_FORMAT = 2;
 export class Report {
   readonly result: BenchResult;
 
-  constructor(bench: string, args: readonly string[]) {
+  /** @param savedAs Distinguishes results of one benchmark that are published side by side. */
+  constructor(bench: string, args: readonly string[], savedAs = bench) {
     const [core] = cpus();
     const machine = `${cpus().length} cores ${core?.model.trim()}, ${Math.round(totalmem() / GIB)} GiB, ${system()} ${release()}`;
     const command = ['npm run bench --', bench, ...args].join(' ');
     const date = new Date().toISOString().slice(0, 10);
     this.result = {
       format: RESULT_FORMAT,
-      bench,
+      bench: savedAs,
       command,
       date,
       machine: `${machine}, Node ${process.version}`,

@@ -9,9 +9,11 @@ export function unitOfRow(row: string): string {
   return row.split(',')[0] ?? '';
 }
 
-/** Returns the rows of a table from all results, with the rows of each unit next to each other. */
+/** Returns the rows of a table from all results, merged by name, with the rows of each unit next to each other. */
 export function collectRows(results: readonly BenchResult[], title: string): readonly [string, RowSamples][] {
-  const found = results.flatMap(({ tables }) => Object.entries(tables[title] ?? {}));
+  const found = new Map<string, RowSamples>();
+  for (const [row, cells] of results.flatMap(({ tables }) => Object.entries(tables[title] ?? {})))
+    found.set(row, { ...found.get(row), ...cells });
   return [...Map.groupBy(found, ([row]) => unitOfRow(row)).values()].flat();
 }
 

@@ -41,6 +41,8 @@ export interface RigOptions {
   readonly descriptorLimits?: Readonly<Record<string, string>>;
   /** Commands through which to start processes, by name. */
   readonly launchers?: Readonly<Record<string, Command>>;
+  /** Makes each registry write the file `audit` in its directory. */
+  readonly hasAuditFiles?: boolean;
   /** Additional configuration for each root proxy. */
   readonly proxy?: object;
   /** Additional configuration for each registry. */
@@ -313,6 +315,7 @@ export class Rig {
       ops: { listen: ops },
       ...(leaseTtlMs === undefined ? {} : { leaseTtlMs }),
       ...(heartbeatIntervalMs === undefined ? {} : { heartbeatIntervalMs }),
+      ...(this.#options.hasAuditFiles === true && { audit: { file: join(component.path, 'audit') } }),
       ...this.#options.registry,
     });
     return { component, ops };
