@@ -80,6 +80,7 @@ describe('certificate issuer', () => {
       assert.equal(certificate.keyUsage?.length, usages);
       assert.ok(certificate.keyUsage.includes('1.3.6.1.5.5.7.3.2'));
       assert.equal(certificate.ca, false);
+      assert.ok(certificate.checkIssued(new X509Certificate(authority.ca)));
       assert.ok(certificate.verify(new X509Certificate(authority.ca).publicKey));
     }
   });
@@ -134,6 +135,7 @@ describe('certificate issuer', () => {
     const der = Buffer.from((await requestFor(EC)).replace(/-----.*-----|\s/g, ''), 'base64');
     der[der.length - 1] = (der[der.length - 1] ?? 0) ^ 1;
     const forged = `-----BEGIN CERTIFICATE REQUEST-----\n${der.toString('base64')}\n-----END CERTIFICATE REQUEST-----`;
-    await assert.rejects(authority.sign(identity, forged, HOUR_MS), /is not signed by its own key/);
+    for (const attempt of ['first', 'repeated'])
+      await assert.rejects(authority.sign(identity, forged, HOUR_MS), /is not signed by its own key/, attempt);
   });
 });

@@ -5,7 +5,7 @@ import type { Identity } from './identity.ts';
 import { keyFingerprint, generatePrivateKey, derivePublicKey } from './keys.ts';
 import { derToPem } from './pem.ts';
 import type { RootKey } from './root.ts';
-import type { CaSigner } from './x509.ts';
+import type { IssuingRoot } from './identity-certificate.ts';
 import type { Secret } from '../credentials/secret.ts';
 
 /** An issued certificate, without its private key. */
@@ -48,7 +48,7 @@ export class CertificateIssuer {
   readonly signingKey: KeyObject;
   readonly #root: RootKey;
   readonly #now: () => number;
-  #signer: Promise<CaSigner> | undefined;
+  #issuingRoot: IssuingRoot | undefined;
 
   constructor({ domain, root, ca = root.pem, now = Date.now }: IssuerOptions) {
     this.domain = domain;
@@ -87,16 +87,15 @@ export class CertificateIssuer {
     identityUri(identity, this.domain);
     const nowMs = this.#now();
     const issuedAtMs = backdateToMs ?? nowMs;
-    const { makeIdentityCertificate, importCaSigner, computeValidity } = await import('./x509.ts');
-    const signer = await (this.#signer ??= importCaSigner(this.#root));
-    const lifetime = computeValidity(issuedAtMs, nowMs - issuedAtMs + ttlMs, signer.certificate.notAfter);
-    const certificate = await makeIdentityCertificate(identity, this.domain, publicKey, lifetime, signer);
-    const der = new Uint8Array(certificate.rawData);
+    const { computeValidity } = await import('./x509.ts');
+    const { makeIdentityCertificate, readIssuingRoot } = await import('./identity-certificate.ts');
+    const root = (this.#issuingRoot ??= readIssuingRoot(this.#root.pem, this.signingKey));
+    const lifetime = computeValidity(issuedAtMs, nowMs - issuedAtMs + ttlMs, root.notAfter);
     return {
-      cert: derToPem(der),
+      cert: derToPem(makeIdentityCertificate(identity, this.domain, publicKey, lifetime, root)),
       ca: this.ca,
       issuedAtMs,
-      notAfterMs: certificate.notAfter.getTime(),
+      notAfterMs: lifetime.notAfter.getTime(),
       keyFingerprint: keyFingerprint(publicKey),
       root: this.#root.fingerprint,
     };

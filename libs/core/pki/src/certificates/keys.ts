@@ -47,11 +47,13 @@ export function createCsr(key: Secret<string>): KeyWithCsr {
   const publicKey = derivePublicKey(key);
   if (!isP256(publicKey)) throw new CsrError('needs an ECDSA P-256 key');
   const signed = encodeDerElement(SEQUENCE, VERSION, SUBJECT, exportSpki(publicKey), NO_ATTRIBUTES);
-  const signature = encodeDerElement(BIT_STRING, Buffer.of(0), sign('sha256', signed, key.reveal()));
-  return {
-    key,
-    request: pemBlock('CERTIFICATE REQUEST', encodeDerElement(SEQUENCE, signed, ECDSA_WITH_SHA256, signature)),
-  };
+  return { key, request: pemBlock('CERTIFICATE REQUEST', signDer(signed, key.reveal())) };
+}
+
+/** Completes a CSR or a certificate: appends the algorithm and the signature of a P-256 key to the content. */
+export function signDer(content: Buffer, key: KeyObject | string): Buffer {
+  const signature = encodeDerElement(BIT_STRING, Buffer.of(0), sign('sha256', content, key));
+  return encodeDerElement(SEQUENCE, content, ECDSA_WITH_SHA256, signature);
 }
 
 /** Whether the author of a CSR (PEM) follows CA hand-overs. */
@@ -59,10 +61,11 @@ export function announcesHandovers(request: string): boolean {
   return Buffer.from(request.replaceAll(/-----[A-Z ]+-----/g, ''), 'base64').includes(SUBJECT);
 }
 
-/** Encodes a DER element. The content must be shorter than 256 bytes. */
+/** Encodes a DER element. The content must be shorter than 64 KiB. */
 function encodeDerElement(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
-  const length = content.length < 0x80 ? [content.length] : [0x81, content.length];
+  const { length: size } = content;
+  const length = size < 0x80 ? [size] : size < 0x100 ? [0x81, size] : [0x82, size >> 8, size & 0xff];
   return Buffer.concat([Buffer.of(tag, ...length), content]);
 }
 

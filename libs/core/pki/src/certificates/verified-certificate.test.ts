@@ -1,11 +1,11 @@
 // This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
-import { KeyObject } from 'node:crypto';
+import { createPrivateKey } from 'node:crypto';
 import { before, describe, it } from 'node:test';
-import { ExtendedKeyUsage } from '@peculiar/x509';
-import type { JsonGeneralNames, X509Certificate } from '@peculiar/x509';
-import { generateKeyPair, makeIdentityCertificate, computeValidity } from './x509.ts';
+import { ExtendedKeyUsage, X509Certificate } from '@peculiar/x509';
+import type { JsonGeneralNames } from '@peculiar/x509';
+import { KEY_ALGORITHM } from './x509.ts';
 import type { CaSigner } from './x509.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
 import { derToPem } from './pem.ts';
@@ -91,15 +91,10 @@ describe('a certificate presented outside a handshake', () => {
   it('A1: is rejected if it is a CA certificate or its issuer is not a CA', async () => {
     assert.match(problemWith(await shown({ ca: true }), trust), /is a CA certificate/);
     assert.match(problemWith(derOf(root.certificate), trust), /is a CA certificate/);
-    const keys = await generateKeyPair();
-    const leaf = await makeIdentityCertificate(
-      AGENT,
-      DOMAIN,
-      KeyObject.from(keys.publicKey),
-      computeValidity(NOW, HOUR_MS),
-      root,
-    );
-    const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
+    const issued = await forge(root);
+    const leaf = new X509Certificate(issued.der);
+    const privateKey = createPrivateKey(issued.key).toCryptoKey(KEY_ALGORITHM, false, ['sign']);
+    const { der } = await forge({ certificate: leaf, privateKey });
     assert.match(problemWith(der, trust), /is not signed by a trusted root/);
     assert.match(problemWith(der, derToPem(derOf(leaf))), /is not signed by a trusted root/);
   });

@@ -1,9 +1,8 @@
-/** Creates certificates and parses CSRs. Load this module on demand, because its library uses 6 MB. */
+/** Creates self-signed certificates and parses CSRs. Load this module on demand, because its library uses 6 MB. */
 // This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import { createPublicKey, KeyObject, webcrypto } from 'node:crypto';
 import {
-  AuthorityKeyIdentifierExtension,
   BasicConstraintsExtension,
   ExtendedKeyUsage,
   ExtendedKeyUsageExtension,
@@ -13,14 +12,12 @@ import {
   Pkcs10CertificateRequest,
   SubjectAlternativeNameExtension,
   SubjectKeyIdentifierExtension,
-  X509Certificate,
   X509CertificateGenerator,
   cryptoProvider,
 } from '@peculiar/x509';
-import type { JsonGeneralNames } from '@peculiar/x509';
-import { identityUri } from './identity.ts';
-import type { Identity } from './identity.ts';
-import { isP256, CsrError, exportSpki } from './keys.ts';
+import type { X509Certificate } from '@peculiar/x509';
+import { BoundedMap } from '@xylem/base';
+import { isP256, CsrError } from './keys.ts';
 import { BACKDATE_MS } from './verified-certificate.ts';
 
 cryptoProvider.set(webcrypto);
@@ -42,14 +39,13 @@ export function exportPrivateKey(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: 'pkcs8', format: 'pem' }).toString();
 }
 
-export async function importCaSigner({ pem, key }: { readonly pem: string; readonly key: string }): Promise<CaSigner> {
-  const der = PemConverter.decodeFirst(key);
-  const privateKey = await webcrypto.subtle.importKey('pkcs8', der, KEY_ALGORITHM, false, ['sign']);
-  return { certificate: new X509Certificate(pem), privateKey };
-}
+/** The keys of the latest valid CSRs. A registry needs the key first to decide on a request, and again to sign it. */
+const verifiedRequests = new BoundedMap<string, KeyObject>(256);
 
 /** Returns the public key of a CSR (PEM). Rejects if the CSR is malformed, not self-signed or not P-256. */
 export async function readCsrPublicKey(text: string): Promise<KeyObject> {
+  const known = verifiedRequests.get(text);
+  if (known !== undefined) return known;
   let request: Pkcs10CertificateRequest;
   let key: KeyObject;
   try {
@@ -61,33 +57,8 @@ export async function readCsrPublicKey(text: string): Promise<KeyObject> {
   if (!isP256(key)) throw new CsrError('does not contain an ECDSA P-256 key');
   const proven = await request.verify(webcrypto).catch(() => false);
   if (!proven) throw new CsrError('is not signed by its own key');
+  verifiedRequests.set(text, key);
   return key;
-}
-
-/** Returns the DNS SANs of an identity. They are used for TLS host name checks only, never for authorisation. */
-function dnsNames(identity: Identity, domain: string): readonly string[] {
-  switch (identity.kind) {
-    case 'proxy':
-      return [`${identity.proxy}.${domain}`, domain];
-    case 'registry':
-      return [`registry.${domain}`, `enrol.${domain}`];
-    case 'agent':
-    case 'user':
-    case 'delegate':
-      return [];
-  }
-}
-
-function extendedKeyUsages(identity: Identity): ExtendedKeyUsage[] {
-  switch (identity.kind) {
-    case 'proxy':
-    case 'registry':
-      return [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth];
-    case 'agent':
-    case 'user':
-    case 'delegate':
-      return [ExtendedKeyUsage.clientAuth];
-  }
 }
 
 export interface CaSigner {
@@ -138,39 +109,6 @@ export function makeLoopbackCertificate(keys: KeyPair, lifetime: Validity): Prom
     extensions: [
       new ExtendedKeyUsageExtension([ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth]),
       new SubjectAlternativeNameExtension([{ type: 'ip', value: '127.0.0.1' }]),
-    ],
-  });
-}
-
-/** Creates an end-entity certificate with the SANs and usages of docs/reference/protocol.md, regardless of the CSR. */
-export async function makeIdentityCertificate(
-  identity: Identity,
-  domain: string,
-  key: KeyObject,
-  lifetime: Validity,
-  signer: CaSigner,
-): Promise<X509Certificate> {
-  const uri = identityUri(identity, domain);
-  const publicKey = new Uint8Array(exportSpki(key));
-  const names: JsonGeneralNames = [
-    { type: 'url', value: uri },
-    ...dnsNames(identity, domain).map((value) => ({ type: 'dns' as const, value })),
-  ];
-  return X509CertificateGenerator.create({
-    // The subject is a constant. Identity must only ever be read from the URI SAN.
-    subject: [{ CN: ['xylem'] }],
-    issuer: signer.certificate.subjectName,
-    publicKey,
-    signingKey: signer.privateKey,
-    ...lifetime,
-    signingAlgorithm: KEY_ALGORITHM,
-    extensions: [
-      new BasicConstraintsExtension(false, undefined, true),
-      new KeyUsagesExtension(KeyUsageFlags.digitalSignature, true),
-      new ExtendedKeyUsageExtension(extendedKeyUsages(identity)),
-      new SubjectAlternativeNameExtension(names),
-      await SubjectKeyIdentifierExtension.create(publicKey),
-      await AuthorityKeyIdentifierExtension.create(signer.certificate.publicKey),
     ],
   });
 }
