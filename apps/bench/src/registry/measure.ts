@@ -155,14 +155,15 @@ async function pauseRegistry({ registries: [registry] }: Scene): Promise<void> {
 /** Restarts the registries one at a time, so that the root proxy's session moves wherever it was. */
 async function restartRegistries(scene: Scene): Promise<void> {
   const { rig, registries, record } = scene;
-  await registries[0].stop(PAUSE_MS);
-  const startedAt = performance.now();
-  registries[0] = await rig.startRegistry();
-  record('seconds, starting a registry', (performance.now() - startedAt) / 1_000);
-  record('ms of the longest stall, at the other registry during a restart', await readStallMs(scene));
-  await registries[1].stop(PAUSE_MS);
-  registries[1] = await rig.startReplica('r2');
-  await readStallMs({ ...scene, registries: [registries[1]] });
+  for (const [index, start] of [() => rig.startRegistry(), () => rig.startReplica('r2')].entries()) {
+    await registries[index]?.stop(PAUSE_MS);
+    const startedAt = performance.now();
+    const { name } = (registries[index] = await start());
+    // The event, which names the ports, can arrive after the registry is ready.
+    await rig.recorder.until('a start', () => rig.recorder.events(EVENT.serviceStarted, name, startedAt)[0], PAUSE_MS);
+    record('seconds, starting a registry', (performance.now() - startedAt) / 1_000);
+    record('ms of the longest stall, while the other registry restarts', await readStallMs(scene));
+  }
 }
 
 async function recordTotals(scene: Scene, etcd: EtcdProcess): Promise<void> {
@@ -179,7 +180,7 @@ async function recordTotals(scene: Scene, etcd: EtcdProcess): Promise<void> {
 }
 
 /** Returns the longest event loop delay of any registry since the previous call. It includes serving the metrics. */
-async function readStallMs({ rig, registries }: { rig: Rig; registries: readonly Service[] }): Promise<number> {
+async function readStallMs({ rig, registries }: Scene): Promise<number> {
   const stalls = registries.map(async (registry) => {
     const url = `http://${findAddress(rig, registry, 'opsPort')}/metrics`;
     const text = await (await fetch(url, { signal: AbortSignal.timeout(30_000) })).text();
