@@ -52,6 +52,7 @@ ingress:
   balancers: [] # [10.42.0.0/16]
 
 rootProxy:
+  # See docs/operate/large-fleets.md for the number and size of root proxies above 1,000 machines.
   replicas: 2
   # How long a stopping pod still accepts connections. The load balancer must notice the stop in this time.
   stopDelaySeconds: 5
@@ -86,6 +87,8 @@ registry:
   # Extra environment variables in the format of a container's `env`, such as HTTPS_PROXY or OTEL_EXPORTER_OTLP_ENDPOINT.
   env: []
   storage: 2Gi
+  # Enough for 1,000 machines. Use a memory limit of 1Gi for 10,000 and 4Gi for 100,000; docs/operate/large-fleets.md has
+  # the other values for those sizes.
   resources:
     requests: { cpu: 50m, memory: 192Mi }
     limits: { memory: 512Mi }
