@@ -36,6 +36,7 @@ const STATEMENT_INTERVAL_MS = MAX_POLICY_LIFETIME_MS / 3;
 /** A root proxy looks for due statements once a second, and waits for 2 s for a response. */
 const TICK_MS = 1_000;
 const TIMEOUT_MS = 2_000;
+const STATEMENTS_PER_REQUEST = 64;
 
 export class RenewalReplay {
   readonly counts = { certificates: 0, statements: 0, repeated: 0, failed: 0 };
@@ -90,14 +91,15 @@ export class RenewalReplay {
     if (proxy === undefined) return;
     for (; sent.certificates < (2 * agents * elapsedMs) / certificateTtlMs; sent.certificates += 1)
       void this.#renewCertificate(proxy);
-    for (const leaf of proxy.due.splice(0)) void this.#renewStatement(proxy, leaf);
+    while (proxy.due.length > 0) void this.#renewStatements(proxy, proxy.due.splice(0, STATEMENTS_PER_REQUEST));
   }
 
-  #renewStatement(proxy: ReplayedProxy, leaf: string): Promise<void> {
-    const request = { leaf, capabilities: { names: [RULE_REQUIREMENTS] }, isFirst: false };
+  #renewStatements(proxy: ReplayedProxy, sites: readonly string[]): Promise<void> {
+    const requests = sites.map((leaf) => ({ leaf, capabilities: { names: [RULE_REQUIREMENTS] }, isFirst: false }));
     return this.#send(proxy, async (channel) => {
-      await channel.unary(RegistryService.getLeafPolicy, request, TIMEOUT_MS);
-      this.counts.statements += 1;
+      const { responses } = await channel.unary(RegistryService.getLeafPolicies, { requests }, TIMEOUT_MS);
+      if (responses.length < requests.length) throw new Error('the registry did not sign every statement');
+      this.counts.statements += responses.length;
     });
   }
 

@@ -117,3 +117,21 @@ test('a root proxy that exceeds the rate limit is throttled without affecting ot
   );
   assert.deepEqual(await ask('p2'), { statement: 'signed', validMs: 1 });
 });
+
+test('a batch of leaf policies ends before a failure, and at its limits', async () => {
+  const get = (leaf: string) => ({
+    statement: leaf.repeat(leaf === 'big' ? 30_000 : 1),
+    validMs: leaf === 'x' ? 0 : 1,
+  });
+  const { permission } = await opened({ leafPolicies: { get } });
+  for (const [leaves, answered] of [
+    [['a', 'b'], 2],
+    [['a', 'x', 'b'], 1],
+    [['a', 'not a name', 'b'], 1],
+    [['big', 'big', 'a'], 2],
+    [Array.from({ length: 65 }, () => 'a'), 64],
+  ] as const) {
+    const { responses } = await permission.leafPolicies({ requests: leaves.map((leaf) => ({ leaf })) }, 'p1');
+    assert.deepEqual(responses, leaves.slice(0, answered).map(get));
+  }
+});

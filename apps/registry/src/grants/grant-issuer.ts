@@ -45,11 +45,14 @@ const POLICY_LIMITS = { perSecond: 200, burst: 10_000 } as const;
 const SESSION_LIMITS = { perSecond: 200, burst: 2_000 } as const;
 /** An uncompressed P-256 public key in SPKI format takes 91 bytes. */
 const MAX_KEY_BYTES = 128;
+/** Bounds on the time and memory that one batch of leaf policies takes. */
+const MAX_BATCH = 64;
+const MAX_BATCH_CHARACTERS = 128 * 1_024;
 const MAX_PROXIES = 4_096;
 /** How long a request waits for the initial load from the store, which normally takes milliseconds. */
 const READY_WAIT_MS = 1_000;
 
-/** Signs the statements that leaf agents use to authorize dials. Every method rejects with a StatusError. */
+/** Signs the statements that leaf agents use to authorize dials. Methods reject with a StatusError. */
 export class GrantIssuer {
   readonly #deps: GrantIssuerDeps;
   readonly #policies = new RateQuota(POLICY_LIMITS, MAX_PROXIES);
@@ -83,6 +86,20 @@ export class GrantIssuer {
       Status.FAILED_PRECONDITION,
       'cannot sign the leaf policy: the store has been unreachable for too long',
     );
+  }
+
+  /** Answers the requests in order, until one fails or a limit is reached. Never rejects. */
+  async leafPolicies({ requests }: wire.GetLeafPoliciesRequest, proxy: string): Promise<wire.GetLeafPoliciesResponse> {
+    const responses: wire.GetLeafPolicyResponse[] = [];
+    let characters = 0;
+    for (const request of requests.slice(0, MAX_BATCH)) {
+      const response = await this.leafPolicy(request, proxy).catch(() => undefined);
+      if (response === undefined) break;
+      responses.push(response);
+      characters += response.statement.length;
+      if (characters >= MAX_BATCH_CHARACTERS) break;
+    }
+    return { responses };
   }
 
   async revocationList(proxy: string): Promise<wire.GetRevocationListResponse> {

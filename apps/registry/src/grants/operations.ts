@@ -15,6 +15,11 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     handle: (request, { grants, callerName }) => grants.leafPolicy(request, callerName),
   }),
+  operation(RegistryService.getLeafPolicies, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (request, { grants, callerName }) => grants.leafPolicies(request, callerName),
+  }),
   operation(RegistryService.getRevocationList, {
     caller: 'root-proxy',
     viaRootProxy: 'never',

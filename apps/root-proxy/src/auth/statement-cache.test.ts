@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '@xylem/testkit/eventually';
 import { StatementCache } from './statement-cache.ts';
 
@@ -66,3 +66,30 @@ test('a statement from a registry whose clock was wrong is soon fetched again', 
   t.mock.method(performance, 'now', () => realNow() + 10_000);
   await eventually(() => cache.get('berlin') === 'timely');
 });
+
+const signed = (key: string) => ({ statement: `for ${key}`, validMs: VALID_MS });
+
+for (const [name, answer, expected] of [
+  ['statements that are due together share a request', (keys) => keys.map(signed), ['a+b+c']],
+  ['those that a batch leaves out are requested alone', ([key]) => [signed(key)], ['a+b+c', 'b', 'c']],
+  ['all are requested alone if the batch fails', () => assert.fail('unimplemented'), ['a+b+c', 'a', 'b', 'c']],
+] as const) {
+  test(name, async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
+    const requests: string[] = [];
+    const cache = new StatementCache({
+      fetchStatement: async (key) => (requests.push(key), signed(key)),
+      fetchBatch: async (keys) => (requests.push(keys.join('+')), answer(keys)),
+      renewed: () => undefined,
+      onProblem: (_key, detail) => assert.fail(detail),
+    });
+    t.after(() => cache.close());
+    for (const key of 'abc') cache.keep(key, true);
+    for (const round of ['first', 'renewal']) {
+      cache.renewAll();
+      await turn();
+      assert.deepEqual(requests.splice(0), expected, round);
+      for (const key of 'abc') assert.equal(cache.get(key), `for ${key}`);
+    }
+  });
+}

@@ -3,15 +3,21 @@ import { onClockJump } from '@xylem/platform';
 import { now } from '@xylem/proxy/clock';
 import { readClaims } from './statement-claims.ts';
 
+interface FetchedStatement {
+  readonly statement: string;
+  readonly validMs: number;
+  /** The statement's age on arrival. An older statement is renewed sooner. */
+  readonly ageMs?: number | undefined;
+}
+
 export interface StatementCacheDeps {
+  /** Requests a statement from the current registry. Rejects with an Error. */
+  readonly fetchStatement: (key: string, deadlineMs: number) => Promise<FetchedStatement>;
   /**
-   * Requests a statement from the current registry. Rejects with an Error. `ageMs` is the statement's age on arrival;
-   * an older statement is renewed sooner.
+   * Requests the statements of several keys, in order. If it rejects, as with an older registry, or if its list is too
+   * short, the missing statements are requested with `fetchStatement`.
    */
-  readonly fetchStatement: (
-    key: string,
-    deadlineMs: number,
-  ) => Promise<{ readonly statement: string; readonly validMs: number; readonly ageMs?: number | undefined }>;
+  readonly fetchBatch?: (keys: readonly string[], deadlineMs: number) => Promise<readonly FetchedStatement[]>;
   /** Called when a new statement arrives. */
   readonly renewed: (key: string, statement: string) => void;
   /** Called with a one-line message for the log when a request fails. */
@@ -30,9 +36,13 @@ interface CacheEntry {
   fetching: Promise<void> | undefined;
   /** Whether the entry was invalidated while a request was in flight. */
   stale: boolean;
+  /** Set when a batch did not return the statement. It is then requested alone until that succeeds. */
+  isAlone: boolean;
   /** The last error and its time. */
   problem: { readonly error: Error; readonly at: number } | undefined;
 }
+
+type Batch = readonly (readonly [key: string, held: CacheEntry])[];
 
 /** Request timeout. A healthy registry responds in 1 to 5 ms, but a frozen or partitioned one never does. */
 export const FETCH_TIMEOUT_MS = 2_000;
@@ -45,8 +55,10 @@ const MIN_RENEWAL_MS = 1_000;
 const RENEWALS = 3;
 /** Maximum concurrent requests. A policy change can make all entries due at the same time. */
 const MAX_CONCURRENT_FETCHES = 8;
+/** Maximum statements per request. A request costs a registry several times as much as a signature. */
+const MAX_STATEMENT_BATCH = 64;
 const TICK_MS = 1_000;
-/** How long requests are collected into a batch when many agents attach at once. Batching halves the cost. */
+/** How long requests are collected into a batch when many agents attach at once. */
 const GATHER_MS = 50;
 
 /** Caches registry-signed statements. A statement is fetched on first use and renewed well before it expires. */
@@ -81,7 +93,7 @@ export class StatementCache {
   async obtain(key: string, wantedMs: number): Promise<string> {
     const held = this.#want(key, now() + wantedMs);
     const isPausing = held.problem !== undefined && now() - held.problem.at < PAUSE_MS;
-    if (now() >= held.until && !isPausing) await (held.fetching ?? this.#fetch(key, held));
+    if (now() >= held.until && !isPausing) await (held.fetching ?? this.#fetch([[key, held]]));
     if (now() < held.until) return held.statement;
     throw held.problem?.error ?? new Error('the registry returned no valid signed policy or user session');
   }
@@ -153,7 +165,7 @@ export class StatementCache {
   #want(key: string, until: number): CacheEntry {
     const known = this.#entries.get(key);
     const fresh = { statement: '', until: 0, due: 0, fetching: undefined, stale: false, problem: undefined };
-    const held: CacheEntry = known ?? { ...fresh, wantedUntil: until };
+    const held: CacheEntry = known ?? { ...fresh, wantedUntil: until, isAlone: false };
     held.wantedUntil = until;
     if (known === undefined) this.#entries.set(key, held);
     return held;
@@ -173,34 +185,64 @@ export class StatementCache {
   #fetchNext(): void {
     clearTimeout(this.#gathering);
     this.#gathering = undefined;
-    for (const key of this.#queue) {
-      if (this.#fetchesInFlight >= MAX_CONCURRENT_FETCHES) return;
-      this.#queue.delete(key);
-      const held = this.#entries.get(key);
-      if (held === undefined || held.fetching !== undefined) continue;
-      if (now() < held.wantedUntil && held.due <= now()) void this.#fetch(key, held);
+    while (this.#queue.size > 0 && this.#fetchesInFlight < MAX_CONCURRENT_FETCHES) {
+      const batch = this.#takeDue();
+      if (batch.length > 0) void this.#fetch(batch);
     }
   }
 
-  #fetch(key: string, held: CacheEntry): Promise<void> {
-    this.#fetchesInFlight += 1;
-    held.fetching = this.#answer(key, held).finally(() => {
-      held.fetching = undefined;
-      if (held.stale) {
-        held.due = 0;
-        this.#queue.add(key);
+  /** Takes the entries for one request from the queue. */
+  #takeDue(): Batch {
+    const batch: Batch[number][] = [];
+    for (const key of this.#queue) {
+      this.#queue.delete(key);
+      const held = this.#entries.get(key);
+      if (held === undefined || held.fetching !== undefined || now() >= held.wantedUntil || now() < held.due) continue;
+      if (held.isAlone || this.#deps.fetchBatch === undefined) {
+        for (const [other] of batch) this.#queue.add(other);
+        return [[key, held]];
       }
-      held.stale = false;
+      if (batch.push([key, held]) === MAX_STATEMENT_BATCH) break;
+    }
+    return batch;
+  }
+
+  #fetch(batch: Batch): Promise<void> {
+    this.#fetchesInFlight += 1;
+    const fetching = this.#answer(batch).finally(() => {
+      for (const [key, held] of batch) {
+        held.fetching = undefined;
+        if (held.stale) held.due = 0;
+        if (held.due <= now()) this.#queue.add(key);
+        held.stale = false;
+      }
       this.#fetchesInFlight -= 1;
       if (this.#gathering === undefined) this.#fetchNext();
     });
-    return held.fetching;
+    for (const [, held] of batch) held.fetching = fetching;
+    return fetching;
   }
 
-  async #answer(key: string, held: CacheEntry): Promise<void> {
-    const requestedAt = now();
+  async #answer(batch: Batch): Promise<void> {
+    const { fetchStatement, fetchBatch } = this.#deps;
+    const [keys, requestedAt] = [batch.map(([key]) => key), now()];
+    const answers = keys.length > 1 ? await fetchBatch?.(keys, FETCH_TIMEOUT_MS).catch(() => []) : undefined;
+    const updates = batch.map(async ([key, held], index) => {
+      const answer = answers?.[index];
+      if (answers !== undefined && answer === undefined) held.isAlone = true;
+      else await this.#update(key, held, requestedAt, () => answer ?? fetchStatement(key, FETCH_TIMEOUT_MS));
+    });
+    await Promise.all(updates);
+  }
+
+  async #update(
+    key: string,
+    held: CacheEntry,
+    requestedAt: number,
+    fetch: () => FetchedStatement | Promise<FetchedStatement>,
+  ): Promise<void> {
     try {
-      const { statement, validMs, ageMs = 0 } = await this.#deps.fetchStatement(key, FETCH_TIMEOUT_MS);
+      const { statement, validMs, ageMs = 0 } = await fetch();
       held.until = requestedAt + validMs;
       held.due = now() + Math.max(MIN_RENEWAL_MS, (validMs + ageMs) / RENEWALS - ageMs);
       // The statement's timestamps disagree with the local clock. Retry soon, because polling is the only way to learn
@@ -208,6 +250,7 @@ export class StatementCache {
       if (isUntimely(statement)) held.due = Math.min(held.due, now() + RETRY_MS);
       held.statement = statement;
       held.problem = undefined;
+      held.isAlone = false;
       this.#deps.renewed(key, statement);
     } catch (cause) {
       const error = cause instanceof Error ? cause : new Error(String(cause));

@@ -1,5 +1,6 @@
 import { readsRuleRequirements, RULE_REQUIREMENTS } from '@xylem/policy';
 import { RegistryService } from '@xylem/wire/registry';
+import type { registry } from '@xylem/wire/registry';
 import type { LeafFilter } from '../auth/leaf-policy-changes.ts';
 import { RevocationListSource } from '../auth/revocation-list.ts';
 import { StatementCache } from '../auth/statement-cache.ts';
@@ -27,12 +28,15 @@ export class LeafPolicyFeed {
 
   constructor(link: Pick<RegistryChannel, 'unary'>, onProblem: (leaf: string, detail: string) => void) {
     this.#revocations = new RevocationListSource(link, (list) => this.#broadcast(list));
+    const toRequest = (key: string): registry.GetLeafPolicyRequest => ({
+      leaf: leafOf(key),
+      capabilities: key.endsWith(LEGACY) ? undefined : { names: [RULE_REQUIREMENTS] },
+      isFirst: this.#statements.get(key) === undefined,
+    });
     this.#statements = new StatementCache({
-      fetchStatement: (key, deadlineMs) => {
-        const capabilities = key.endsWith(LEGACY) ? undefined : { names: [RULE_REQUIREMENTS] };
-        const isFirst = this.#statements.get(key) === undefined;
-        return link.unary(RegistryService.getLeafPolicy, { leaf: leafOf(key), capabilities, isFirst }, deadlineMs);
-      },
+      fetchStatement: (key, deadlineMs) => link.unary(RegistryService.getLeafPolicy, toRequest(key), deadlineMs),
+      fetchBatch: async (keys, deadlineMs) =>
+        (await link.unary(RegistryService.getLeafPolicies, { requests: keys.map(toRequest) }, deadlineMs)).responses,
       renewed: (key, statement) => {
         for (const sender of this.#readers.get(key)?.values() ?? []) this.#offer(sender, statement);
       },

@@ -27,6 +27,7 @@ function openFeed(t: TestContext) {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const registry = { rev: 1, rules: 'a', signed: [] as string[], signsLists: true, isUp: true };
   const unary = async (method: unknown, { leaf = 'list' }) => {
+    assert.notEqual(method, RegistryService.getLeafPolicies);
     assert.ok(registry.isUp && (registry.signsLists || method === RegistryService.getLeafPolicy));
     registry.signed.push(leaf);
     return { statement: jws({ rev: String(registry.rev), rules: registry.rules }), validMs: 900_000 };

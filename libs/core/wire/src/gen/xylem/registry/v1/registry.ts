@@ -567,6 +567,20 @@ export interface GetLeafPolicyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface GetLeafPoliciesRequest {
+  requests: GetLeafPolicyRequest[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetLeafPoliciesResponse {
+  /**
+   * In the order of the requests. The list ends before the first request that fails, or once it is large. The caller
+   * sends the remaining requests to GetLeafPolicy.
+   */
+  responses: GetLeafPolicyResponse[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface GetRevocationListRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -5482,6 +5496,148 @@ export const GetLeafPolicyResponse: MessageFns<GetLeafPolicyResponse> = {
   },
 };
 
+function createBaseGetLeafPoliciesRequest(): GetLeafPoliciesRequest {
+  return { requests: [], _unknownFields: {} };
+}
+
+export const GetLeafPoliciesRequest: MessageFns<GetLeafPoliciesRequest> = {
+  encode(message: GetLeafPoliciesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.requests) {
+      GetLeafPolicyRequest.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLeafPoliciesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLeafPoliciesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.requests.push(GetLeafPolicyRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetLeafPoliciesRequest>, I>>(base?: I): GetLeafPoliciesRequest {
+    return GetLeafPoliciesRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetLeafPoliciesRequest>, I>>(object: I): GetLeafPoliciesRequest {
+    const message = createBaseGetLeafPoliciesRequest();
+    message.requests = object.requests?.map((e) => GetLeafPolicyRequest.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseGetLeafPoliciesResponse(): GetLeafPoliciesResponse {
+  return { responses: [], _unknownFields: {} };
+}
+
+export const GetLeafPoliciesResponse: MessageFns<GetLeafPoliciesResponse> = {
+  encode(message: GetLeafPoliciesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.responses) {
+      GetLeafPolicyResponse.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLeafPoliciesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLeafPoliciesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.responses.push(GetLeafPolicyResponse.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetLeafPoliciesResponse>, I>>(base?: I): GetLeafPoliciesResponse {
+    return GetLeafPoliciesResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetLeafPoliciesResponse>, I>>(object: I): GetLeafPoliciesResponse {
+    const message = createBaseGetLeafPoliciesResponse();
+    message.responses = object.responses?.map((e) => GetLeafPolicyResponse.fromPartial(e)) || [];
+    return message;
+  },
+};
+
 function createBaseGetRevocationListRequest(): GetRevocationListRequest {
   return { _unknownFields: {} };
 }
@@ -7713,6 +7869,18 @@ export const RegistryServiceService = {
       Buffer.from(GetLeafPolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetLeafPolicyResponse => GetLeafPolicyResponse.decode(value),
   },
+  /** Like GetLeafPolicy, for several leaf clusters. */
+  getLeafPolicies: {
+    path: "/xylem.registry.v1.RegistryService/GetLeafPolicies" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetLeafPoliciesRequest): Buffer =>
+      Buffer.from(GetLeafPoliciesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetLeafPoliciesRequest => GetLeafPoliciesRequest.decode(value),
+    responseSerialize: (value: GetLeafPoliciesResponse): Buffer =>
+      Buffer.from(GetLeafPoliciesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetLeafPoliciesResponse => GetLeafPoliciesResponse.decode(value),
+  },
   /** Returns the signed revocations, which are the same for all leaf clusters. */
   getRevocationList: {
     path: "/xylem.registry.v1.RegistryService/GetRevocationList" as const,
@@ -7887,6 +8055,8 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   session: handleBidiStreamingCall<SessionRequest, SessionResponse>;
   /** Returns the signed policy for one leaf cluster. Root proxies forward it to the agents. */
   getLeafPolicy: handleUnaryCall<GetLeafPolicyRequest, GetLeafPolicyResponse>;
+  /** Like GetLeafPolicy, for several leaf clusters. */
+  getLeafPolicies: handleUnaryCall<GetLeafPoliciesRequest, GetLeafPoliciesResponse>;
   /** Returns the signed revocations, which are the same for all leaf clusters. */
   getRevocationList: handleUnaryCall<GetRevocationListRequest, GetRevocationListResponse>;
   /** Returns a signed statement that a user is connected to the calling root proxy, which may dial on the user's behalf. */
