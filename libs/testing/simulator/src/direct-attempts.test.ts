@@ -64,7 +64,8 @@ for (const [balancer, mostPerSite] of [
 test('an agent makes no quick attempts while handshakes wait in a queue', () => {
   const world = createWorld('round-robin', 3);
   world.run(10_000);
-  for (const proxy of world.liveProxies()) proxy.admit = () => 1_500;
+  for (const proxy of world.liveProxies())
+    proxy.admit = (_claimed, _network, decide) => proxy.host.after(1_500, () => decide(true));
   world.run(85_000);
   assert.ok(countRelayed(world) > 0);
   assert.ok(countDirectAttempts(world) <= SITES, `${String(countDirectAttempts(world))} direct attempts`);

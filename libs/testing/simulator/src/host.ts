@@ -1,4 +1,5 @@
 import type { Clock } from '@xylem/base';
+import { Cpu } from './cpu.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { Trace } from './trace.ts';
@@ -36,6 +37,8 @@ export class Host implements Clock {
   #inbox: (() => void)[] = [];
   /** Incremented whenever the process runs, so that checkers can skip unchanged processes. */
   turns = 0;
+  /** Undefined while work takes no time. */
+  cpu: Cpu | undefined;
 
   constructor(name: string, { seed, scheduler, trace }: HostEnvironment, clock: ClockSkew) {
     this.name = name;
@@ -93,6 +96,10 @@ export class Host implements Clock {
     this.#inbox = [];
   }
 
+  limitCpu(cores: number): void {
+    this.cpu = new Cpu(this.#scheduler, cores);
+  }
+
   pause(): void {
     this.#paused = true;
     this.#everPaused = true;
@@ -106,8 +113,16 @@ export class Host implements Clock {
     for (const work of inbox) this.run(work);
   }
 
-  /** Runs `work` immediately. It is queued if the process is paused and dropped if the process is dead. */
+  /** Runs `work` immediately. It is queued if the process is busy or paused, and dropped if the process is dead. */
   run(work: () => void): void {
+    if (this.cpu === undefined) return this.#turn(work);
+    const generation = this.#generation;
+    this.cpu.run(() => {
+      if (this.#generation === generation) this.#turn(work);
+    });
+  }
+
+  #turn(work: () => void): void {
     if (!this.#alive) return;
     if (this.#paused) return void this.#inbox.push(work);
     this.turns += 1;

@@ -1,3 +1,4 @@
+import { CPU_COST_MS } from './cpu.ts';
 import type { Host } from './host.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -141,6 +142,7 @@ export class SimulatedSocket {
   #arrive(deliver: () => void): void {
     if (!this.belongsTo(this.host)) return;
     this.host.run(() => {
+      this.host.cpu?.spend(CPU_COST_MS.message);
       if (this.#handlers === undefined) this.#early.push(deliver);
       else deliver();
     });

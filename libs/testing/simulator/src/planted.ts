@@ -12,6 +12,7 @@ import type {
 import type { TxnOperation } from '@xylem/store/types';
 import { PRODUCTION_CORES } from './cores.ts';
 import type { CoreFactories } from './cores.ts';
+import { checkOverload } from './overload.ts';
 import { simulate } from './run.ts';
 import type { Violation } from './trace.ts';
 
@@ -112,6 +113,43 @@ function unguarded(type: 'put' | 'delete', area: string, compared: string): Plan
   }));
 }
 
+/** Starts 40 handshakes in each second of real time, of whichever class, and refuses those that would wait over 5 s. */
+const FIXED_RATE: PlantedBug = {
+  handshakes: (host) => {
+    let nextAt = 0;
+    return {
+      request(_claimed, _network, decide) {
+        const startAt = Math.max(nextAt, host.now());
+        if (startAt - host.now() > 5_000) {
+          decide(false);
+          return () => undefined;
+        }
+        nextAt = startAt + 25;
+        return host.at(startAt, () => decide(true));
+      },
+    };
+  },
+};
+
+/** Cancels the growth of the delay after each further refusal. */
+const FIXED_RETRY = leaf(() => {
+  let refusals = 0;
+  return {
+    event: (event) => {
+      if (event.type === 'claimGranted') refusals = 0;
+      if (event.type !== 'dialFailed' || event.retryAfterMs === 0) return [event];
+      refusals += 1;
+      return [{ ...event, retryAfterMs: event.retryAfterMs / refusals }];
+    },
+  };
+});
+
+/** Bugs that show only on a finite CPU. */
+const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
+  'handshakes and retries have fixed rates, as in release 0.6': { ...FIXED_RATE, ...FIXED_RETRY },
+  'agents do not back off under overload': FIXED_RETRY,
+};
+
 /** Deliberate bugs that wrap the state machines without changing production code. The checkers must catch each. */
 export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   // Leaf agent bugs.
@@ -200,12 +238,15 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   })),
   'compaction of a watch goes unnoticed': registry(() => dropEvents('watchCompacted')),
   'leases are never kept alive': registry(() => dropEffects('keepAlive')),
+
+  ...OVERLOAD_BUGS,
 };
 
 /** Runs seeds from 1 to `maxSeeds` with a planted bug, and stops at the first violation. */
 export function detectPlantedBug(name: string, maxSeeds: number): { seed: number; violation: Violation | undefined } {
   for (let seed = 1; ; seed += 1) {
-    const { violation } = simulate({ seed, cores: PLANTED_BUGS[name] ?? {} });
+    const cores = PLANTED_BUGS[name] ?? {};
+    const violation = name in OVERLOAD_BUGS ? checkOverload(seed, cores) : simulate({ seed, cores }).violation;
     if (violation !== undefined || seed >= maxSeeds) return { seed, violation };
   }
 }

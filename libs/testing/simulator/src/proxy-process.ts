@@ -1,6 +1,7 @@
-import { defaultRootConfig, HandshakeScheduler, PingRunner, ProxyRunner } from '@xylem/discovery';
+import { defaultRootConfig, PingRunner, ProxyRunner } from '@xylem/discovery';
 import type { AgentId, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type {
+  HandshakeClass,
   RegistryLink,
   RootCloseReason,
   RootDiscovery,
@@ -12,6 +13,7 @@ import type {
   TunnelEffect,
   TunnelHost,
 } from '@xylem/discovery';
+import { CPU_COST_MS } from './cpu.ts';
 import type { Host } from './host.ts';
 import type { SimulatedAgentMessage } from './messages.ts';
 import type { SimulatedSocket } from './network.ts';
@@ -26,8 +28,6 @@ interface ProxyEnvironment {
   openSession(proxy: ProxyProcess, name: string, answer: (end: SimulatedSocket | undefined) => void): void;
 }
 
-/** Admits handshakes at the default rate, as if the root proxy had no CPU time to spare. */
-export const ADMISSION = { handshakesPerSecond: 50, readUtilization: () => 1 } as const;
 export const LEAVE_MS = 2_000;
 /** An agent that was paused or partitioned within this time may have been unable to answer a 1 s challenge. */
 const ANSWER_MS = 2_000;
@@ -55,7 +55,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   /** User dials of the latest round that have not been served yet. */
   readonly #unserved = new Map<number, TunnelId>();
   #runner: ProxyRunner | undefined;
-  #admission: HandshakeScheduler | undefined;
+  #admission: ReturnType<CoreFactories['handshakes']> | undefined;
   #lastDial = 0;
   /** Called when the root proxy has drained and deregistered. */
   onEnded: () => void = () => undefined;
@@ -109,7 +109,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const { cores, registries } = this.world;
     host.start();
     this.#tunnels.clear();
-    this.#admission = new HandshakeScheduler(host, ADMISSION);
+    this.#admission = cores.handshakes(host);
     this.#runner = new ProxyRunner(
       cores.root(defaultRootConfig(id), host),
       cores.link([...registries.keys()], host),
@@ -137,9 +137,15 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     this.#runner?.feed({ type: 'drainRequested', spreadMs, deadlineMs });
   }
 
-  /** Calls `decide` when a new handshake may start or is refused. */
-  admit(network: string, decide: (isAdmitted: boolean) => void): void {
-    this.#admission?.request('agent', network, decide);
+  /** Calls `decide` when a new client's handshake has completed or is refused. */
+  admit(claimed: HandshakeClass, network: string, decide: (isAdmitted: boolean) => void): void {
+    const { host } = this;
+    host.cpu?.spend(CPU_COST_MS.clientHello);
+    this.#admission?.request(claimed, network, (isAdmitted) => {
+      if (!isAdmitted) return decide(false);
+      host.cpu?.spend(CPU_COST_MS.handshake);
+      host.run(() => decide(true));
+    });
   }
 
   /** Accepts a tunnel connection whose TLS handshake has completed. */
@@ -166,6 +172,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   ): void {
     const root = this.root;
     if (root === undefined) return;
+    this.host.cpu?.spend(CPU_COST_MS.attach);
     const { tunnel: id, leaf, agent } = hello;
     const pings = new PingRunner(this.world.cores.proxyLiveness(this.host), this.host, {
       sendPing: (type, nonce) => end.send({ type, nonce }),

@@ -209,7 +209,7 @@ export class SimulatedDeployment {
     via: ProxyProcess | undefined,
     answer: (reached: SimulatedSocket | DialFailure) => void,
   ): void {
-    proxy.admit(agent.host.name, (isAdmitted) => {
+    proxy.admit('agent', agent.host.name, (isAdmitted) => {
       if (!isAdmitted) return this.#travel(() => answer('refused'));
       const connection = this.network.connect(agent.host, proxy.host, via?.host);
       proxy.accept(connection.ends[1], via?.id);

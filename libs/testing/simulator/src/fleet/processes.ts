@@ -25,7 +25,8 @@ import type {
   TunnelHost,
 } from '@xylem/discovery';
 import { BUSY_RETRY_MS } from '../agent-process.ts';
-import { ADMISSION, LEAVE_MS } from '../proxy-process.ts';
+import { ADMISSION } from '../cores.ts';
+import { LEAVE_MS } from '../proxy-process.ts';
 
 /** The parts of the simulated fleet that its processes use. */
 export interface FleetEnvironment extends Clock {
