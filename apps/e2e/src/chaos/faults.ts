@@ -1,14 +1,16 @@
 /** The faults of the chaos test. With at most one from each tier, a healthy path to the node always remains. */
+import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import { limitCpu } from '@xylem/testkit';
 import { PORTS } from './deployment.ts';
 import type { Deployment, Host } from './deployment.ts';
 
 export interface Fault {
   readonly name: string;
   readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors';
-  /** What a warning or failure of `xylem doctor` must say. */
-  readonly diagnosis: RegExp;
+  /** What a warning or failure of `xylem doctor` must say, if the fault is one that it can detect. */
+  readonly diagnosis?: RegExp;
   /** Set if only a connection through the load balancer can show this fault. */
   readonly isInBalancer?: boolean;
   /** A root proxy that cannot answer clients during this fault. */
@@ -17,6 +19,7 @@ export interface Fault {
 }
 
 const CROWD = { size: 1_300, intervalMs: 15 } as const;
+const THROTTLED_CORES = 0.1;
 /** Minutes. The first two are within the tolerance of every signature, and the others are not. */
 const CLOCK_ERRORS = [0.5, -0.5, 30, -30];
 
@@ -29,6 +32,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       const pauseEtcd = (isActive: boolean): void => void host.daemon?.kill(isActive ? 'SIGSTOP' : 'SIGCONT');
       return [
         { tier, diagnosis, ...pause(host) },
+        { tier, ...throttle(host) },
         { tier, diagnosis: etcd, name: `pause etcd on ${host.name}`, set: pauseEtcd },
         ...partitions(host, others(registries, host)).map((each) => ({ tier, diagnosis: etcd, ...each })),
         ...CLOCK_ERRORS.slice(0, 2).map((minutes) => ({ tier, diagnosis, ...skew(host, minutes) })),
@@ -38,6 +42,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       const [tier, diagnosis] = ['proxy', new RegExp(`\\b${host.name}\\b`)] as const;
       return [
         { tier, diagnosis, silences: host, ...pause(host) },
+        { tier, ...throttle(host) },
         ...partitions(host, registries).map((each) => ({ tier, diagnosis, ...each })),
         ...partitions(host, others(proxies, host))
           .slice(1)
@@ -56,6 +61,7 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
         (each): Fault => ({ tier: 'agent', diagnosis: new RegExp(`berlin/${host.name}`), ...each }),
       ),
     ),
+    ...agents.map((host): Fault => ({ tier: 'agent', ...throttle(host) })),
     { tier: 'visitors', diagnosis: /capacity/, ...crowd(balancer) },
   ];
 }
@@ -64,6 +70,17 @@ type Effect = Pick<Fault, 'name' | 'set'>;
 
 function pause(host: Host): Effect {
   return { name: `pause ${host.name}`, set: (isActive) => host.service?.signal(isActive ? 'SIGSTOP' : 'SIGCONT') };
+}
+
+function throttle(host: Host): Effect {
+  let lift: (() => void) | undefined;
+  return {
+    name: `throttle ${host.name}`,
+    set(isActive) {
+      lift?.();
+      lift = isActive ? limitCpu(host.service?.pid ?? assert.fail('no service runs'), THROTTLED_CORES) : undefined;
+    },
+  };
 }
 
 function skew(host: Host, minutes: number): Effect {

@@ -35,10 +35,15 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
   const transfers = Array.from({ length: TRANSFERS }, () => new Transfer());
   await eventually('the transfers have started', () => transfers.every(({ hasStarted }) => hasStarted));
   for (const fault of faults) fault.set(true);
-  const during = await checkDials(deployment, true);
-  await checkDirectDials(deployment, faults);
-  await checkReports(deployment, faults);
-  for (const fault of faults) fault.set(false);
+  let during: string;
+  try {
+    during = await checkDials(deployment, true);
+    await checkDirectDials(deployment, faults);
+    await checkReports(deployment, faults);
+  } finally {
+    // A CPU quota's cgroup would outlive the namespaces.
+    for (const fault of faults) fault.set(false);
+  }
   const after = await checkDials(deployment, false);
   await checkRecovery(deployment);
   const sizes = await Promise.all(transfers.map((transfer) => transfer.finish()));

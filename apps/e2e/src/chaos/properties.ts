@@ -105,7 +105,7 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
       if (problems.includes(`no registry has responded to ${proxy.name}`)) return true;
       assert.match(report, /^ok +store/m, `${proxy.name} uses a registry without a store: ${report}`);
       for (const { name, diagnosis } of faults.filter(({ isInBalancer }) => isInBalancer !== true))
-        assert.ok(diagnosis.test(problems), `${name} is missing in: ${report}`);
+        assert.ok(diagnosis?.test(problems) ?? true, `${name} is missing in: ${report}`);
       return true;
     };
     await eventually(`doctor names every fault through ${proxy.name}`, diagnose, PATIENTLY);
@@ -113,7 +113,7 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
   for (const { diagnosis } of faults.filter(({ isInBalancer }) => isInBalancer))
     await eventually(
       () => deployment.laptop.run(['doctor']),
-      new RegExp(`^warn .*${diagnosis.source}`, 'm'),
+      new RegExp(`^warn .*${diagnosis?.source ?? ''}`, 'm'),
       PATIENTLY,
     );
 }

@@ -12,6 +12,7 @@ const COMMAND_MS = 90_000;
 const LATEST_KILL_MS = 5_000;
 
 interface Running {
+  readonly pid: number | undefined;
   output: string;
   readonly exited: Promise<number | null>;
   /** Signals the process and its children. */
@@ -88,6 +89,7 @@ export class Computer {
     const log = (text: string): void => appendFileSync(join(this.home, 'log'), text);
     log(`${new Date().toISOString()} $ xylem ${args.join(' ')}\n`);
     const running: Running = {
+      pid: child.pid,
       output: '',
       exited: once(child, 'close').then(() => child.exitCode),
       signal(signal) {
