@@ -5,6 +5,7 @@ import { now } from '@xylem/proxy/clock';
 import { selectRoute, noRoute } from './select-route.ts';
 import type { LaneRoute, RouteAttempts } from './select-route.ts';
 import { describeLocalRoute, SiteLocator } from './site-locator.ts';
+import { SlowPeers } from './slow-peers.ts';
 import { CANCELLED } from './pending-dial.ts';
 import type { AttemptResult, PendingDial } from './pending-dial.ts';
 import type { NextHopDialler } from './next-hop.ts';
@@ -20,7 +21,7 @@ const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offlin
  * interval.
  */
 const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
-/** A dial with less time left than this tries no further peer. */
+/** A dial with less time left than this stops waiting for slow peers. */
 const MIN_ATTEMPT_MS = 1_000;
 
 /** Tries the local tunnels and the peers that may lead to a dial's target, until one of them gives a final result. */
@@ -65,7 +66,10 @@ export class RouteFinder {
   async route(pending: PendingDial, timeoutMs: number): Promise<AttemptResult> {
     const waitUntil = now() + Math.min(MOVING.waitMs, timeoutMs / 2);
     const { request } = pending;
-    const slowPeers = new Set<string>();
+    const slowPeers = new SlowPeers(
+      (proxy) => this.#deps.peers.get(proxy)?.isConnected === true,
+      (proxy) => this.#locator.hasSite(proxy, request, Math.max(1, Math.ceil(pending.deadline - now()))),
+    );
     let tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
     let result = await this.#tryRoutes(pending, tried, slowPeers);
     while (request.hops === 0 && pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome)) {
@@ -78,8 +82,11 @@ export class RouteFinder {
       if (found.isKnown) this.rememberLeaves([request.leaf]);
       if (found.isOffered) tried = { peers: new Set(), unlisted: undefined };
       result = await this.#tryRoutes(pending, tried, slowPeers);
-      if (pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome))
-        result = (await this.#awaitSlowPeers(pending, slowPeers)) ?? result;
+      if (pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome) && request.resume === undefined) {
+        result = await this.#trySlowPeers(pending, slowPeers, result);
+        // Search again meanwhile, because the agent leaves a peer that is dead.
+        if (slowPeers.awaited.length > 0) continue;
+      }
       // A resume does not wait here, because the user's endpoint retries it.
       const mayWait = this.#mayBeOffline(request.leaf, result) && request.resume === undefined && now() < waitUntil;
       if (!mayWait || !this.#locator.areAgentsMoving) break;
@@ -100,28 +107,31 @@ export class RouteFinder {
    * can mean that the only root proxy that knew of the site has failed.
    */
   #mayBeOffline(leaf: string, { outcome }: AttemptResult): boolean {
-    if (outcome !== 'no-such-leaf') return outcome === 'leaf-offline';
+    return outcome === 'leaf-offline' || (outcome === 'no-such-leaf' && this.#hasHiddenClaims(leaf));
+  }
+
+  #hasHiddenClaims(leaf: string): boolean {
     return (this.#deps.runner.link.view()?.selectedFor(leaf).length ?? 0) > 0;
   }
 
-  /** Gives the rest of a dial's time to the peers that were too slow before. Returns undefined if none has the site. */
-  async #awaitSlowPeers(pending: PendingDial, slowPeers: Set<string>): Promise<AttemptResult | undefined> {
-    for (const proxy of slowPeers) {
-      slowPeers.delete(proxy);
-      const isConnected = (): boolean => this.#deps.peers.get(proxy)?.isConnected === true;
-      if (pending.isOver || !isConnected()) continue;
+  /** Gives the rest of a dial's time to a slow peer that reports the site. Returns `earlier` if none has done so yet. */
+  async #trySlowPeers(pending: PendingDial, slowPeers: SlowPeers, earlier: AttemptResult): Promise<AttemptResult> {
+    const { request } = pending;
+    if (earlier.outcome !== 'no-such-node' && this.#hasHiddenClaims(request.leaf))
+      for (const proxy of this.#locator.listUnanswered(request)) slowPeers.add(proxy);
+    const proxy = await slowPeers.take(MOVING.intervalMs);
+    if (pending.isOver) return CANCELLED;
+    if (proxy !== undefined) {
       pending.route = { kind: 'peer', proxy };
       const answer = await this.#forward(pending, { ...pending.route, isLastResort: true });
       if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
       pending.route = { kind: 'none' };
-      if (answer?.outcome === 'no-such-node') return answer;
-      if (answer === undefined && isConnected() && pending.deadline - now() < MIN_ATTEMPT_MS)
-        return noRoute(
-          'timed-out',
-          `root proxy ${proxy}, which serves site ${pending.request.leaf}, did not respond in time; try again`,
-        );
+      if (answer !== undefined) return answer.outcome === 'no-such-node' ? answer : earlier;
     }
-    return undefined;
+    const late = proxy ?? slowPeers.awaited[0];
+    if (late === undefined || pending.deadline - now() >= MIN_ATTEMPT_MS) return earlier;
+    const detail = `root proxy ${late}, which may serve site ${request.leaf}, did not respond in time; try again`;
+    return noRoute('timed-out', detail);
   }
 
   #forward(pending: PendingDial, route: LaneRoute): Promise<AttemptResult | undefined> {
@@ -130,7 +140,7 @@ export class RouteFinder {
   }
 
   /** Tries routes in order of preference. Once a request has reached an agent, no other route is tried. */
-  async #tryRoutes(pending: PendingDial, tried: RouteAttempts, slowPeers: Set<string>): Promise<AttemptResult> {
+  async #tryRoutes(pending: PendingDial, tried: RouteAttempts, slowPeers: SlowPeers): Promise<AttemptResult> {
     const { request } = pending;
     const { leaf } = request;
     let overload: AttemptResult | undefined;
@@ -152,7 +162,7 @@ export class RouteFinder {
       const peer = this.#deps.peers.get(route.proxy);
       const answer =
         mayWait && peer?.isSilent === true && peer.isConnected ? undefined : await this.#forward(pending, route);
-      if (answer === undefined && mayWait) slowPeers.add(route.proxy);
+      if (answer === undefined) slowPeers.add(route.proxy);
       if (answer === undefined || answer.outcome === 'tunnel-lost' || NOT_DIALLED.has(answer.outcome))
         this.#locator.forget(request, route.proxy);
       // If `via` names only the peer, the peer itself is overloaded and has not contacted an agent. Try the next peer

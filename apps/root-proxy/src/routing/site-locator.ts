@@ -42,6 +42,8 @@ const MAYBE: wire.LocateResponse = { isKnown: false, isConnected: true, isOffere
 interface Location {
   /** The answers of the peers that have a tunnel to the site. */
   readonly answers: Map<string, wire.LocateResponse>;
+  /** The peers that did not answer their latest Locate call. */
+  readonly unanswered: Set<string>;
   refreshedAt: number;
   searchedAt: number;
   isKnown: boolean;
@@ -139,6 +141,17 @@ export class SiteLocator {
     return this.#searches.get(location);
   }
 
+  /** Returns the peers about which a search has learned nothing. */
+  listUnanswered(query: RouteQuery): readonly string[] {
+    const { unanswered } = this.#locationOf(query);
+    return this.#peers.names().filter((proxy) => unanswered.has(proxy) || this.#peers.get(proxy)?.isSilent === true);
+  }
+
+  /** Asks one peer whether it has a tunnel to the site. */
+  async hasSite(proxy: string, query: RouteQuery, withinMs: number): Promise<boolean> {
+    return (await this.#ask(proxy, query, this.#locationOf(query), withinMs))?.isConnected === true;
+  }
+
   /** Whether a site without a tunnel may be about to get one, because a root proxy has just failed. */
   get areAgentsMoving(): boolean {
     return this.#peers.names().some((proxy) => this.#peers.get(proxy)?.wasLostWithin(RECONNECT_MS));
@@ -182,10 +195,11 @@ export class SiteLocator {
     proxy: string,
     { leaf, node, port, resume }: RouteQuery,
     location: Location,
+    withinMs = LOCATE_MS,
   ): Promise<wire.LocateResponse | undefined> {
     const answer = await this.#peers
       .get(proxy)
-      ?.unary(PeerService.locate, { target: { leaf, node, port }, agent: resume?.agent }, LOCATE_MS)
+      ?.unary(PeerService.locate, { target: { leaf, node, port }, agent: resume?.agent }, withinMs)
       .catch((error: unknown) =>
         error instanceof StatusError && error.code === status.UNIMPLEMENTED ? MAYBE : undefined,
       );
@@ -197,13 +211,21 @@ export class SiteLocator {
     const key = `${formatTarget(query)} ${query.resume?.agent ?? ''}`;
     const known = this.#locations.get(key);
     if (known !== undefined) return known;
-    const location: Location = { answers: new Map(), refreshedAt: -Infinity, searchedAt: -Infinity, isKnown: false };
+    const location: Location = {
+      answers: new Map(),
+      unanswered: new Set(),
+      refreshedAt: -Infinity,
+      searchedAt: -Infinity,
+      isKnown: false,
+    };
     this.#locations.set(key, location);
     return location;
   }
 }
 
 function recordAnswer(location: Location, proxy: string, answer: wire.LocateResponse | undefined): void {
+  if (answer === undefined) location.unanswered.add(proxy);
+  else location.unanswered.delete(proxy);
   location.isKnown ||= answer?.isKnown === true;
   if (answer?.isConnected === true) location.answers.set(proxy, answer);
   else location.answers.delete(proxy);

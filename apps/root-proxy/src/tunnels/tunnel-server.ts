@@ -8,6 +8,7 @@ import type {
   TunnelEffect,
   TunnelHost,
 } from '@xylem/discovery';
+import { setSilenceTimer } from '@xylem/net';
 import { MAX_IDLE_MS } from '@xylem/discovery';
 import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
@@ -34,7 +35,6 @@ import { checkAgentHello } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import { AgentInventory, describeArrival } from './agent-inventory.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
-import { setSilenceTimer } from '@xylem/net';
 
 export interface TunnelServerOptions {
   readonly maxTunnels: number;
