@@ -79,7 +79,8 @@ export class HistoryRecorder {
 
   async #save(): Promise<boolean> {
     // A replica whose watch is down may have missed changes, so it must not mark the history as up to date.
-    if (this.#isClosed || this.facts.values === undefined || this.#store.mirror.behindMs > 0) return false;
+    const isBehind = this.facts.values === undefined || this.facts.isReading || this.#store.mirror.behindMs > 0;
+    if (this.#isClosed || isBehind) return false;
     const batch = new Set(this.#pending);
     try {
       await this.#writer.append([...batch], Date.now());

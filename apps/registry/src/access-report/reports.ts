@@ -130,6 +130,7 @@ export class AccessReports {
 
   async #compute(input: ReportInput, atMs: number, isNew: boolean, signal: AbortSignal): Promise<FinishedReport> {
     const { store, hasExternalCa } = this.#deps;
+    while (this.#recorder.facts.isReading && !signal.aborted) await yieldToEventLoop();
     const { changes, period, historySinceMs, notices } =
       input.period === undefined && isNew
         ? readPresent(this.#recorder, atMs)

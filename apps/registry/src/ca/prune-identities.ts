@@ -50,8 +50,13 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     Math.max(record.notAfterMs + absenceMs + (canReturn(record) ? RETURN_WINDOW_MS : 0), getLatestExpiry(record)) +
       DAY_MS <
     nowMs;
-  const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
-  const gone = all.filter(({ record }) => record !== undefined && isGone(record));
+  const active = new Set<string>();
+  const gone = await store.list(IDENTITIES_PREFIX, (text) => {
+    const record = decodeIdentity(text);
+    if (record === undefined || isGone(record)) return record;
+    if (record.revoked === undefined) active.add(record.identity);
+    return undefined;
+  });
   // Advance the cutoff even if nothing is deleted here, because earlier releases delete records without advancing it.
   const cutoffMs = gone.reduce(
     (latest, { record }) => Math.max(latest, record === undefined ? 0 : getLatestExpiry(record) + 1),
@@ -69,20 +74,22 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     // If an identity renews concurrently, its whole batch is left for the next sweep.
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
-  await deleteOrphans(store);
+  await deleteOrphans(store, active);
   return deleted;
 }
 
 /**
  * Deletes the records that describe a machine whose identity is gone or revoked. Earlier releases left them behind. The
  * fleet's own sweeper deletes devices.
+ *
+ * @param active The identities that need no check.
  */
-async function deleteOrphans(store: RegistryStore): Promise<void> {
-  const identities = new Map((await store.list(IDENTITIES_PREFIX, String)).map((read) => [read.key, read]));
+async function deleteOrphans(store: RegistryStore, active: ReadonlySet<string>): Promise<void> {
   for (const prefix of [INVENTORY_PREFIX, RETURNS_PREFIX]) {
-    for (const { key } of await store.list(prefix, String)) {
+    for await (const { key } of store.scan(prefix, '')) {
+      if (active.has(key.slice(prefix.length))) continue;
       const ownerKey = identityKey(key.slice(prefix.length));
-      const { record: text, modRevision = 0n } = identities.get(ownerKey) ?? {};
+      const { record: text, modRevision } = await store.read(ownerKey, String);
       if (text !== undefined && decodeIdentity(text)?.revoked === undefined) continue;
       await store.commit({ compares: [{ key: ownerKey, modRevision }], steps: [{ type: 'delete', key }] });
     }

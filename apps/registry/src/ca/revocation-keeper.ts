@@ -88,7 +88,11 @@ export class RevocationKeeper {
       const latestExpiryMs = user.changedAtMs + MAX_CREDENTIAL_LIFETIME_MS;
       implied.push({ record, latestExpiryMs, compares: [compareUnchanged(read)] });
     }
-    for (const read of await store.list(IDENTITIES_PREFIX, decodeIdentity)) {
+    const candidates = await store.list(IDENTITIES_PREFIX, (text) => {
+      const record = decodeIdentity(text);
+      return record?.revoked !== undefined || record?.identity.startsWith('user/') === true ? record : undefined;
+    });
+    for (const read of candidates) {
       if (read.record === undefined) continue;
       const { identity, issuedAtMs, revoked } = read.record;
       const compares = [compareUnchanged(read)];

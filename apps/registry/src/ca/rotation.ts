@@ -1,6 +1,8 @@
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import {
+  IDENTITIES_PREFIX,
+  decodeIdentity,
   TRUST_KEY,
   WORKLOAD_KEY_PREFIX,
   findRotationBlockers,
@@ -177,9 +179,13 @@ export class CaRotation {
       const behind = await this.#findBehind(trust, 'forward', await this.#move(roots, 'forward'));
       return { ...roots, behind, lagging: behind.services };
     }
-    const away = (await this.#listServices()).filter(
-      ({ root }) => root !== '' && !trust.roots.some(({ fingerprint }) => fingerprint === root),
-    );
+    // Problem checks ask for this state regularly, so skip the records of trusted roots without decoding them.
+    const isTrusted = (text: string): boolean =>
+      trust.roots.some(({ fingerprint }) => text.includes(`"root":"${fingerprint}"`));
+    const away = this.#deps.store.mirror
+      .range(IDENTITIES_PREFIX)
+      .flatMap(({ value }) => (isTrusted(value) ? [] : (decodeIdentity(value) ?? [])))
+      .filter((each) => each.root !== '' && this.#mayConnect(each));
     const behind = { services: [], users: [], usersUntilMs: 0 };
     return { ...roots, behind, lagging: this.#describeServices(away, roots) };
   }
@@ -194,16 +200,16 @@ export class CaRotation {
     return { ...users, services: this.#describeServices(behind, after) };
   }
 
-  /** Lists the agents and root proxies that may connect again. */
   async #listServices(): Promise<readonly IdentityRecord[]> {
-    const { identities, now } = this.#deps;
+    return (await this.#deps.identities.list()).filter((each) => this.#mayConnect(each));
+  }
+
+  /** Whether the record is of an agent or root proxy that may connect again. */
+  #mayConnect({ identity, revoked, key, notAfterMs, followsHandovers }: IdentityRecord): boolean {
     // Skip expired agents that join with ID tokens. They can rejoin without their certificate, and most are pods that
     // no longer exist.
-    const rejoins = ({ key, notAfterMs, followsHandovers }: IdentityRecord): boolean =>
-      key.startsWith(WORKLOAD_KEY_PREFIX) && notAfterMs < now() && followsHandovers === true;
-    return (await identities.list()).filter(
-      (each) => !each.identity.startsWith('user/') && each.revoked === undefined && !rejoins(each),
-    );
+    const rejoins = key.startsWith(WORKLOAD_KEY_PREFIX) && notAfterMs < this.#deps.now() && followsHandovers === true;
+    return !identity.startsWith('user/') && revoked === undefined && !rejoins;
   }
 
   #predict({ trust, retired }: Roots): ReturnType<typeof predictReturns> {

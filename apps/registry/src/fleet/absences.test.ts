@@ -10,7 +10,11 @@ function create({ own = { presence: { distance: 1 } }, witness = { distance: 1 }
     [inventoryKey(GONE), { detail: 'lost', ...own }],
     [inventoryKey('leaf/other/agent/a'), { detail, presence: witness }],
   ]);
-  const mirror = { keys: () => entries.keys(), decode: (key) => entries.get(key) };
+  const mirror = {
+    get: (key) => JSON.stringify(entries.get(key)),
+    range: () => [...entries].map(([key, entry]) => ({ key, value: JSON.stringify(entry) })),
+    decode: (key) => entries.get(key),
+  };
   return new Absences(mirror, { claimsOf: (leaf) => (leaf === 'other' ? claims : 0) });
 }
 

@@ -15,13 +15,18 @@ const MAX_UNWITNESSED_MS = 7 * 24 * 3_600_000;
 /** The distance of a public address. See AgentPresence. */
 const FARTHEST = 2;
 
+/** Reads `presence.distance` from an inventory entry. Decoding the entries of a whole fleet would take seconds. */
+function readDistance(text = ''): number {
+  return Number(/"distance":(\d)/.exec(text)?.[1] ?? 0);
+}
+
 export class Absences {
-  readonly #mirror: Pick<StoreMirror, 'decode' | 'keys'>;
+  readonly #mirror: Pick<StoreMirror, 'decode' | 'get' | 'range'>;
   readonly #replica: Pick<RegistryRunner, 'claimsOf'>;
   /** By identity. */
   #witnessedMs = new Map<string, number>();
 
-  constructor(mirror: Pick<StoreMirror, 'decode' | 'keys'>, replica: Pick<RegistryRunner, 'claimsOf'>) {
+  constructor(mirror: Pick<StoreMirror, 'decode' | 'get' | 'range'>, replica: Pick<RegistryRunner, 'claimsOf'>) {
     this.#mirror = mirror;
     this.#replica = replica;
   }
@@ -31,7 +36,7 @@ export class Absences {
     const farthest = offline.length === 0 ? -1 : this.#findFarthestWitness();
     this.#witnessedMs = new Map(
       offline.map((identity) => {
-        const isWitnessed = (this.#read(inventoryKey(identity))?.presence?.distance ?? 0) <= farthest;
+        const isWitnessed = readDistance(this.#mirror.get(inventoryKey(identity))) <= farthest;
         return [identity, (this.#witnessedMs.get(identity) ?? 0) + (isWitnessed ? elapsedMs : 0)];
       }),
     );
@@ -50,8 +55,10 @@ export class Absences {
   /** Returns the greatest distance of a connected machine, or -1 if there is none. */
   #findFarthestWitness(): number {
     let farthest = -1;
-    for (const key of this.#mirror.keys()) {
-      if (!key.startsWith(INVENTORY_PREFIX) || this.#replica.claimsOf(key.split('/').at(-3) ?? '') === 0) continue;
+    for (const { key, value } of this.#mirror.range(INVENTORY_PREFIX)) {
+      // Decode only the entries that could raise the result.
+      if (readDistance(value) <= farthest) continue;
+      if (this.#replica.claimsOf(key.split('/').at(-3) ?? '') === 0) continue;
       const { detail, presence } = this.#read(key) ?? {};
       if (detail === '' && presence?.isMetered !== true) farthest = Math.max(farthest, presence?.distance ?? 0);
       if (farthest === FARTHEST) break;

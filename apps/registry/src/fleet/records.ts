@@ -95,3 +95,8 @@ export function fleetTokenFingerprint(hash: string): string {
 export const decodeFleetToken = jsonDecoder<FleetTokenRecord>(tokenRecord);
 
 export const decodeFleetDevice = jsonDecoder<FleetDeviceRecord>(deviceRecord);
+
+/** Tells without decoding a record, which takes far longer, that its device has joined and is not ephemeral. */
+export function isPermanentDevice(text: string): boolean {
+  return text.includes('"state":"joined"') && text.includes('"ephemeralMs":0,');
+}

@@ -7,6 +7,7 @@ import { describeKnownAgent } from '../membership/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../labels/label-record.ts';
 import { isLegacyEphemeralRemoval } from '../compat/legacy-reasons.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { createPacer } from '../store/pacer.ts';
 import { Absences } from './absences.ts';
 import {
   FLEET_DEVICES_PREFIX,
@@ -17,6 +18,7 @@ import {
   fleetOwnerKey,
   fleetTokenKey,
   formatDeviceIdentity,
+  isPermanentDevice,
 } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
 import { mergeTransactions, planDeletion } from '../store/transaction.ts';
@@ -33,6 +35,8 @@ export interface FleetSweeperDeps {
 }
 
 const INTERVAL_MS = 5_000;
+/** A permanent device becomes obsolete only when its identity is deleted, so each sweep checks only this many. */
+const PERMANENT_PER_SWEEP = 1_000;
 /** The revocation code for an ephemeral device that went offline. Such identities are omitted from lists. */
 const EPHEMERAL_REMOVAL_CODE = 'ephemeral-offline';
 
@@ -52,6 +56,8 @@ export class FleetSweeper {
   /** When each ephemeral device was last known to be online, by its ID. */
   readonly #onlineAt = new Map<string, number>();
   readonly #absences: Absences;
+  /** The ID of the device after which the next sweep checks permanent devices. */
+  #cursor = '';
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -89,10 +95,24 @@ export class FleetSweeper {
       await store.commit(planDeletion(fleetTokenKey(token.hash)));
     }
     for (const id of this.#onlineAt.keys()) if (mirror.get(fleetDeviceKey(id)) === undefined) this.#onlineAt.delete(id);
-    const devices = mirror.decodeUnder(FLEET_DEVICES_PREFIX, decodeFleetDevice).filter((each) => each !== undefined);
+    const pace = createPacer();
+    const [devices, offline]: [FleetDeviceRecord[], string[]] = [this.#nextPermanentDevices(), []];
+    for (const { key } of mirror.range(FLEET_DEVICES_PREFIX).filter(({ value }) => !isPermanentDevice(value))) {
+      const device = mirror.decode(key, decodeFleetDevice);
+      if (device === undefined) continue;
+      devices.push(device);
+      if (this.#offlineMs(device) > 0) offline.push(formatDeviceIdentity(device));
+      await pace();
+    }
     // A late sweep counts for one interval, because the delay may be a stall of this process.
-    this.#absences.advance(devices.filter((each) => this.#offlineMs(each) > 0).map(formatDeviceIdentity), INTERVAL_MS);
-    for (const device of devices) if (this.#isObsolete(device)) await this.#remove(device.id);
+    this.#absences.advance(offline, INTERVAL_MS);
+    for (const device of devices) await (this.#isObsolete(device) ? this.#remove(device.id) : pace());
+  }
+
+  #nextPermanentDevices(): FleetDeviceRecord[] {
+    const page = this.#deps.store.mirror.range(FLEET_DEVICES_PREFIX, this.#cursor, PERMANENT_PER_SWEEP);
+    this.#cursor = page[PERMANENT_PER_SWEEP - 1]?.key.slice(FLEET_DEVICES_PREFIX.length) ?? '';
+    return page.flatMap(({ value }) => (isPermanentDevice(value) ? (decodeFleetDevice(value) ?? []) : []));
   }
 
   #isObsolete(device: FleetDeviceRecord): boolean {

@@ -22,7 +22,7 @@ import { viewUser } from '../users/user-transaction.ts';
 import type { UserView } from '../users/user-transaction.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../workloads/workload-records.ts';
 import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
-import { createPacer } from './pacer.ts';
+import { createPacer } from '../store/pacer.ts';
 import { getResourceId, sortUnique } from './resource.ts';
 import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
 import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';

@@ -4,7 +4,7 @@ import { removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
 import type * as z from 'zod';
-import { createPacer } from './pacer.ts';
+import { createPacer } from '../store/pacer.ts';
 import { NO_SOURCE, formatResource, getResourceId, isUserResource, sortUnique } from './resource.ts';
 import type { Problem, Resource, Source } from './resource.ts';
 import { SCHEMAS } from './schema.ts';

@@ -12,7 +12,7 @@ import { mergeTransactions, planWrite, retryOnConflict } from '../store/transact
 import { getRuleDefaults } from '../workloads/workload-rules.ts';
 import { findInstance, readDeployment } from './deployed.ts';
 import { deleteJournals, writeJournal } from './journal.ts';
-import { createPacer } from './pacer.ts';
+import { createPacer } from '../store/pacer.ts';
 import { findExcessRemovals, planChanges, withoutDefaults } from './plan.ts';
 import type { Change, PlanOptions } from './plan.ts';
 import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';

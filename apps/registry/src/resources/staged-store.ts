@@ -146,8 +146,15 @@ class StagedMirror extends StoreMirror {
     return this.#stage.peek(key);
   }
 
+  /** Lists the whole prefix, without revisions. */
+  override range(prefix: string): readonly KeyValue[] {
+    return [...this.#stage.entries(prefix)]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([key, value]) => ({ key, value, createRevision: 0n, modRevision: 0n, lease: 0n }));
+  }
+
   override under(prefix: string): readonly string[] {
-    return [...this.#stage.entries(prefix)].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, value]) => value);
+    return this.range(prefix).map(({ value }) => value);
   }
 }
 

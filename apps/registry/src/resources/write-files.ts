@@ -2,7 +2,7 @@
 import { formatAccessDuration } from '@xylem/policy';
 import { parseLabels } from '@xylem/policy/labels';
 import { stringify } from 'yaml';
-import { createPacer } from './pacer.ts';
+import { createPacer } from '../store/pacer.ts';
 import type { ResourceFile } from './read-files.ts';
 import type { Resource } from './resource.ts';
 import type { ResourceKind } from './resource-records.ts';

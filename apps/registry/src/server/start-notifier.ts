@@ -6,8 +6,7 @@ import type { Dispatcher } from '../api/dispatcher.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { ProblemNotifier } from '../notifications/problem-notifier.ts';
-import { FLEET_DEVICES_PREFIX, decodeFleetDevice } from '../fleet/records.ts';
-import { Collection } from '../store/collection.ts';
+import { FLEET_DEVICES_PREFIX, decodeFleetDevice, isPermanentDevice } from '../fleet/records.ts';
 
 const OWN_ADDRESS = '127.0.0.1:0';
 
@@ -28,7 +27,7 @@ export function startNotifier(services: RegistryServices, dispatcher: Dispatcher
     return method.responseDeserialize(await call(method.requestSerialize(request)));
   };
   const liveCall = { user, source: OWN_ADDRESS, method: 'GET', url: '/v1/live-problems', body: Buffer.alloc(0) };
-  const devices = new Collection(services.store, FLEET_DEVICES_PREFIX, decodeFleetDevice);
+  const { mirror } = services.store;
   return new ProblemNotifier({
     ...services,
     receivers: access.receivers,
@@ -38,7 +37,9 @@ export function startNotifier(services: RegistryServices, dispatcher: Dispatcher
     },
     isRolledBack: () => rollbacks.refusal !== undefined,
     listEphemeralMachines: () =>
-      devices.mirrored
+      mirror
+        .range(FLEET_DEVICES_PREFIX)
+        .flatMap(({ key, value }) => (isPermanentDevice(value) ? [] : (mirror.decode(key, decodeFleetDevice) ?? [])))
         .filter(({ state, ephemeralMs }) => state === 'joined' && ephemeralMs > 0)
         .map(({ leaf, agent }) => `${leaf}/${agent}`),
     hasRootProxy: () => apiCalls.hasRootProxy,

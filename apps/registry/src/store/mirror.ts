@@ -1,5 +1,6 @@
 import { backoffMs, errorMessage } from '@xylem/base';
 import type { KeyValue, StoreEvent, StoreNotification } from '@xylem/store/types';
+import { SortedRecords } from './sorted-records.ts';
 
 export interface StoreMirrorDeps {
   /** Lists all records, together with the store revision of the listing. */
@@ -13,7 +14,7 @@ export interface StoreMirrorDeps {
 type KeyListener = (keys: readonly string[] | undefined) => void;
 
 interface Listing {
-  readonly keys: readonly string[];
+  readonly entries: readonly KeyValue[];
   readonly values: readonly string[];
 }
 
@@ -35,7 +36,7 @@ export class StoreMirror {
   readonly #listeners = new Set<() => void>();
   readonly #keyListeners = new Set<KeyListener>();
   readonly #bulkListeners = new Set<() => void>();
-  #values = new Map<string, KeyValue>();
+  #values = new SortedRecords();
   /**
    * Cached results of `under`, by prefix. Most changes are renewals, which do not invalidate the results for other
    * prefixes.
@@ -96,7 +97,19 @@ export class StoreMirror {
     return this.#values.get(key);
   }
 
-  /** Returns the values under `prefix` in key order. The same array is returned until one of them changes. */
+  /** Returns up to `limit` records under `prefix` whose keys sort after `prefix + after`, in key order. */
+  range(prefix: string, after?: string, limit?: number): readonly KeyValue[] {
+    return this.#values.range(prefix, after, limit);
+  }
+
+  count(prefix: string): number {
+    return this.#values.count(prefix);
+  }
+
+  /**
+   * Returns the values under `prefix` in key order. The same array is returned until one of them changes. Each prefix
+   * stays cached, so use `range` for one that depends on a request.
+   */
   under(prefix: string): readonly string[] {
     return this.#list(prefix).values;
   }
@@ -104,32 +117,34 @@ export class StoreMirror {
   /** Decodes a record. Until its value changes, all callers with this decoder get the same object, so none may modify it. */
   decode<Record>(key: string, decoder: (text: string) => Record): Record | undefined {
     const text = this.get(key);
-    if (text === undefined) return undefined;
+    return text === undefined ? undefined : this.#decode(key, text, decoder);
+  }
+
+  #decode<Record>(key: string, text: string, decoder: (text: string) => Record): Record {
     const known = this.#decoded.get(key);
-    const record = known?.text === text && known.decoder === decoder ? (known.record as Record) : decoder(text);
+    if (known?.text === text && known.decoder === decoder) return known.record as Record;
+    const record = decoder(text);
     this.#decoded.set(key, { text, decoder, record });
     return record;
   }
 
   /** Applies `decode` to the records under `prefix`, in key order. */
   decodeUnder<Record>(prefix: string, decoder: (text: string) => Record): readonly (Record | undefined)[] {
-    return this.#list(prefix).keys.map((key) => this.decode(key, decoder));
+    return this.#list(prefix).entries.map(({ key, value }) => this.#decode(key, value, decoder));
   }
 
   #list(prefix: string): Listing {
     const known = this.#sorted.get(prefix);
     if (known !== undefined) return known;
-    const entries = [...this.#values.values()]
-      .filter(({ key }) => key.startsWith(prefix))
-      .sort((a, b) => (a.key < b.key ? -1 : 1));
-    const sorted = { keys: entries.map(({ key }) => key), values: entries.map(({ value }) => value) };
+    const entries = this.#values.range(prefix);
+    const sorted = { entries, values: entries.map(({ value }) => value) };
     this.#sorted.set(prefix, sorted);
     return sorted;
   }
 
-  /** Every key, in no particular order. */
+  /** Every key, in order. */
   keys(): Iterable<string> {
-    return this.#values.keys();
+    return this.range('').map(({ key }) => key);
   }
 
   /** Like `onChange`, but passes the changed keys to the listener and is never throttled. */
@@ -191,9 +206,9 @@ export class StoreMirror {
     try {
       const { kvs, revision } = await this.#deps.list();
       if (this.#closed) return;
-      this.#values = new Map(kvs.map((kv) => [kv.key, kv]));
+      this.#values = new SortedRecords(kvs);
       this.#sorted.clear();
-      for (const key of this.#decoded.keys()) if (!this.#values.has(key)) this.#decoded.delete(key);
+      for (const key of this.#decoded.keys()) if (this.entry(key) === undefined) this.#decoded.delete(key);
       this.#revision = revision;
       this.#lostAt = undefined;
       this.#watch += 1;
@@ -230,13 +245,12 @@ export class StoreMirror {
   }
 
   get #isThrottled(): boolean {
-    return this.#throttleKey !== undefined && this.#values.has(this.#throttleKey);
+    return this.#throttleKey !== undefined && this.entry(this.#throttleKey) !== undefined;
   }
 
   #change(key: string, value: KeyValue | undefined): void {
     if (value?.value !== this.get(key)) this.#decoded.delete(key);
-    if (value === undefined) this.#values.delete(key);
-    else this.#values.set(key, value);
+    this.#values.set(key, value);
     for (const prefix of this.#sorted.keys()) if (key.startsWith(prefix)) this.#sorted.delete(prefix);
   }
 

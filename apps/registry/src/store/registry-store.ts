@@ -35,7 +35,7 @@ export type RecordDecoder<Record> = (text: string) => Record | undefined;
 export interface RegistryStore {
   /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
   read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>>;
-  /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
+  /** Returns the records under a prefix that ends in `/`, in key order. Those that `decode` rejects are skipped. */
   list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]>;
   /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
   scan(prefix: string, after: string): AsyncIterable<KeyValue>;
@@ -90,7 +90,7 @@ class Store implements RegistryStore {
       onNotification: (notification) => this.mirror.handleWatchEvent(notification),
     });
     this.mirror = new StoreMirror({
-      list: () => this.#listRange(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END),
+      list: () => this.#listMirrored(),
       openWatch: (watch, revision) => this.#store.openWatch(watch, revision),
       onLost: (detail) => {
         this.#stampKey = undefined;
@@ -108,11 +108,14 @@ class Store implements RegistryStore {
   }
 
   async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]> {
-    const { kvs } = await this.#listRange(prefix, endOfPrefix(prefix));
-    return kvs.flatMap(({ key, value, modRevision, lease }) => {
-      const record = decode(value);
-      return record === undefined ? [] : [{ key, record, modRevision, lease }];
-    });
+    const reads: VersionedRecord<Record>[] = [];
+    for await (const { kvs } of this.#pages(prefix, endOfPrefix(prefix))) {
+      for (const { key, value, modRevision, lease } of kvs) {
+        const record = decode(value);
+        if (record !== undefined) reads.push({ key, record, modRevision, lease });
+      }
+    }
+    return reads;
   }
 
   async *scan(prefix: string, after: string): AsyncIterable<KeyValue> {
@@ -194,9 +197,15 @@ class Store implements RegistryStore {
     return result.type === 'txn' ? result.steps[0] : undefined;
   }
 
-  async #listRange(start: string, end: string): Promise<Range> {
+  /** Reuses the mirror's unchanged records, so that a reload does not hold two copies of the store. */
+  async #listMirrored(): Promise<Range> {
+    const reuse = (kv: KeyValue): KeyValue => {
+      const known = this.mirror.entry(kv.key);
+      return known?.modRevision === kv.modRevision && known.value === kv.value ? known : kv;
+    };
     const pages: Range[] = [];
-    for await (const page of this.#pages(start, end)) pages.push(page);
+    for await (const { kvs, revision } of this.#pages(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END))
+      pages.push({ kvs: kvs.map(reuse), revision });
     return { kvs: pages.flatMap(({ kvs }) => kvs), revision: pages[0]?.revision ?? 0n };
   }
 
