@@ -60,7 +60,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
   try {
     const context = await openContext({ settings, telemetry, closers, sharedStore: overrides.store });
     const { services, tls, acme } = await openServices(context, observer, overrides);
-    const { store, caService, replica, inventory, access } = services;
+    const { store, caService, replica, access } = services;
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
     services.revoked.attach(servers);
@@ -72,7 +72,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await access.activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     const ports = await listen(services, servers, closers);
-    observer.attach(replica, inventory);
+    observer.attach(replica, store.mirror);
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.backend.name });
     return {
       ...ports,

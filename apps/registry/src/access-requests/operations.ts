@@ -77,8 +77,8 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: async (request, context) => {
       await context.access.activePolicy.catchUp();
-      const { inventory, callerName, access } = context;
-      const all = listRequestableNodes(() => inventory.list(), callerName, access.activePolicy.requestContext);
+      const { callerName, access } = context;
+      const all = listRequestableNodes(access.requests.listAgents, callerName, access.activePolicy.requestContext);
       const { records, nextPageToken } = selectPage(all, ({ name }) => name, request);
       return { nodes: records, nextPageToken };
     },
@@ -108,7 +108,7 @@ function toWire(view: AccessRequestView): wire.AccessRequest {
 }
 
 export async function runAccessCommand(
-  { access: { requests, activePolicy }, inventory }: RegistryServices,
+  { access: { requests, activePolicy } }: RegistryServices,
   user: string,
   command: AccessCommand,
 ): Promise<AccessRequestList | AccessSummary> {
@@ -119,7 +119,7 @@ export async function runAccessCommand(
     case 'summary':
       return {
         pending: requests.countPending(user),
-        ...summarizeOwnAccess(activePolicy.requests, () => inventory.list(), user, activePolicy.requestContext),
+        ...summarizeOwnAccess(activePolicy.requests, requests.listAgents, user, activePolicy.requestContext),
         rules: describeRequestableRules(user, activePolicy.requestContext),
       };
     case 'show':

@@ -3,6 +3,7 @@ import type { RequestCoverage } from '@xylem/api';
 import type { Target } from '@xylem/base';
 import {
   describeDatabaseRoles,
+  findLeafRules,
   findRequestableRules,
   isDatabaseRule,
   evaluatePolicy,
@@ -22,19 +23,26 @@ export interface OfferedNodes {
   readonly nodes: readonly (OfferedPorts & { readonly name: string; readonly databaseProtocol?: string | undefined })[];
 }
 
-export type ListAgents = () => readonly OfferedNodes[];
+/** Lists the agents of the leaf clusters that `isWanted` selects. Rejecting a leaf cluster is far cheaper than listing it. */
+export type ListAgents = (isWanted: (leaf: string) => boolean) => Iterable<OfferedNodes>;
 
 const MAX_EXAMPLES = 20;
 
 type OfferedNode = Target & { readonly isDatabase: boolean };
 
+/** Returns a function that tells whether one of the rules applies to any node of a leaf cluster. */
+export function selectSitesOf(policy: Policy, rules: readonly Rule[]): (leaf: string) => boolean {
+  const only = { ...policy, rules };
+  return (leaf) => findLeafRules(only, leaf).length > 0;
+}
+
 /**
  * Returns the offered nodes, deduplicated across agents and with `port` set to 0. A name appears twice if it is offered
  * both as a database and as an ordinary node.
  */
-export function listOfferedNodes(listAgents: ListAgents): readonly OfferedNode[] {
+export function listOfferedNodes(listAgents: ListAgents, isWanted: (leaf: string) => boolean): readonly OfferedNode[] {
   const nodes = new Map<string, OfferedNode>();
-  for (const { leaf, nodes: offered } of listAgents())
+  for (const { leaf, nodes: offered } of listAgents(isWanted))
     for (const { name: node, databaseProtocol } of offered) {
       const isDatabase = databaseProtocol !== undefined;
       nodes.set(`${node}.${leaf} ${isDatabase}`, { leaf, node, port: 0, isDatabase });
@@ -105,7 +113,11 @@ export function describeCoverage(
   const queries: readonly PolicyQuery[] =
     named.length > 0
       ? named
-      : listOfferedNodes(listAgents).map((target) => ({ ...requester, ...target, isListedNode: true }));
+      : listOfferedNodes(listAgents, selectSitesOf(policy, approved)).map((target) => ({
+          ...requester,
+          ...target,
+          isListedNode: true,
+        }));
   const decide = decideIfApproved(policy, approved);
   const covered = queries.filter((query) => decide(query).allowed);
   const names = listDistinct(covered.map(({ node, leaf, app }) => app ?? `${node}.${leaf}`));

@@ -158,9 +158,11 @@ function readParts(
     if (rules.length === 0) throw noRule('access');
     return selectFitting(rules, durationMs, `rule ${input.rule}`).map(({ name }) => ({ rule: name }));
   }
-  const offered = listOfferedNodes(listAgents);
   if (input.labels === undefined) {
-    const candidates = readTargets(texts).map((target) => {
+    const targets = readTargets(texts);
+    const sites = new Set(targets.flatMap((target) => [target.leaf, policy.apps?.get(toAppHost(target) ?? '')?.leaf]));
+    const offered = listOfferedNodes(listAgents, (leaf) => sites.has(leaf));
+    const candidates = targets.map((target) => {
       const rules = findRulesForNamedNode(policy, { ...requester, ...target }, offered).filter(isChosen);
       const upstream = rules.length === 0 ? policy.apps?.get(toAppHost(target) ?? '') : undefined;
       if (
@@ -177,8 +179,12 @@ function readParts(
     return [...assignRules(candidates)].map(([rule, own]) => ({ rule, targets: own.map(({ target }) => target) }));
   }
   const labels = readLabels(input.labels);
-  const candidates = offered
-    .filter(({ leaf, node }) => matchesLabelSelector(labels, getNodeLabels(policy.siteLabels?.get(leaf), node)))
+  const matches = (leaf: string, node: string): boolean =>
+    matchesLabelSelector(labels, getNodeLabels(policy.siteLabels?.get(leaf), node));
+  const mayMatch = (leaf: string): boolean =>
+    ['', ...(policy.siteLabels?.get(leaf)?.nodes.keys() ?? [])].some((node) => matches(leaf, node));
+  const candidates = listOfferedNodes(listAgents, mayMatch)
+    .filter(({ leaf, node }) => matches(leaf, node))
     .flatMap((target) => {
       const rules = findRequestableRules(policy, { ...requester, ...target, isListedNode: true }).filter(isChosen);
       return rules.length === 0 ? [] : { target, rules: selectFitting(rules, durationMs, formatRequestTarget(target)) };

@@ -39,7 +39,13 @@ async function openBench(t: TestContext) {
     leaf,
     nodes: names.map((name) => ({ name, ports: [22] })),
   }));
-  const deps = { store, audit, activePolicy: active, listAgents: () => agents, announce: () => undefined };
+  const deps = {
+    store,
+    audit,
+    activePolicy: active,
+    listAgents: (isWanted) => agents.filter(({ leaf }) => isWanted(leaf)),
+    announce: () => undefined,
+  };
   const requests = new AccessRequestService(deps);
   t.after(() => [requests, active, store].forEach((each) => each.close()));
   store.mirror.start();

@@ -19,7 +19,7 @@ import { getOriginalId, getRequestStatus, isRequestOpen, listRequestParts } from
 import type { AccessRequestRecord } from './access-request-record.ts';
 import { listApprovals, listApprovedRules } from '../policy/temporary-rules.ts';
 import type { RequestContext } from '../policy/temporary-rules.ts';
-import { describeCoverage, listDistinct, listPrivileges } from './request-coverage.ts';
+import { describeCoverage, listDistinct, listPrivileges, selectSitesOf } from './request-coverage.ts';
 import type { ListAgents } from './request-coverage.ts';
 
 export type RequestAction = 'approve' | 'deny' | 'revoke';
@@ -173,9 +173,11 @@ export function listRequestableNodes(
   user: string,
   { policy, groups, nowMs }: RequestContext,
 ): readonly RequestableNode[] {
-  if (!policy.rules.some(isRequestableRule)) return [];
+  const requestableRules = listRequestableRules(policy, { user, groups: groups.get(user) ?? [], nowMs });
+  if (requestableRules.length === 0) return [];
   const found = new Map<string, RequestableNode>();
-  for (const { leaf, nodes } of listAgents()) {
+  for (const { leaf, nodes } of listAgents(selectSitesOf(policy, requestableRules))) {
+    if (found.size === MAX_REQUESTABLE_NODES) break;
     for (const offered of nodes) {
       const { name: node, databaseProtocol } = offered;
       const host = { leaf, node, isListedNode: true, isDatabase: databaseProtocol !== undefined };

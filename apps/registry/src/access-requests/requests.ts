@@ -66,6 +66,7 @@ const SWEEP_INTERVAL_MS = 1_000;
  * concurrent decisions applies. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError.
  */
 export class AccessRequestService {
+  readonly listAgents: ListAgents;
   readonly #deps: AccessRequestServiceDeps;
   readonly #rate = new RateQuota(NEW_REQUEST_RATE, MAX_RATE_LIMITED_USERS);
   readonly #requests: Collection<AccessRequestRecord>;
@@ -74,6 +75,7 @@ export class AccessRequestService {
 
   constructor(deps: AccessRequestServiceDeps) {
     this.#deps = deps;
+    this.listAgents = deps.listAgents;
     this.#requests = new Collection(deps.store, ACCESS_REQUESTS_PREFIX, decodeAccessRequest);
     this.#timer = setInterval(() => {
       if (this.#isSweeping) return;

@@ -1,8 +1,9 @@
+import type { KeyValue } from '@xylem/store/types';
 import type { RegistryStore, RecordDecoder } from '../store/registry-store.ts';
 
 /** A list of records under one key prefix. */
 interface ListSource<Record> {
-  readonly store: RegistryStore;
+  readonly store: { scan(...range: Parameters<RegistryStore['scan']>): AsyncIterable<KeyValue> | Iterable<KeyValue> };
   readonly prefix: string;
   readonly decode: RecordDecoder<Record>;
   /** Selects the records to list. Default: all. */

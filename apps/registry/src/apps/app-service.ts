@@ -159,10 +159,10 @@ export class AppService {
 
   #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
     const { mirror } = this.#deps.store;
-    return mirror
-      .under(`${IDENTITIES_PREFIX}leaf/`)
-      .flatMap((text) => decodeIdentity(text) ?? [])
-      .filter(({ identity, revoked }) => revoked === undefined && sites.includes(identity.split('/')[1] ?? ''))
+    return [...new Set(sites)]
+      .flatMap((leaf) => mirror.range(`${IDENTITIES_PREFIX}leaf/${leaf}/`))
+      .flatMap(({ value }) => decodeIdentity(value) ?? [])
+      .filter(({ revoked }) => revoked === undefined)
       .map((identity) => describeKnownAgent(mirror, identity))
       .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
   }

@@ -21,7 +21,8 @@ export const CA_OPERATIONS: readonly Operation[] = [
     handle: async (request, { store }) => {
       const filter = (record: IdentityRecord): boolean =>
         !isUnlisted(record) && !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
-      const page = await readPage({ store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity, filter }, request);
+      const prefix = request.leaf ? `${IDENTITIES_PREFIX}leaf/${request.leaf}/` : IDENTITIES_PREFIX;
+      const page = await readPage({ store, prefix, decode: decodeIdentity, filter }, request);
       const identities = page.records
         .map(identityToWire)
         .map((each) => ({ ...each, ...getUserState(store.mirror, each) }));

@@ -1,7 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { isName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { decodeIdentity, identityKey } from '@xylem/pki';
+import type { KeyValue } from '@xylem/store/types';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import { readPage } from '../api/paging.ts';
 import type { Operation, RegistryServices } from '../api/services.ts';
@@ -25,6 +27,7 @@ const RETURN_DECISIONS = { approve: 'approved', replace: 'approved', deny: 'deni
 
 /** Page token prefix for returning machines. The list shows them after the devices that present fleet tokens. */
 const RETURNS_PAGE = '~returns-';
+const MIRROR_WAIT_MS = 2_000;
 
 /** Fleet tokens, the devices that present them, and the machines that return after a long absence. */
 export const FLEET_OPERATIONS: readonly Operation[] = [
@@ -90,7 +93,7 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
 ];
 
 async function listDevices(
-  { pendingOnly, pageSize, pageToken }: admin.ListDevicesRequest,
+  { pendingOnly, leaf = '', pageSize, pageToken }: admin.ListDevicesRequest,
   context: RegistryServices,
 ): Promise<admin.ListDevicesResponse> {
   const { store, fleet, caService } = context;
@@ -99,17 +102,26 @@ async function listDevices(
   if (!isReturnsPage) {
     const usable = new Set((await fleet.tokens.list()).map(({ hash }) => hash));
     const filter = (device: FleetDeviceRecord): boolean => {
-      if (pendingOnly && device.state !== 'pending') return false;
+      if ((pendingOnly && device.state !== 'pending') || (leaf !== '' && device.leaf !== leaf)) return false;
       if (device.state !== 'joined') return usable.has(device.token);
       const identity = decodeIdentity(store.mirror.get(identityKey(formatDeviceIdentity(device))) ?? '');
       return identity === undefined || !isUnlisted(identity);
     };
-    const source = { store, prefix: FLEET_DEVICES_PREFIX, decode: decodeFleetDevice, filter };
+    const marker = pendingOnly ? '"state":"pending"' : leaf && `"leaf":"${leaf}"`;
+    const source = {
+      store: marker === '' ? store : await searchMirror(context, marker),
+      prefix: FLEET_DEVICES_PREFIX,
+      decode: decodeFleetDevice,
+      filter,
+    };
     const { records, nextPageToken } = await readPage(source, { pageSize, pageToken });
     for (const record of records) devices.push(await deviceToWire(context, record));
     if (nextPageToken !== '') return { devices, nextPageToken };
   }
-  const returning = (await caService.returns.list()).filter(({ state }) => !pendingOnly || state === 'pending');
+  const returning = (await caService.returns.list()).filter(
+    ({ state, identity }) =>
+      (!pendingOnly || state === 'pending') && (leaf === '' || identity.startsWith(`leaf/${leaf}/`)),
+  );
   if (pageSize > 0 && devices.length >= pageSize)
     return { devices, nextPageToken: returning.length > 0 ? RETURNS_PAGE : '' };
   const page = selectPage(returning, ({ id }) => id, {
@@ -120,6 +132,17 @@ async function listDevices(
     devices: [...devices, ...page.records.map(returningToWire)],
     nextPageToken: page.nextPageToken && `${RETURNS_PAGE}${page.nextPageToken}`,
   };
+}
+
+/** Devices are stored by ID. Finding a few of them in the mirror avoids reading all from the store. */
+async function searchMirror(
+  { store: { mirror }, access }: RegistryServices,
+  marker: string,
+): Promise<{ scan(prefix: string, after: string): readonly KeyValue[] }> {
+  await access.activePolicy.catchUp();
+  const [hasOwnWrites, deadline] = [mirror.trackOwnWrites(), performance.now() + MIRROR_WAIT_MS];
+  while (!hasOwnWrites() && performance.now() < deadline) await sleep(10);
+  return { scan: (prefix, after) => mirror.range(prefix, after).filter(({ value }) => value.includes(marker)) };
 }
 
 function returningToWire(machine: ReturningMachine): admin.Device {

@@ -5,7 +5,7 @@ import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { rejectInvalidLabels } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
-import { LABELS_PREFIX, decodeLabelRecord } from './label-record.ts';
+import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from './label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
@@ -16,6 +16,10 @@ export const LABEL_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'recent-login',
     handle: async (request, { store }) => {
+      if (request.leaf) {
+        const { record } = await store.read(labelsKey(request.leaf), decodeLabelRecord);
+        return { sites: record === undefined ? [] : [encodeSiteLabels(record)], nextPageToken: '' };
+      }
       const page = await readPage({ store, prefix: LABELS_PREFIX, decode: decodeLabelRecord }, request);
       return { sites: page.records.map(encodeSiteLabels), nextPageToken: page.nextPageToken };
     },

@@ -1,11 +1,11 @@
-import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
+import { INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { addressReportSchema, rootReportSchema } from './address-record.ts';
-import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
+import { ASSUMED_CERTIFICATE_TTL_MS, recordUnknownAgents } from './unknown-agents.ts';
 import { jsonDecoder } from '../store/collection.ts';
 
 const record = z.object({
@@ -43,13 +43,10 @@ const MAX_DETAIL = 120;
 const SAME_DEPARTURE_MS = 10_000;
 const BATCH = 64;
 const NOT_RENEWED = 'it has not renewed its certificate since';
-/** How long the listing is cached. Building it takes milliseconds, and any user can request it. */
-const FRESH_MS = 2_000;
 
 /** Records agents in the store as they connect, disconnect or change, so that offline agents can be listed. */
 export class RegistryInventory {
   readonly #store: RegistryStore;
-  #listed: { readonly at: number; readonly agents: readonly access.KnownAgent[] } | undefined;
 
   constructor(store: RegistryStore) {
     this.#store = store;
@@ -58,13 +55,13 @@ export class RegistryInventory {
   /** Stores the changes in a root proxy's report. Rejects with a StoreDownError. */
   async report(proxy: string, agents: readonly access.KnownAgent[]): Promise<void> {
     const due: Entry[] = [];
-    for (const agent of agents.filter(({ leaf, agent: name }) => isName(leaf) && isName(name))) {
+    const valid = agents.filter(({ leaf, agent }) => isName(leaf) && isName(agent));
+    const recorded = await recordUnknownAgents(this.#store, valid.map(formatAgentIdentity));
+    for (const agent of valid) {
       const identity = formatAgentIdentity(agent);
       const joined = this.#store.mirror.get(identityKey(identity));
-      const isListed =
-        joined === undefined
-          ? await recordUnknownAgent(this.#store, identity)
-          : decodeIdentity(joined)?.revoked === undefined;
+      // Only agents with an identity get an entry, so a root proxy cannot fill the store with invented ones.
+      const isListed = joined === undefined ? recorded.has(identity) : decodeIdentity(joined)?.revoked === undefined;
       const entry = isListed ? this.#buildUpdate(proxy, agent) : undefined;
       if (entry !== undefined) due.push(entry);
     }
@@ -79,42 +76,13 @@ export class RegistryInventory {
     }
   }
 
-  /** Returns every agent that has joined and is not revoked. */
-  list(): readonly access.KnownAgent[] {
-    const known = this.#listed;
-    if (known !== undefined && performance.now() - known.at < FRESH_MS) return known.agents;
-    const { mirror } = this.#store;
-    const identities = new Map<string, IdentityRecord>();
-    for (const text of mirror.under(`${IDENTITIES_PREFIX}leaf/`)) {
-      const identity = decodeIdentity(text);
-      if (identity !== undefined && identity.revoked === undefined) identities.set(identity.identity, identity);
-    }
-    const agents = mirror.under(INVENTORY_PREFIX).flatMap((text) => {
-      const entry = decodeInventoryEntry(text);
-      const identity = entry && identities.get(formatAgentIdentity(entry));
-      // Skip entries without an active identity. A late report can recreate the entry of an agent that was just
-      // removed.
-      if (entry === undefined || identity === undefined) return [];
-      identities.delete(identity.identity);
-      const validity = { notBeforeMs: BigInt(identity.issuedAtMs), notAfterMs: BigInt(identity.notAfterMs) };
-      const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity };
-      // Give an expired agent a `detail`. If `detail` is empty, a root proxy assumes that the agent was connected until
-      // that root proxy started.
-      return agent.detail === '' && identity.notAfterMs <= Date.now() ? { ...agent, detail: NOT_RENEWED } : agent;
-    });
-    const neverConnected = [...identities.values()].map(neverAttached);
-    this.#listed = { at: performance.now(), agents: [...agents, ...neverConnected] };
-    return this.#listed.agents;
-  }
-
-  /** Returns the entry to store, or undefined if the report is redundant or the inventory is full. */
+  /** Returns the entry to store, or undefined if the report is redundant. */
   #buildUpdate(proxy: string, reported: access.KnownAgent): Entry | undefined {
     const { mirror } = this.#store;
     const { leaf, agent } = reported;
     const identity = formatAgentIdentity(reported);
     const text = mirror.get(inventoryKey(identity));
     const known = text === undefined ? undefined : decodeInventoryEntry(text);
-    if (known === undefined && mirror.under(INVENTORY_PREFIX).length >= MAX_AGENTS) return undefined;
     const absentMs = Number(reported.absentMs);
     const nodes = reported.nodes
       .filter(({ name }) => isName(name))
@@ -154,13 +122,14 @@ export class RegistryInventory {
   }
 }
 
-/** Returns the nodes that were closed or locked when their agents were last seen. */
+/** Returns the nodes that were closed or locked when their agents were last seen, in one leaf cluster or in all. */
 export function listRestrictedNodes(
   mirror: RegistryStore['mirror'],
+  site?: string,
 ): readonly Readonly<Record<'leaf' | 'name' | 'restriction', string>>[] {
   return mirror
-    .under(INVENTORY_PREFIX)
-    .flatMap((text) => (text.includes('"restriction"') ? (decodeInventoryEntry(text) ?? []) : []))
+    .range(site === undefined ? INVENTORY_PREFIX : inventoryKey(`leaf/${site}/`))
+    .flatMap(({ value: text }) => (text.includes('"restriction"') ? (decodeInventoryEntry(text) ?? []) : []))
     .flatMap(({ leaf, nodes }) =>
       nodes.flatMap(({ name, restriction }) => (restriction ? { leaf, name, restriction } : [])),
     );
@@ -175,6 +144,17 @@ export function describeKnownAgent(mirror: RegistryStore['mirror'], identity: Id
   // A running agent renews its certificate. If the certificate has expired, the agent is offline, even if no root proxy
   // reported the disconnect.
   return entry.detail === '' && identity.notAfterMs > Date.now() ? { ...known, absentMs: 0n } : known;
+}
+
+/** Describes an agent as if it were offline, because root proxies know which agents are connected. */
+export function describeToRootProxy(identity: IdentityRecord, entryText: string | undefined): access.KnownAgent {
+  const entry = entryText === undefined ? undefined : decodeInventoryEntry(entryText);
+  if (entry === undefined) return neverAttached(identity);
+  const validity = { notBeforeMs: BigInt(identity.issuedAtMs), notAfterMs: BigInt(identity.notAfterMs) };
+  const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity };
+  // Give an expired agent a `detail`. If `detail` is empty, a root proxy assumes that the agent was connected until
+  // that root proxy started.
+  return agent.detail === '' && identity.notAfterMs <= Date.now() ? { ...agent, detail: NOT_RENEWED } : agent;
 }
 
 function formatAgentIdentity({ leaf, agent }: { readonly leaf: string; readonly agent: string }): string {

@@ -2,7 +2,8 @@ import type { RegistryReport, RegistryRunner } from '@xylem/discovery';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Metrics, Telemetry } from '@xylem/service';
 import { storeRemedy } from '../store/store-remedy.ts';
-import type { RegistryInventory } from './inventory.ts';
+import type { StoreMirror } from '../store/mirror.ts';
+import { listJoinedSites } from '../policy/joined-agents.ts';
 
 /** Turns the replica's events into logs and metrics. */
 export class ReplicaObserver {
@@ -29,10 +30,10 @@ export class ReplicaObserver {
     this.#telemetry.log.info(EVENT.watchRestarted, { detail });
   }
 
-  attach(replica: RegistryRunner, inventory: RegistryInventory): void {
+  attach(replica: RegistryRunner, mirror: StoreMirror): void {
     const { metrics } = this.#telemetry;
     metrics.observe(METRIC.claims, () =>
-      [...new Set(inventory.list().map(({ leaf }) => leaf))].map((leaf) => {
+      [...listJoinedSites(mirror)].map((leaf) => {
         return { labels: { leaf }, value: replica.claimsOf(leaf) };
       }),
     );

@@ -5,6 +5,7 @@ import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import type { Operation, RegistryServices } from '../api/services.ts';
 import { KIB, MAX_MESSAGE_BYTES, MIB } from '../api/request-limits.ts';
+import { readAgentPage, readUnpagedAgents } from './inventory-listing.ts';
 
 const MAX_REPORTED = 500;
 
@@ -33,11 +34,13 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.describe, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: ({ omitsAgents }, { settings, store, inventory, webCertificate, ...services }) => ({
+    handle: async (request, { settings, store, webCertificate, ...services }) => ({
+      ...(request.pageSize === undefined
+        ? { agents: request.omitsAgents === true ? [] : await readUnpagedAgents(store.mirror) }
+        : readAgentPage(store.mirror, request)),
       registry: settings.id,
       clockMs: BigInt(Date.now()),
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
-      agents: omitsAgents === true ? [] : [...inventory.list()],
       problems: listProblems(services),
       warnings: { entries: listWarnings(services) },
       webCertificate: webCertificate(),

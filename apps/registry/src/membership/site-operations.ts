@@ -23,7 +23,12 @@ export const SITE_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: async (request, { store }) => {
       const { records, nextPageToken } = await readPage(
-        { store, prefix: AGENTS_PREFIX, decode: decodeIdentity, filter: isActive },
+        {
+          store,
+          prefix: request.leaf ? `${AGENTS_PREFIX}${request.leaf}/` : AGENTS_PREFIX,
+          decode: decodeIdentity,
+          filter: isActive,
+        },
         request,
       );
       return { agents: records.map((record) => describeKnownAgent(store.mirror, record)), nextPageToken };
@@ -70,7 +75,7 @@ async function removeSite(
     .flatMap(({ record }) => (record !== undefined && isActive(record) ? [record] : []))
     .map((record) => ({ identity: record.identity, ...describeKnownAgent(store.mirror, record) }));
   const removed = all.filter((each) => agent === '' || each.agent === agent);
-  const remaining = all.filter((each) => !removed.includes(each));
+  const remaining = all.filter((each) => agent !== '' && each.agent !== agent);
   const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
   if (!checkOnly) for (const { identity } of removed) await identities.revoke(identity, reason, actor);
   // Revoke a named agent even without a record, because the store may have lost the record while the agent's

@@ -19,24 +19,34 @@ export const RECENT_RESTORE_KEY = `${AUTHORITY_PREFIX}recent-restore`;
  * The lifetime assumed for a certificate of which the store has no record. It equals the default `certificateTtlMs`.
  */
 export const ASSUMED_CERTIFICATE_TTL_MS = 3_600_000;
-export const MAX_AGENTS = 20_000;
+/** Limit on the records that rest only on a root proxy's word. An agent's renewal turns its record into a normal one. */
+const MAX_UNKNOWN_AGENTS = 20_000;
 
 const FIRST_SCAN_MS = 250;
 const LAST_SCAN_MS = 600_000;
 
 /**
- * Creates a record for an agent that a root proxy has seen, if the store was recently restored. Returns whether a
- * record was created. The record does not make any additional certificate valid. Rejects with a StoreDownError.
+ * Creates records for the unknown ones among agents that a root proxy has seen, if the store was recently restored.
+ * Returns their identities. A record does not make any additional certificate valid. Rejects with a StoreDownError.
  */
-export async function recordUnknownAgent(store: RegistryStore, identity: string): Promise<boolean> {
+export async function recordUnknownAgents(store: RegistryStore, seen: readonly string[]): Promise<ReadonlySet<string>> {
   const { mirror } = store;
-  const key = identityKey(identity);
-  if (mirror.get(RECENT_RESTORE_KEY) === undefined || mirror.get(key) !== undefined) return false;
-  if (mirror.under(`${IDENTITIES_PREFIX}leaf/`).length >= MAX_AGENTS) return false;
-  const nowMs = Date.now();
-  const times = { notAfterMs: nowMs + ASSUMED_CERTIFICATE_TTL_MS, latestExpiryMs: nowMs + MAX_CREDENTIAL_LIFETIME_MS };
-  const value = encodeRecord({ ...createUnknownIdentity(identity, 0), ...times });
-  return store.commit({ compares: [{ key, modRevision: 0n }], steps: [{ type: 'put', key, value, lease: 0n }] });
+  const recorded = new Set<string>();
+  if (mirror.get(RECENT_RESTORE_KEY) === undefined) return recorded;
+  const unknown = [...new Set(seen)].filter((identity) => mirror.get(identityKey(identity)) === undefined);
+  if (unknown.length === 0) return recorded;
+  const { length } = mirror.range(`${IDENTITIES_PREFIX}leaf/`).filter(({ value }) => value.includes('"issuedAtMs":0,'));
+  for (const identity of unknown.slice(0, Math.max(0, MAX_UNKNOWN_AGENTS - length))) {
+    const [key, nowMs] = [identityKey(identity), Date.now()];
+    const times = {
+      notAfterMs: nowMs + ASSUMED_CERTIFICATE_TTL_MS,
+      latestExpiryMs: nowMs + MAX_CREDENTIAL_LIFETIME_MS,
+    };
+    const value = encodeRecord({ ...createUnknownIdentity(identity, 0), ...times });
+    if (await store.commit({ compares: [{ key, modRevision: 0n }], steps: [{ type: 'put', key, value, lease: 0n }] }))
+      recorded.add(identity);
+  }
+  return recorded;
 }
 
 /**
@@ -49,11 +59,11 @@ export function scanClaimsAfterRestore(store: RegistryStore): () => void {
   let isStopped = false;
   const scan = async (): Promise<void> => {
     if (store.mirror.get(RECENT_RESTORE_KEY) === undefined) return;
-    for (const { key, record } of await store.list(`${MEMBERSHIP_PREFIX}claims/`, decodeClaim)) {
+    const seen = (await store.list(`${MEMBERSHIP_PREFIX}claims/`, decodeClaim)).flatMap(({ key, record }) => {
       const parsed = parseKey(key);
-      if (parsed.kind === 'claim' && record !== undefined)
-        await recordUnknownAgent(store, `leaf/${parsed.claim.leaf}/agent/${record.agent}`);
-    }
+      return parsed.kind === 'claim' && record !== undefined ? `leaf/${parsed.claim.leaf}/agent/${record.agent}` : [];
+    });
+    await recordUnknownAgents(store, seen);
   };
   const schedule = (waitMs: number): void => {
     if (isStopped || waitMs > LAST_SCAN_MS) return;

@@ -3,12 +3,16 @@ import { test } from 'node:test';
 import { readNewPolicy } from '@xylem/policy';
 import { findOldAppAgents, findReservation, isOfferedByOlderAgent } from './listed-nodes.ts';
 
+const mirrorOf = (texts) => ({
+  range: (prefix) => (prefix.endsWith('/leaf/berlin/') ? texts.map((value) => ({ value })) : assert.fail(prefix)),
+});
+
 test('an agent that reports no address is of an older release', () => {
   const entry = (name: string, inUse: string) => {
     const root = { configured: inUse, inUse, known: [], learns: false, acceptedPort: 7200 };
     return JSON.stringify({ leaf: 'berlin', nodes: [{ name }], root });
   };
-  const mirror = { under: () => [entry('old', ''), entry('new', 'root.example:7200')] };
+  const mirror = mirrorOf([entry('old', ''), entry('new', 'root.example:7200')]);
   const older = ['old', 'new', 'missing'].filter((node) => isOfferedByOlderAgent(mirror, { leaf: 'berlin', node }));
   assert.deepEqual(older, ['old']);
 });
@@ -30,7 +34,7 @@ test("a second node is closed if every agent leads it to an exclusive app's upst
     ['no agent', []],
   ])
     assert.equal(
-      findReservation({ under: () => entries }, policy, { leaf: 'berlin', node: 'twin', port: 80 })?.name,
+      findReservation(mirrorOf(entries), policy, { leaf: 'berlin', node: 'twin', port: 80 })?.name,
       expected,
       what,
     );
@@ -45,7 +49,7 @@ test("a site's inventory is read once to find the older agents of all its apps",
     const addresses = { hosts: [], machineAddresses: [], enforcesAppRules: name === 'new' };
     return JSON.stringify({ leaf: 'berlin', agent: name, nodes: [{ name }], addresses });
   });
-  const under = t.mock.fn(() => entries);
-  assert.deepEqual([...findOldAppAgents({ under, get: () => undefined }, policy).keys()], ['a.test', 'c.test']);
-  assert.equal(under.mock.callCount(), 1);
+  const range = t.mock.fn(mirrorOf(entries).range);
+  assert.deepEqual([...findOldAppAgents({ range, get: () => undefined }, policy).keys()], ['a.test', 'c.test']);
+  assert.equal(range.mock.callCount(), 1);
 });

@@ -4,7 +4,7 @@
  */
 import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, formatTarget, listFirst } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { INVENTORY_PREFIX, identityKey, decodeIdentity } from '@xylem/pki';
+import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
 import {
   HostIndex,
   KUBERNETES_NODE,
@@ -36,13 +36,8 @@ const inventoryEntry = z.object({
   detail: z.string().default(''),
 });
 
-/**
- * Caches the inventory entries that list a database, so that decisions about other nodes need not scan the inventory.
- */
-const entriesWithDatabases = new WeakMap<readonly string[], readonly string[]>();
-
 function findReportedNodes(
-  mirror: Pick<StoreMirror, 'under'>,
+  mirror: Pick<StoreMirror, 'range'>,
   { leaf, node }: Host,
 ): readonly (z.output<typeof reportedNode> & { readonly isOnline: boolean })[] {
   return listEntries(mirror, leaf, node).flatMap(({ nodes, detail }) =>
@@ -52,18 +47,17 @@ function findReportedNodes(
 
 /** @param mentioned A name that the entry must contain. */
 function listEntries(
-  mirror: Pick<StoreMirror, 'under'>,
+  mirror: Pick<StoreMirror, 'range'>,
   leaf: string,
   mentioned = leaf,
 ): readonly z.output<typeof inventoryEntry>[] {
   return mirror
-    .under(INVENTORY_PREFIX)
-    .filter((text) => text.includes(`"${leaf}"`) && text.includes(`"${mentioned}"`))
-    .flatMap((text) => inventoryEntry.safeParse(JSON.parse(text)).data ?? [])
-    .filter((entry) => entry.leaf === leaf);
+    .range(inventoryKey(`leaf/${leaf}/`))
+    .filter(({ value }) => value.includes(`"${mentioned}"`))
+    .flatMap(({ value }) => inventoryEntry.safeParse(JSON.parse(value)).data ?? []);
 }
 
-export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): SiteFacts {
+export function findSiteFacts(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): SiteFacts {
   const entries = listEntries(mirror, leaf);
   const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
   const serving = listing.length > 0 ? listing : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
@@ -116,7 +110,7 @@ export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): 
  * the port. Agents do not report the paths of Unix sockets, so those are not compared.
  */
 export function findReservation(
-  mirror: Pick<StoreMirror, 'under'>,
+  mirror: Pick<StoreMirror, 'range'>,
   { rules }: Policy,
   { leaf, node, port }: Target,
 ): Rule | undefined {
@@ -138,18 +132,18 @@ export function findReservation(
 }
 
 /** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */
-export function findMeantApp(mirror: Pick<StoreMirror, 'under'>, { apps }: Policy, name: Target): string | undefined {
+export function findMeantApp(mirror: Pick<StoreMirror, 'range'>, { apps }: Policy, name: Target): string | undefined {
   const host = toAppHost(name);
   return apps?.has(host ?? '') === true && listEntries(mirror, name.leaf).length === 0 ? host : undefined;
 }
 
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */
-export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean {
+export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'range'>, host: Host): boolean {
   return parseAddressLabel(host.node) !== undefined && findReportedNodes(mirror, host).length > 0;
 }
 
 /** Returns a node's ports across all agents that offer it, or undefined if no agent has reported the node. */
-export function findReportedPorts(mirror: Pick<StoreMirror, 'under'>, host: Host): ReportedPorts | undefined {
+export function findReportedPorts(mirror: Pick<StoreMirror, 'range'>, host: Host): ReportedPorts | undefined {
   const nodes = findReportedNodes(mirror, host);
   if (nodes.length === 0) return undefined;
   const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
@@ -157,14 +151,14 @@ export function findReportedPorts(mirror: Pick<StoreMirror, 'under'>, host: Host
 }
 
 /** Reports whether an agent of 0.5 or earlier offers the node. Such agents are recognized by an empty `root.inUse`. */
-export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): boolean {
+export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): boolean {
   return listEntries(mirror, leaf, node).some(
     ({ nodes, root }) => root?.inUse === '' && nodes.some(({ name }) => name === node),
   );
 }
 
 /** Returns whether a node is a Kubernetes API server, or undefined if no agent has reported that. */
-export function findIsCluster(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean | undefined {
+export function findIsCluster(mirror: Pick<StoreMirror, 'range'>, host: Host): boolean | undefined {
   if (host.node !== KUBERNETES_NODE) return false;
   const reported = findReportedNodes(mirror, host).flatMap(({ isCluster }) => isCluster ?? []);
   return reported.length === 0 ? undefined : reported.includes(true);
@@ -173,11 +167,9 @@ export function findIsCluster(mirror: Pick<StoreMirror, 'under'>, host: Host): b
 /**
  * Returns the node's port if it is a database. Offline agents are considered only if no online agent offers the node.
  */
-export function findDatabasePort(mirror: Pick<StoreMirror, 'under'>, host: Host): number | undefined {
-  const all = mirror.under(INVENTORY_PREFIX);
-  const candidates = entriesWithDatabases.get(all) ?? all.filter((text) => text.includes('"databaseProtocol"'));
-  entriesWithDatabases.set(all, candidates);
-  if (!candidates.some((text) => text.includes(`"${host.leaf}"`) && text.includes(`"${host.node}"`))) return undefined;
+export function findDatabasePort(mirror: Pick<StoreMirror, 'range'>, host: Host): number | undefined {
+  if (!mirror.range(inventoryKey(`leaf/${host.leaf}/`)).some(({ value }) => value.includes('"databaseProtocol"')))
+    return undefined;
   const nodes = findReportedNodes(mirror, host);
   const online = nodes.filter(({ isOnline }) => isOnline);
   return (online.length > 0 ? online : nodes).find(({ databaseProtocol }) => databaseProtocol !== undefined)?.ports[0];

@@ -147,7 +147,7 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
  * unchanged, because such restrictions are not part of the policy.
  */
 function explainRestriction(mirror: RegistryStore['mirror'], { leaf, node }: admin.CheckPolicyRequest): string {
-  const restriction = listRestrictedNodes(mirror).find((each) => each.leaf === leaf && each.name === node)?.restriction;
+  const restriction = listRestrictedNodes(mirror, leaf).find((each) => each.name === node)?.restriction;
   if (restriction === undefined) return '';
   const effect =
     restriction === 'locked' ? 'accepts only logins signed with a key that the owner lists' : 'refuses everyone';

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
-import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
+import { POLICY_KEY, USERS_PREFIX, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
 import {
   findRedactedHeaders,
@@ -18,6 +18,7 @@ import {
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
 import { listPastLoginNames } from './name-reuse.ts';
+import { listJoinedSites } from './joined-agents.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from './policy-record.ts';
@@ -95,7 +96,12 @@ export class PolicyStore {
     const known = knownNames(users, this.#deps.now());
     const removedUsers = new Set(listPastLoginNames(this.#deps.store.mirror).filter((name) => !known.users.has(name)));
     const labels = new SiteLabelReader(this.#deps.store.mirror, () => undefined).read();
-    const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves(), labels });
+    const outcome = readNewPolicy(yaml, {
+      ...known,
+      removedUsers,
+      leaves: listJoinedSites(this.#deps.store.mirror),
+      labels,
+    });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
     const read = await this.#read();
     const change: AppsChange = [readApps(read.record?.yaml), outcome.policy.apps];
@@ -194,12 +200,6 @@ export class PolicyStore {
 
   #read(): Promise<VersionedRecord<PolicyRecord>> {
     return this.#deps.store.read(POLICY_KEY, decodePolicyRecord);
-  }
-
-  #leaves(): ReadonlySet<string> {
-    const identities = this.#deps.store.mirror.under(`${IDENTITIES_PREFIX}leaf/`).map(decodeIdentity);
-    const joined = identities.flatMap((record) => (record?.revoked === undefined ? (record?.identity ?? []) : []));
-    return new Set(joined.map((identity) => identity.split('/')[1] ?? ''));
   }
 
   async #users(): Promise<readonly UserRecord[]> {

@@ -1,5 +1,6 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { status as Status } from '@grpc/grpc-js';
+import { isName } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { summarizeMachines } from '@xylem/status';
 import type { tunnel as wire } from '@xylem/wire';
@@ -121,7 +122,8 @@ export class MachineDirectory {
   }
 
   async #find(user: string, { leaf, agent }: access.GetMachineRequest): Promise<access.Machine> {
-    const found = (await this.#all()).machines.find((machine) => machine.leaf === leaf && machine.agent === agent);
+    const { machines } = isName(leaf) ? summarizeMachines(await this.#deps.overview.fleet(leaf)) : { machines: [] };
+    const found = machines.find((machine) => machine.leaf === leaf && machine.agent === agent);
     const visible = found && this.#visibleTo(user, found);
     if (visible !== undefined) return visible;
     throw new StatusError(Status.NOT_FOUND, 'the machine does not exist, or you do not have access to it');

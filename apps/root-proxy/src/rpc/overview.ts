@@ -141,10 +141,12 @@ export class DeploymentOverview {
 
   /**
    * Returns the tunnels of all root proxies and the offline agents. The result is not truncated to the response limit.
+   *
+   * @param leaf If given, the result may lack other leaf clusters.
    */
-  async fleet(): Promise<Pick<access.GetStatusResponse, 'proxies' | 'absent'>> {
+  async fleet(leaf = ''): Promise<Pick<access.GetStatusResponse, 'proxies' | 'absent'>> {
     const { inventory } = this.#deps.tunnelServer;
-    const [proxies, { agents }] = await Promise.all([this.#all(), inventory.describe(DESCRIBE_MS)]);
+    const [proxies, { agents }] = await Promise.all([this.#all(leaf), inventory.describe(DESCRIBE_MS, leaf)]);
     return { proxies: [...proxies], absent: [...absentFrom(proxies, agents)] };
   }
 
@@ -175,7 +177,7 @@ export class DeploymentOverview {
     const leaves = new Map<string, Map<string, wire.Node>>();
     const [all, { agents }] = await Promise.all([
       this.#all(leaf),
-      this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS),
+      this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS, leaf),
     ]);
     for (const { tunnels } of all) {
       for (const status of tunnels) {
@@ -189,10 +191,13 @@ export class DeploymentOverview {
       ...toNetworksField(mergeNetworks((byLeaf.get(name) ?? []).flatMap(({ networks }) => readNetworkList(networks)))),
       nodes: sorted(nodes).map(([, node]) => ({ ...node, ports: node.ports.toSorted((a, b) => a - b), machine: '' })),
     }));
-    const wanted = absentFrom(all, agents).filter((agent) => leaf === '' || agent.leaf === leaf);
     const absent = truncateAgents(
-      wanted
-        .map((agent) => ({ ...agent, nodes: agent.nodes.filter(({ name }) => !leaves.get(agent.leaf)?.has(name)) }))
+      absentFrom(all, agents)
+        .map((agent) =>
+          leaves.has(agent.leaf)
+            ? { ...agent, nodes: agent.nodes.filter(({ name }) => !leaves.get(agent.leaf)?.has(name)) }
+            : agent,
+        )
         .filter(({ nodes }) => nodes.length > 0),
     );
     const { addressStatement } = splitStatement(this.#deps.link.view()?.snapshot().statement ?? '');
@@ -293,7 +298,10 @@ function withLatestCertificates(
   statuses: readonly access.ProxyStatus[],
   agents: readonly access.KnownAgent[],
 ): access.ProxyStatus[] {
-  const known = new Map(agents.map((each) => [`${each.leaf}/${each.agent}`, each]));
+  const connected = new Set(statuses.flatMap(({ tunnels }) => tunnels.map(({ leaf }) => leaf)));
+  const known = new Map(
+    agents.filter(({ leaf }) => connected.has(leaf)).map((each) => [`${each.leaf}/${each.agent}`, each]),
+  );
   const update = (status: access.TunnelStatus): access.TunnelStatus => {
     const { notBeforeMs, notAfterMs = 0n } = known.get(`${status.leaf}/${status.agent}`) ?? {};
     return notBeforeMs && notAfterMs >= status.notAfterMs ? { ...status, notBeforeMs, notAfterMs } : status;

@@ -50,19 +50,25 @@ export function fitsInResponse(leaves: access.LeafNodes[]): boolean {
 
 /** Returns the most recently disconnected agents that fit in a response. */
 export function truncateAgents(agents: readonly access.KnownAgent[]): access.KnownAgent[] {
-  let left = AGENTS_BYTES;
-  const newest = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
-  return newest.filter((agent) => {
-    left -= access.KnownAgent.encode(agent).finish().length + FIELD_BYTES;
-    return left >= 0;
-  });
+  const newest = agents.toSorted((a, b) => (a.absentMs < b.absentMs ? -1 : Number(a.absentMs > b.absentMs)));
+  return takeFitting(newest, AGENTS_BYTES, (agent) => access.KnownAgent.encode(agent).finish().length);
 }
 
 /** Returns the machines that fit in a response. */
 export function truncateMachines(machines: readonly access.Machine[]): access.Machine[] {
-  let left = BUDGET_BYTES + AGENTS_BYTES;
-  return machines.filter((machine) => {
-    left -= access.Machine.encode(machine).finish().length + FIELD_BYTES;
-    return left >= 0;
-  });
+  return takeFitting(
+    machines,
+    BUDGET_BYTES + AGENTS_BYTES,
+    (machine) => access.Machine.encode(machine).finish().length,
+  );
+}
+
+function takeFitting<Entry>(
+  entries: readonly Entry[],
+  budgetBytes: number,
+  measure: (entry: Entry) => number,
+): Entry[] {
+  let left = budgetBytes;
+  const end = entries.findIndex((entry) => (left -= measure(entry) + FIELD_BYTES) < 0);
+  return entries.slice(0, end === -1 ? undefined : end);
 }

@@ -7,6 +7,7 @@ import { now } from '@xylem/proxy/clock';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { AcceptedHello } from './hello.ts';
+import { InventoryCopy } from './inventory-copy.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 import type { Tunnel } from './tunnel.ts';
 
@@ -34,8 +35,9 @@ const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
 /** Timeout of the registry query that explains failed dials, and the minimum time for which its result is cached. */
 const LOOKUP_MS = 1_000;
-/** Additional cache time per known agent, because the query returns all agents and costs more in a large fleet. */
+/** Additional cache time per known agent if the registry is of 0.6 or earlier, and so answers with all agents. */
 const REUSE_MS_PER_AGENT = 3;
+const NOT_RENEWED = 'it has not renewed its certificate since';
 
 /** The close causes that suggest that the agent is offline, with their descriptions. */
 const DEPARTURES: ReadonlyMap<string, string> = new Map([
@@ -69,12 +71,14 @@ export class AgentInventory {
   readonly #deps: AgentInventoryDeps;
   readonly #startedAt = now();
   readonly #pending = new Map<string, PendingReport>();
-  #lookup: { readonly at: number; readonly done: Promise<unknown> } | undefined;
+  readonly #copy: InventoryCopy;
+  /** The recent queries of `findOffline`, by leaf cluster. */
+  readonly #lookups = new Map<string, Promise<unknown>>();
   #timer: NodeJS.Timeout | undefined;
-  #lastResponse: { readonly at: number; readonly answer: wire.DescribeResponse } | undefined;
 
   constructor(deps: AgentInventoryDeps) {
     this.#deps = deps;
+    this.#copy = new InventoryCopy(deps.link);
   }
 
   agentConnected(hello: PendingReport['hello']): void {
@@ -88,21 +92,20 @@ export class AgentInventory {
     this.#add({ hello: { ...hello, presence }, left: { at: now(), why } });
   }
 
-  /** Fetches the known agents from the registry. Falls back to the last response if no registry is reachable. */
-  async describe(deadlineMs: number): Promise<{
+  /**
+   * Fetches the known agents from the registry. Falls back to earlier responses if no registry is reachable.
+   *
+   * @param leaf The leaf cluster whose agents are listed, or empty for all.
+   */
+  async describe(
+    deadlineMs: number,
+    leaf = '',
+  ): Promise<{
     readonly answer: wire.DescribeResponse | undefined;
     readonly agents: readonly access.KnownAgent[];
   }> {
-    try {
-      const answer = await this.#deps.link.unary(RegistryService.describe, {}, deadlineMs);
-      this.#lastResponse = { at: now(), answer };
-      return { answer, agents: answer.agents.map((each) => this.#newest(each)) };
-    } catch {
-      const sinceMs = BigInt(Math.round(now() - (this.#lastResponse?.at ?? 0)));
-      const agents = this.#lastResponse?.answer.agents ?? [];
-      const aged = agents.map((each) => ({ ...each, absentMs: each.absentMs + sinceMs }));
-      return { answer: undefined, agents: aged.map((each) => this.#newest(each)) };
-    }
+    const answer = await this.#copy.update(leaf, deadlineMs).catch(() => undefined);
+    return { answer, agents: this.#copy.list(leaf).map((each) => this.#newest(each)) };
   }
 
   /**
@@ -110,18 +113,25 @@ export class AgentInventory {
    * root proxy saw the agent disconnect.
    */
   async findOffline({ leaf, node, port }: Target): Promise<{ agent: string; hasLeft: boolean } | undefined> {
-    const reuseMs = LOOKUP_MS + (this.#lastResponse?.answer.agents.length ?? 0) * REUSE_MS_PER_AGENT;
-    if (this.#lookup === undefined || now() - this.#lookup.at > reuseMs)
-      this.#lookup = { at: now(), done: this.describe(LOOKUP_MS) };
-    await this.#lookup.done;
-    const absent = this.#lastResponse?.answer.agents
-      .filter((each) => each.leaf === leaf && !this.#deps.isAttached(leaf, each.agent))
+    const { unfilteredCount } = this.#copy;
+    const scope = unfilteredCount === 0 ? leaf : '';
+    if (!this.#lookups.has(scope)) {
+      this.#lookups.set(
+        scope,
+        this.#copy.update(scope, LOOKUP_MS).catch(() => undefined),
+      );
+      setTimeout(() => this.#lookups.delete(scope), LOOKUP_MS + unfilteredCount * REUSE_MS_PER_AGENT).unref();
+    }
+    await this.#lookups.get(scope);
+    const absent = this.#copy
+      .list(leaf)
+      .filter(({ agent }) => !this.#deps.isAttached(leaf, agent))
       .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && (port === 0 || ports.includes(port))))
       .map(({ agent, detail }) => ({
         agent,
         hasLeft: detail !== '' || this.#pending.get(keyOf({ leaf, agent }))?.left !== undefined,
       }));
-    return absent?.find(({ hasLeft }) => hasLeft) ?? absent?.[0];
+    return absent.find(({ hasLeft }) => hasLeft) ?? absent[0];
   }
 
   close(): void {
@@ -154,7 +164,7 @@ export class AgentInventory {
     let delayMs = REPORT_MS;
     try {
       if (agents.length > 0) await this.#deps.link.unary(RegistryService.reportAgents, { agents });
-      this.#rememberDisconnects(agents);
+      for (const agent of agents) if (agent.detail !== '') this.#copy.recordDisconnect(agent);
       for (const [key, due] of batch) if (this.#pending.get(key) === due) this.#pending.delete(key);
       // If the size limit cut the batch short, send the next batch sooner, to maintain a rate of MAX_REPORTED agents
       // per interval.
@@ -163,19 +173,6 @@ export class AgentInventory {
       // The registry or its store is unavailable. The next report retries.
     }
     this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), delayMs).unref();
-  }
-
-  /** Adds reported disconnects to the last response, which `describe` uses while no registry is reachable. */
-  #rememberDisconnects(reported: readonly access.KnownAgent[]): void {
-    if (this.#lastResponse === undefined) return;
-    const { at, answer } = this.#lastResponse;
-    const left = new Map(reported.filter(({ detail }) => detail !== '').map((each) => [keyOf(each), each]));
-    const sinceMs = BigInt(Math.round(now() - at));
-    const agents = answer.agents.map((known) => {
-      const seen = left.get(keyOf(known));
-      return seen === undefined ? known : { ...known, absentMs: seen.absentMs - sinceMs, detail: seen.detail };
-    });
-    this.#lastResponse = { at, answer: { ...answer, agents } };
   }
 
   /**
@@ -188,6 +185,8 @@ export class AgentInventory {
     const seen = due?.left && this.#message(due);
     if (seen) return { ...known, absentMs: seen.absentMs, detail: seen.detail };
     if (known.lastProxy === '' || known.detail !== '') return known;
+    // Expiry changes no record, so the registry does not send the agent again.
+    if (known.notAfterMs && known.notAfterMs <= Date.now()) return { ...known, detail: NOT_RENEWED };
     const upMs = BigInt(Math.max(1, Math.round(now() - this.#startedAt)));
     if (upMs >= known.absentMs) return known;
     return { ...known, absentMs: upMs, detail: 'no root proxy observed the disconnect' };

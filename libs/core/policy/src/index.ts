@@ -113,7 +113,7 @@ export {
   listRequestableRules,
 } from './rules/requests.ts';
 export type { PolicyUser } from './rules/requests.ts';
-export { slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
+export { findLeafRules, slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
 export { listPortBoundLogins } from './rules/ssh-ports.ts';
 export type { ReportedPorts } from './rules/ssh-ports.ts';
 export { listSubjectUses } from './rules/subject-roles.ts';

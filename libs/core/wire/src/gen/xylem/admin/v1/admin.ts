@@ -253,6 +253,8 @@ export interface ListDevicesRequest {
   pageToken: string;
   /** Lists only the devices that wait for a decision. */
   pendingOnly: boolean;
+  /** Lists only the devices of this leaf cluster. Registries up to 0.6 ignore it. */
+  leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1117,6 +1119,8 @@ export interface ListIdentitiesRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
+  /** Lists only the agents of this leaf cluster. Registries up to 0.6 ignore it. */
+  leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1171,6 +1175,8 @@ export interface ListAgentsRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
+  /** Lists only the agents of this leaf cluster. Registries up to 0.6 ignore it. */
+  leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1219,6 +1225,8 @@ export interface ListLabelsRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
+  /** Lists only the labels of this leaf cluster. Registries up to 0.6 ignore it. */
+  leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2962,7 +2970,7 @@ export const UpdateMachineResponse: MessageFns<UpdateMachineResponse> = {
 };
 
 function createBaseListDevicesRequest(): ListDevicesRequest {
-  return { pageSize: 0, pageToken: "", pendingOnly: false, _unknownFields: {} };
+  return { pageSize: 0, pageToken: "", pendingOnly: false, leaf: undefined, _unknownFields: {} };
 }
 
 export const ListDevicesRequest: MessageFns<ListDevicesRequest> = {
@@ -2975,6 +2983,9 @@ export const ListDevicesRequest: MessageFns<ListDevicesRequest> = {
     }
     if (message.pendingOnly !== false) {
       writer.uint32(24).bool(message.pendingOnly);
+    }
+    if (message.leaf !== undefined) {
+      writer.uint32(34).string(message.leaf);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3024,6 +3035,14 @@ export const ListDevicesRequest: MessageFns<ListDevicesRequest> = {
             message.pendingOnly = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3052,6 +3071,7 @@ export const ListDevicesRequest: MessageFns<ListDevicesRequest> = {
     message.pageSize = object.pageSize ?? 0;
     message.pageToken = object.pageToken ?? "";
     message.pendingOnly = object.pendingOnly ?? false;
+    message.leaf = object.leaf ?? undefined;
     return message;
   },
 };
@@ -11360,7 +11380,7 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
 };
 
 function createBaseListIdentitiesRequest(): ListIdentitiesRequest {
-  return { pageSize: 0, pageToken: "", _unknownFields: {} };
+  return { pageSize: 0, pageToken: "", leaf: undefined, _unknownFields: {} };
 }
 
 export const ListIdentitiesRequest: MessageFns<ListIdentitiesRequest> = {
@@ -11370,6 +11390,9 @@ export const ListIdentitiesRequest: MessageFns<ListIdentitiesRequest> = {
     }
     if (message.pageToken !== "") {
       writer.uint32(18).string(message.pageToken);
+    }
+    if (message.leaf !== undefined) {
+      writer.uint32(26).string(message.leaf);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11411,6 +11434,14 @@ export const ListIdentitiesRequest: MessageFns<ListIdentitiesRequest> = {
             message.pageToken = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11438,6 +11469,7 @@ export const ListIdentitiesRequest: MessageFns<ListIdentitiesRequest> = {
     const message = createBaseListIdentitiesRequest();
     message.pageSize = object.pageSize ?? 0;
     message.pageToken = object.pageToken ?? "";
+    message.leaf = object.leaf ?? undefined;
     return message;
   },
 };
@@ -11976,7 +12008,7 @@ export const RemoveAddressResponse: MessageFns<RemoveAddressResponse> = {
 };
 
 function createBaseListAgentsRequest(): ListAgentsRequest {
-  return { pageSize: 0, pageToken: "", _unknownFields: {} };
+  return { pageSize: 0, pageToken: "", leaf: undefined, _unknownFields: {} };
 }
 
 export const ListAgentsRequest: MessageFns<ListAgentsRequest> = {
@@ -11986,6 +12018,9 @@ export const ListAgentsRequest: MessageFns<ListAgentsRequest> = {
     }
     if (message.pageToken !== "") {
       writer.uint32(18).string(message.pageToken);
+    }
+    if (message.leaf !== undefined) {
+      writer.uint32(26).string(message.leaf);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12027,6 +12062,14 @@ export const ListAgentsRequest: MessageFns<ListAgentsRequest> = {
             message.pageToken = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12054,6 +12097,7 @@ export const ListAgentsRequest: MessageFns<ListAgentsRequest> = {
     const message = createBaseListAgentsRequest();
     message.pageSize = object.pageSize ?? 0;
     message.pageToken = object.pageToken ?? "";
+    message.leaf = object.leaf ?? undefined;
     return message;
   },
 };
@@ -12404,7 +12448,7 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
 };
 
 function createBaseListLabelsRequest(): ListLabelsRequest {
-  return { pageSize: 0, pageToken: "", _unknownFields: {} };
+  return { pageSize: 0, pageToken: "", leaf: undefined, _unknownFields: {} };
 }
 
 export const ListLabelsRequest: MessageFns<ListLabelsRequest> = {
@@ -12414,6 +12458,9 @@ export const ListLabelsRequest: MessageFns<ListLabelsRequest> = {
     }
     if (message.pageToken !== "") {
       writer.uint32(18).string(message.pageToken);
+    }
+    if (message.leaf !== undefined) {
+      writer.uint32(26).string(message.leaf);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -12455,6 +12502,14 @@ export const ListLabelsRequest: MessageFns<ListLabelsRequest> = {
             message.pageToken = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12482,6 +12537,7 @@ export const ListLabelsRequest: MessageFns<ListLabelsRequest> = {
     const message = createBaseListLabelsRequest();
     message.pageSize = object.pageSize ?? 0;
     message.pageToken = object.pageToken ?? "";
+    message.leaf = object.leaf ?? undefined;
     return message;
   },
 };

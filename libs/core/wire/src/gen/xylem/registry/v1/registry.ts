@@ -640,7 +640,26 @@ export interface ReportAgentsResponse {
 
 export interface DescribeRequest {
   /** Leaves `agents` empty. Registries up to 0.5 ignore it. */
-  omitsAgents?: boolean | undefined;
+  omitsAgents?:
+    | boolean
+    | undefined;
+  /**
+   * Maximum number of agents; a page may be shorter. Without it, the following fields are ignored, and the response lists
+   * about 20,000 agents at most. Registries up to 0.6 ignore all four fields, and list every agent.
+   */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page. */
+  pageToken?:
+    | string
+    | undefined;
+  /** Lists only the agents of this leaf cluster. */
+  leaf?:
+    | string
+    | undefined;
+  /** Lists only the agents whose records were written after this store revision. */
+  changedAfter?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -657,7 +676,23 @@ export interface DescribeResponse {
     | WebCertificateStatus
     | undefined;
   /** Root proxies that are lost, cloned, or late in confirming a change. */
-  warnings?: Warnings | undefined;
+  warnings?:
+    | Warnings
+    | undefined;
+  /** Absent if the request has no `page_size`, or the registry ignores it. */
+  page?: InventoryPage | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface InventoryPage {
+  /** Empty on the last page. */
+  nextPageToken: string;
+  /** The identities of the page's revoked agents, which `agents` omits. */
+  revoked: string[];
+  /** The store revision at which the page was read. */
+  revision: bigint;
+  /** The number of agents on all pages of a request without `changed_after`, including revoked ones. */
+  total: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6181,13 +6216,35 @@ export const ReportAgentsResponse: MessageFns<ReportAgentsResponse> = {
 };
 
 function createBaseDescribeRequest(): DescribeRequest {
-  return { omitsAgents: undefined, _unknownFields: {} };
+  return {
+    omitsAgents: undefined,
+    pageSize: undefined,
+    pageToken: undefined,
+    leaf: undefined,
+    changedAfter: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const DescribeRequest: MessageFns<DescribeRequest> = {
   encode(message: DescribeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.omitsAgents !== undefined) {
       writer.uint32(8).bool(message.omitsAgents);
+    }
+    if (message.pageSize !== undefined) {
+      writer.uint32(16).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(26).string(message.pageToken);
+    }
+    if (message.leaf !== undefined) {
+      writer.uint32(34).string(message.leaf);
+    }
+    if (message.changedAfter !== undefined) {
+      if (BigInt.asUintN(64, message.changedAfter) !== message.changedAfter) {
+        throw new globalThis.Error("value provided for field message.changedAfter of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.changedAfter);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6221,6 +6278,38 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
             message.omitsAgents = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.changedAfter = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6247,6 +6336,12 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
   fromPartial<I extends Exact<DeepPartial<DescribeRequest>, I>>(object: I): DescribeRequest {
     const message = createBaseDescribeRequest();
     message.omitsAgents = object.omitsAgents ?? undefined;
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
+    message.leaf = object.leaf ?? undefined;
+    message.changedAfter = (object.changedAfter !== undefined && object.changedAfter !== null)
+      ? BigInt(object.changedAfter)
+      : undefined;
     return message;
   },
 };
@@ -6260,6 +6355,7 @@ function createBaseDescribeResponse(): DescribeResponse {
     problems: [],
     webCertificate: undefined,
     warnings: undefined,
+    page: undefined,
     _unknownFields: {},
   };
 }
@@ -6292,6 +6388,9 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     }
     if (message.warnings !== undefined) {
       Warnings.encode(message.warnings, writer.uint32(58).fork()).join();
+    }
+    if (message.page !== undefined) {
+      InventoryPage.encode(message.page, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6373,6 +6472,14 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
             message.warnings = Warnings.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.page = InventoryPage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6411,6 +6518,119 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     message.warnings = (object.warnings !== undefined && object.warnings !== null)
       ? Warnings.fromPartial(object.warnings)
       : undefined;
+    message.page = (object.page !== undefined && object.page !== null)
+      ? InventoryPage.fromPartial(object.page)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseInventoryPage(): InventoryPage {
+  return { nextPageToken: "", revoked: [], revision: 0n, total: 0, _unknownFields: {} };
+}
+
+export const InventoryPage: MessageFns<InventoryPage> = {
+  encode(message: InventoryPage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nextPageToken !== "") {
+      writer.uint32(10).string(message.nextPageToken);
+    }
+    for (const v of message.revoked) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.revision);
+    }
+    if (message.total !== 0) {
+      writer.uint32(32).uint32(message.total);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InventoryPage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInventoryPage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.revoked.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.total = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<InventoryPage>, I>>(base?: I): InventoryPage {
+    return InventoryPage.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<InventoryPage>, I>>(object: I): InventoryPage {
+    const message = createBaseInventoryPage();
+    message.nextPageToken = object.nextPageToken ?? "";
+    message.revoked = object.revoked?.map((e) => e) || [];
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.total = object.total ?? 0;
     return message;
   },
 };
