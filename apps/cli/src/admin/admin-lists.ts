@@ -19,14 +19,32 @@ export async function hasUsers({ channel, deadlineMs }: Registry): Promise<boole
   return users.length > 0;
 }
 
-export async function fetchIdentities({ channel, deadlineMs }: Registry): Promise<readonly admin.IdentityRecord[]> {
-  const pages = await fetchAllPages((page) => channel.unary(AdminService.listIdentities, page, deadlineMs));
+/** With `leaf`, a registry of 0.7 or later lists only that site. The same holds for the other lists. */
+export async function fetchIdentities(
+  { channel, deadlineMs }: Registry,
+  leaf?: string,
+): Promise<readonly admin.IdentityRecord[]> {
+  const pages = await fetchAllPages((page) =>
+    channel.unary(AdminService.listIdentities, { ...page, leaf }, deadlineMs),
+  );
   return pages.flatMap(({ identities }) => identities);
 }
 
-export async function fetchAgents({ channel, deadlineMs }: Registry): Promise<readonly access.KnownAgent[]> {
-  const pages = await fetchAllPages((page) => channel.unary(AdminService.listAgents, page, deadlineMs));
+export async function fetchAgents(
+  { channel, deadlineMs }: Registry,
+  leaf?: string,
+): Promise<readonly access.KnownAgent[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listAgents, { ...page, leaf }, deadlineMs));
   return pages.flatMap(({ agents }) => agents);
+}
+
+/** Returns at least the agents of a site. If the site has none, returns all agents, from which a name can be suggested. */
+export async function fetchSiteAgents(
+  registry: Registry,
+  leaf: string | undefined,
+): Promise<readonly access.KnownAgent[]> {
+  const agents = await fetchAgents(registry, leaf);
+  return agents.length > 0 || leaf === undefined ? agents : fetchAgents(registry);
 }
 
 export async function fetchTokens({ channel, deadlineMs }: Registry): Promise<readonly admin.Token[]> {
@@ -35,9 +53,13 @@ export async function fetchTokens({ channel, deadlineMs }: Registry): Promise<re
 }
 
 /** Returns the devices, oldest request first. */
-export async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: boolean): Promise<admin.Device[]> {
+export async function fetchDevices(
+  { channel, deadlineMs }: Registry,
+  pendingOnly: boolean,
+  leaf?: string,
+): Promise<admin.Device[]> {
   const pages = await fetchAllPages((page) =>
-    channel.unary(AdminService.listDevices, { ...page, pendingOnly }, deadlineMs),
+    channel.unary(AdminService.listDevices, { ...page, pendingOnly, leaf }, deadlineMs),
   );
   return pages.flatMap((page) => page.devices).toSorted((a, b) => Number(a.requestedAtMs - b.requestedAtMs));
 }

@@ -22,7 +22,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
-import { fetchAgents } from '../../admin/admin-lists.ts';
+import { fetchSiteAgents } from '../../admin/admin-lists.ts';
 import { readAgentRelease } from '../../admin/agent-release.ts';
 import { findUpgradeObstacle, isFailure, rollOutUpgrade } from '../../admin/agent-rollout.ts';
 import type { RolloutClient, RolloutOptions, RolloutResult } from '../../admin/agent-rollout.ts';
@@ -76,9 +76,15 @@ async function selectAgents(
 ): Promise<string[]> {
   const selector = readLabelInput(() => parseLabelSelector(label));
   const [agents, labels] = await withRegistry(admin, (registry) =>
-    Promise.all([fetchAgents(registry), fetchSiteLabels(registry)]),
+    Promise.all([fetchSiteAgents(registry, findOnlySite(names)), fetchSiteLabels(registry, findOnlySite(names))]),
   );
   return filterAgents(agents, labels, names, selector).map(formatAgentName);
+}
+
+/** Returns the site of `site` and `site/agent` names, if they all have the same one. */
+export function findOnlySite(names: readonly string[]): string | undefined {
+  const [only, other] = new Set(names.map((name) => name.toLowerCase().split('/')[0]));
+  return other === undefined ? only : undefined;
 }
 
 export function formatAgentName({ leaf, agent }: Pick<accessWire.KnownAgent, 'leaf' | 'agent'>): string {

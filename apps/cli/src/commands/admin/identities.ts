@@ -62,7 +62,8 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
 
 /** Revokes an agent or root proxy, and removes it from the lists. */
 async function removeIdentity(registry: Registry, identity: string): Promise<void> {
-  const all = await fetchIdentities(registry);
+  const own = await fetchIdentities(registry, /^leaf\/([^/]+)\//.exec(identity)?.[1]);
+  const all = own.length > 0 ? own : await fetchIdentities(registry);
   const record = all.find((each) => each.identity === identity);
   if (record === undefined) {
     const suggestion = formatSuggestion(

@@ -120,7 +120,7 @@ function labelsText(sites: readonly SiteLabels[]): string {
 async function listLabels(wanted: string | undefined, command: Command, terminal: Terminal): Promise<void> {
   const { label = [], json } = command.opts<ListLabelsFlags>();
   const selector = readLabelInput(() => parseLabelSelector(label));
-  const all = await withRegistry(adminFlags(command), fetchSiteLabels);
+  const all = await withRegistry(adminFlags(command), (registry) => fetchSiteLabels(registry, wanted));
   const sites = [...all.values()].flatMap((site) => {
     if (wanted !== undefined && site.leaf !== wanted) return [];
     const nodes = new Map(

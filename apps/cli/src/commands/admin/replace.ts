@@ -13,8 +13,8 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { fetchAgents, fetchIdentities } from '../../admin/admin-lists.ts';
-import { formatAgentName } from './agents.ts';
+import { fetchSiteAgents, fetchIdentities } from '../../admin/admin-lists.ts';
+import { findOnlySite, formatAgentName } from './agents.ts';
 import { findMachine, identityOf, parseMachineName, unknownMachineError } from './machines/names.ts';
 import type { MachineName } from './machines/names.ts';
 import { fetchAccessState } from './preview.ts';
@@ -80,7 +80,7 @@ async function checkNewSite(
 }
 
 async function returnsUnattended(registry: Registry, machine: MachineName): Promise<boolean> {
-  const identities = await fetchIdentities(registry);
+  const identities = await fetchIdentities(registry, machine.leaf);
   return identities.find(({ identity }) => identity === identityOf(machine))?.unattendedReturn === true;
 }
 
@@ -90,7 +90,7 @@ async function prepareJoin(
   { ttl, force = false, json }: ReplaceFlags,
   terminal: Terminal,
 ): Promise<void> {
-  const agents = await fetchAgents(registry);
+  const agents = await fetchSiteAgents(registry, findOnlySite([given, wanted ?? given]));
   const old = findMachine(agents, parseMachineName(given));
   if (old === undefined) throw unknownMachineError(agents, parseMachineName(given));
   const { leaf, agent = old.agent } = parseMachineName(wanted ?? given);

@@ -46,7 +46,7 @@ async function previewRemoval(registry: Registry, leaf: string, agent: string): 
   const request = { leaf, agent, checkOnly: true };
   const preview = await registry.channel.unary(AdminService.removeSite, request, registry.deadlineMs);
   if (preview.agents.length > 0 || preview.tokens.length > 0 || (agent === '' && preview.hasLabels)) return preview;
-  const all = await fetchAgents(registry);
+  const all = await fetchAgents(registry, preview.remainingAgents === 0 ? undefined : leaf);
   const [problem, known] =
     preview.remainingAgents === 0
       ? [`no such site: ${leaf}`, all.map((each) => each.leaf)]

@@ -15,9 +15,16 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags } from '@xylem/client/options/common';
-import { fetchAgents, fetchDevices } from '../../../admin/admin-lists.ts';
+import { fetchSiteAgents, fetchDevices } from '../../../admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../../admin/site-labels.ts';
-import { createRolloutClient, filterAgents, formatAgentName, formatTable, resolveAccess } from '../agents.ts';
+import {
+  createRolloutClient,
+  filterAgents,
+  findOnlySite,
+  formatAgentName,
+  formatTable,
+  resolveAccess,
+} from '../agents.ts';
 import type { FleetAccess } from '../agents.ts';
 import { deviceJson, formatDeviceTable } from '../devices.ts';
 
@@ -149,8 +156,8 @@ export async function listMachines(names: readonly string[], command: Command, t
   const flags = adminFlags(command);
   const [agents, labels, pending] = await withRegistry(flags, (registry) =>
     Promise.all([
-      isPendingOnly ? [] : fetchAgents(registry),
-      fetchSiteLabels(registry),
+      isPendingOnly ? [] : fetchSiteAgents(registry, findOnlySite(names)),
+      isPendingOnly ? new Map() : fetchSiteLabels(registry, findOnlySite(names)),
       isFiltered ? [] : fetchDevices(registry, true),
     ]),
   );

@@ -12,7 +12,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
-import { fetchAgents } from '../../../admin/admin-lists.ts';
+import { fetchSiteAgents } from '../../../admin/admin-lists.ts';
 import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
 import { addDecisionCommands } from '../devices.ts';
 import { parseLabelKeys, parseLabelTarget, updateLabels, withLabelUpdateOptions } from '../labels.ts';
@@ -36,7 +36,7 @@ async function resolveLabelTarget(text: string, command: Command): Promise<Retur
   if (!text.includes('/')) return parseLabelTarget(text);
   const name = parseMachineName(text);
   const { leaf } = name;
-  const agents = await withRegistry(adminFlags(command), fetchAgents);
+  const agents = await withRegistry(adminFlags(command), (registry) => fetchSiteAgents(registry, leaf));
   if (findMachine(agents, name) === undefined) throw unknownMachineError(agents, name);
   const { length } = agents.filter((each) => each.leaf === leaf);
   if (length === 1) return { leaf, node: '' };
@@ -71,7 +71,7 @@ async function setMachine(text: string, command: Command, terminal: Terminal): P
     throw new CommandError(STATUS.usage, 'nothing to change; add --unattended-return or --no-unattended-return');
   await withRegistry(adminFlags(command), async (registry) => {
     // Look the agent up only if its name was omitted. The cached list may lack a machine that has just joined.
-    const agents = name.agent === undefined ? await fetchAgents(registry) : [];
+    const agents = name.agent === undefined ? await fetchSiteAgents(registry, name.leaf) : [];
     const { leaf, agent } = findMachine(agents, name) ?? name;
     if (agent === undefined) throw unknownMachineError(agents, name);
     await registry.channel.unary(AdminService.updateMachine, { leaf, agent, unattendedReturn }, registry.deadlineMs);

@@ -131,14 +131,17 @@ export async function showMachine(text: string, command: Command, terminal: Term
   const name = parseMachineName(text);
   const flags = adminFlags(command);
   const isJson = command.opts<JsonFlag>().json === true;
-  const [agents, labels, identities, devices] = await withRegistry(flags, (registry) =>
-    Promise.all([
-      fetchAgents(registry),
-      fetchSiteLabels(registry),
-      fetchIdentities(registry),
-      fetchDevices(registry, false),
-    ]),
-  );
+  const [agents, labels, identities, devices] = await withRegistry(flags, async (registry) => {
+    const own = await fetchAgents(registry, name.leaf);
+    // A name that is not a site may be a device's ID or a typo, for which the whole fleet is searched.
+    const site = own.some(({ leaf }) => leaf === name.leaf) ? name.leaf : undefined;
+    return Promise.all([
+      own.length > 0 ? own : fetchAgents(registry),
+      fetchSiteLabels(registry, site),
+      fetchIdentities(registry, site),
+      fetchDevices(registry, false, site),
+    ]);
+  });
   const named = findMachine(agents, name);
   const byId = named === undefined ? findDevice(devices, name) : undefined;
   const known = byId?.state === 'joined' ? findMachine(agents, byId) : named;
