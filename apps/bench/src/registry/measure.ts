@@ -67,6 +67,7 @@ async function prepare({ createRig, options: { agents }, report }: BenchRun, etc
     etcd: [etcd.endpoint],
     registry: { tunnelsPerAgent, authority: { certificateTtlMs } },
     hasAuditFiles: true,
+    registryStartMs: 120_000,
   });
   const machines = await storeFleet(etcd.endpoint, agents, certificateTtlMs);
   const registries = await Promise.all([rig.startRegistry(), rig.startReplica('r2')]);

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { CertificateIssuer, createCsr, generatePrivateKey, identityKey, inventoryKey } from '@xylem/pki';
 import type { KeyWithCsr } from '@xylem/pki';
 import { DOMAIN } from '@xylem/harness';
-import { openEtcdStore } from '@xylem/store';
+import { FORMAT_KEY, STORE_FORMAT, openEtcdStore } from '@xylem/store';
 import { readRootCa } from '@xylem/testkit/authority';
 
 /** A machine with a real certificate. It alternates between two keys, which all such machines share. */
@@ -29,7 +29,8 @@ export async function storeFleet(endpoint: string, count: number, ttlMs: number)
   const store = openEtcdStore({ endpoints: [endpoint] });
   const client = store.connect({ watched: { start: '/', end: '0' }, now: () => 0, onNotification: () => undefined });
   const renewing: RenewingMachine[] = [];
-  const records: (readonly [key: string, record: object])[] = [];
+  // Without the format stamp, the first registry would read every record to migrate the store.
+  const records: (readonly [key: string, record: object | number])[] = [[FORMAT_KEY, STORE_FORMAT]];
   for (let index = 0; index < count; index += 1) {
     const [leaf, address] = [siteName(index), `10.${index >> 16}.${(index >> 8) & 255}.${index & 255}`];
     const issuedAtMs = Date.now() - Math.floor(((index / count) * ttlMs) / 2);
@@ -54,7 +55,7 @@ export async function storeFleet(endpoint: string, count: number, ttlMs: number)
       [identityKey(identity), { ...holder, ...dates, root: root.fingerprint, trust: 1, followsHandovers: true }],
       [inventoryKey(identity), describeMachine(leaf, address)],
     );
-    if (records.length < RECORDS_PER_TRANSACTION && index < count - 1) continue;
+    if (records.length + 2 <= RECORDS_PER_TRANSACTION && index < count - 1) continue;
     const success = records
       .splice(0)
       .map(([key, record]) => ({ type: 'put', key, value: JSON.stringify(record), lease: 0n }) as const);

@@ -7,8 +7,8 @@ const REQUEST_TIMEOUT_MS = 1_000;
 const DEADLINE_MS = 30_000;
 
 /** Waits for /readyz to return 200. Rejects with the service's recent log lines if it exits or times out. */
-export async function waitReady(service: Service, ops: string): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
+export async function waitReady(service: Service, ops: string, timeoutMs = DEADLINE_MS): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
   let last = 'no response';
   while (performance.now() < deadline) {
     if (service.exit !== undefined) throw service.failure(`${describeExit(service.exit)} before it was ready:`);
@@ -17,7 +17,7 @@ export async function waitReady(service: Service, ops: string): Promise<void> {
     last = status;
     await Promise.race([delay(POLL_MS), service.exited]);
   }
-  throw service.failure(`was not ready within ${DEADLINE_MS / 1_000} s (${last}):`);
+  throw service.failure(`was not ready within ${timeoutMs / 1_000} s (${last}):`);
 }
 
 /** Resolves when the process has printed a line with `"event":"service.ready"`. */

@@ -41,6 +41,8 @@ export interface RigOptions {
   readonly descriptorLimits?: Readonly<Record<string, string>>;
   /** Commands through which to start processes, by name. */
   readonly launchers?: Readonly<Record<string, Command>>;
+  /** How long to wait until a registry is ready. Defaults to 30 s. */
+  readonly registryStartMs?: number;
   /** Makes each registry write the file `audit` in its directory. */
   readonly hasAuditFiles?: boolean;
   /** Additional configuration for each root proxy. */
@@ -138,7 +140,7 @@ export class Rig {
     this.#registry ??= await this.#prepareRegistry('r1', REGISTRY_DIRECTORY, this.#firstRegistry());
     const { component, ops } = this.#registry;
     const service = this.#start('registry', 'registry', component);
-    await waitReady(service, ops);
+    await waitReady(service, ops, this.#options.registryStartMs);
     if (!isNew) return service;
     // The registry accepts only the tokens and certificates of users that it knows.
     const adminClient = new AdminClient(join(component.path, 'admin'), this.#registryAddress);
@@ -151,7 +153,7 @@ export class Rig {
     const addresses = this.#replicas.get(id) ?? { listen: await this.freeAddress(), enrol: await this.freeAddress() };
     const { component, ops } = await this.#prepareRegistry(id, id, addresses);
     const service = this.#start(id, 'registry', component);
-    await waitReady(service, ops);
+    await waitReady(service, ops, this.#options.registryStartMs);
     this.#replicas.set(id, addresses);
     return service;
   }
