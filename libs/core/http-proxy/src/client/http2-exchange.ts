@@ -114,7 +114,7 @@ export class Http2Exchange implements HttpExchange {
     this.discardBody();
   }
 
-  /** Cancels a request that is being forwarded, and sends an error. */
+  /** Cancels a request, sends an error, and frees the request's memory even if the client does not read. */
   refuse(reply: ErrorReply): void {
     this.#controller.abort();
     this.fail(reply);
