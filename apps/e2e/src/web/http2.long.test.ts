@@ -168,7 +168,7 @@ test('curl and Chromium complete an NTLM login over HTTP/1.1', LIMIT, async (t) 
 test('turning HTTP/2 off also moves a browser that is connected, and loses no request', LIMIT, async (t) => {
   const page = await enter(t, 'wiki');
   for (const name of ['photos', 'blog']) assert.equal(await visit(page, name), 'h2');
-  assert.equal(await http2('off', 'blog.team.localhost'), 'HTTP/2 to browsers: on\n  blog.team.localhost: off\n');
+  assert.equal(await http2('off', url('blog')), 'HTTP/2 to browsers: on\n  blog.team.localhost: off\n');
   assert.equal(await page.evaluate(async () => (await fetch('/', { method: 'POST', body: 'a' })).text()), 'app /a');
   assert.deepEqual([await visit(page, 'blog'), await visit(page, 'wiki')], ['http/1.1', 'h2']);
 

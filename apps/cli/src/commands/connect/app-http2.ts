@@ -11,6 +11,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { Argument } from 'commander';
 import type { Command } from 'commander';
+import { readHost } from './app-host.ts';
 
 export function addHttp2Command(apps: Command, terminal: Terminal): void {
   const command = withAdminOptions(apps.command('http2'))
@@ -22,13 +23,13 @@ export function addHttp2Command(apps: Command, terminal: Terminal): void {
 }
 
 async function showOrSet({ channel, deadlineMs }: Registry, self: Command): Promise<string> {
-  const [state, host] = self.args;
-  if (host === '' || (state === 'default' && host === undefined))
+  const [[state], host] = [self.args, readHost(self, 1)];
+  if (host === '' && (state === 'default' || self.args.length > 1))
     throw new CommandError(STATUS.usage, `the host is missing; run: xylem apps http2 ${state} HOST`);
   const call =
     state === undefined
       ? channel.unary(AdminService.getHttp2, {}, deadlineMs)
-      : channel.unary(AdminService.setHttp2, { state, host: host ?? '' }, deadlineMs);
+      : channel.unary(AdminService.setHttp2, { state, host }, deadlineMs);
   const { setting } = await call.catch((error: unknown) => {
     if (!isUnimplemented(error)) throw error;
     throw new CommandError(STATUS.protocol, 'the server is too old for xylem apps http2; upgrade it');

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { escapeUnprintable, foldHostName, listFirst } from '@xylem/base';
+import { escapeUnprintable, listFirst } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -26,6 +26,7 @@ import { withProgress } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { checkApp } from './app-checks.ts';
+import { readHost } from './app-host.ts';
 import { addHttp2Command, suggestHttp2 } from './app-http2.ts';
 import { publish, unpublish } from './publish.ts';
 import type { PublishFlags } from './publish.ts';
@@ -131,11 +132,6 @@ function withAppOptions(command: Command): Command {
     .option('--exclusive', "close the app's port to direct connections, so that the app can trust Xylem-User");
   for (const [flags, description] of Object.values(APP_OPTIONS)) command.option(flags, description, append);
   return command;
-}
-
-/** Reads the host name argument, which may also be the app's URL. */
-function readHost({ args: [text = ''] }: Command): string {
-  return foldHostName(/^https?:\/\/([^/:]+)(?::\d+)?\/?$/i.exec(text)?.[1] ?? text);
 }
 
 async function putApp(registry: Registry, self: Command, terminal: Terminal): Promise<string> {
