@@ -128,14 +128,17 @@ async function openContext({
 
 /** Opens the enrolment, operations and gRPC listeners, and returns the ports that they are bound to. */
 async function listen(
-  { settings, telemetry, maintenance, replica, caService }: RegistryServices,
+  { settings, telemetry, maintenance, replica, caService, access }: RegistryServices,
   { grpc, enrolment }: RegistryServers,
   closers: Closer[],
 ): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
   const usesBuiltInCa = settings.tls === undefined;
   const enrolPort = usesBuiltInCa ? await enrolment.listen(settings.enrol.listen) : 0;
   if (usesBuiltInCa) await caService.start(enrolPort);
-  const ready = (): readonly string[] => (replica.status().ready ? [] : [replica.status().why]);
+  const ready = (): readonly string[] => {
+    if (!replica.status().ready) return [replica.status().why];
+    return access.activePolicy.known ? [] : ['the records have not been loaded from the store yet'];
+  };
   grpc.reportReadiness(() => ready().length === 0);
   const ops = await serveOps({
     listen: settings.ops.listen,
