@@ -29,6 +29,7 @@ const MIB = 1_048_576;
 const PAUSE_MS = 4_000;
 /** The part of the run in which there are only renewals. */
 const STEADY_SHARE = 0.6;
+const MAX_SETTLING_SECONDS = 60;
 const LISTED_SITES = 5;
 
 /** Returns the settings that docs/operate/large-fleets.md gives for a fleet. */
@@ -72,11 +73,23 @@ async function prepare({ createRig, options: { agents }, report }: BenchRun, etc
   const machines = await storeFleet(etcd.endpoint, agents, certificateTtlMs);
   const registries = await Promise.all([rig.startRegistry(), rig.startReplica('r2')]);
   const proxy = await rig.startProxy('p1');
+  await waitUntilIdle(registries);
   const addresses = registries.map((registry) => findAddress(rig, registry, 'port'));
   const fleet = { agents, tunnelsPerAgent, certificateTtlMs, machines, registries: addresses };
   const record = (row: string, value: number): void =>
     report.record(TABLE, row, `${agents.toLocaleString('en')} machines`, value);
   return { rig, proxy, registries, replay: await RenewalReplay.create(rig, fleet), record };
+}
+
+/** Waits for the end of the work that follows a start, such as the first sweep of the identities. */
+async function waitUntilIdle(registries: readonly Service[]): Promise<void> {
+  const readCpuSeconds = (): number => registries.reduce((total, { pid }) => total + readUsage(pid).cpuSeconds, 0);
+  for (let seconds = 0; seconds < MAX_SETTLING_SECONDS; seconds += 2) {
+    const before = readCpuSeconds();
+    await delay(2_000);
+    if (readCpuSeconds() - before < 0.2) return;
+  }
+  console.error(`the registries are still busy ${MAX_SETTLING_SECONDS} s after their start`);
 }
 
 /** Runs the steps beside the replay. A step that fails is counted, and does not end the run. */
