@@ -63,6 +63,7 @@ export function findPolicyWarnings(
     ...shadowWarnings(policy.rules),
     ...appWarnings(policy),
     ...cookieDomainWarnings(policy),
+    ...embedOriginWarnings(policy),
     ...hostHeaderWarnings(policy),
     ...policy.rules.flatMap(expiryWarnings),
     ...findApproverWarnings(policy, known?.members ?? []),
@@ -249,6 +250,19 @@ function cookieDomainWarnings({ apps }: Policy): readonly PolicyWarning[] {
           message: `app ${host}: browsers refuse its cookies for ${cookieDomain}; set cookieDomain to a domain that contains the app`,
           paths: [],
         },
+  );
+}
+
+/** Origins of one site share at least their last two labels. */
+function embedOriginWarnings({ apps }: Policy): readonly PolicyWarning[] {
+  const domainOf = (host: string): string => host.split('.').slice(-2).join('.');
+  return [...(apps ?? [])].flatMap(([host, { options: { embedOrigins = [] } = {} }]) =>
+    embedOrigins
+      .filter((origin) => domainOf(URL.parse(origin)?.hostname ?? '') !== domainOf(host))
+      .map((origin) => ({
+        message: `app ${host}: browsers do not send its sign-in cookie from pages of ${origin}; give both apps names under one domain`,
+        paths: [],
+      })),
   );
 }
 

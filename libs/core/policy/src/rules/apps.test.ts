@@ -241,6 +241,8 @@ test('a policy warns of the ways around an app rule', () => {
     [{}, /can bypass this rule/],
     [{ exclusive: true }, /^$/],
     [{ exclusive: true, cookieDomain: 'a.example' }, /^app b.example: browsers refuse its cookies for a.example/],
+    [{ exclusive: true, embedOrigins: ['https://home.b.example:8443'] }, /^$/],
+    [{ exclusive: true, embedOrigins: ['https://a.example'] }, /^app b.example: .* from pages of https:..a.example;/],
     [{ exclusive: true, hostHeader: 'A.example:80' }, /^app b.example: its hostHeader leads its users to a.example/],
   ] as const) {
     const apps = { 'a.example': 'web.home:80', 'b.example': { upstream: 'web.home:80', ...options } };
