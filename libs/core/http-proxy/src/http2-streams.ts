@@ -14,6 +14,11 @@ export const HTTP2_SESSION_OPTIONS = {
   settings: { maxHeaderListSize: MAX_HEAD_BYTES, initialWindowSize: 256 * 1_024 },
 };
 
+/** Reports whether headers or trailers are too long. Node checks that only after the peer has acknowledged the settings. */
+export function exceedsHeadLimit(raw: readonly string[]): boolean {
+  return raw.reduce((bytes, text) => bytes + text.length, 0) > MAX_HEAD_BYTES;
+}
+
 /**
  * Exposes the data and trailers of a stream. Node signals the end of a reset stream and of a complete stream in the
  * same way, so the returned body checks for a reset explicitly.
@@ -23,7 +28,10 @@ export const HTTP2_SESSION_OPTIONS = {
  */
 export function readHttp2Body(stream: Http2Stream, cutOff: () => Error, isAborted = (): boolean => false): HttpBody {
   let trailers: HeaderList = [];
-  stream.once('trailers', (_headers: unknown, _flags: number, raw: string[]) => (trailers = fromRawHeaders(raw)));
+  stream.once('trailers', (_headers: unknown, _flags: number, raw: string[]) => {
+    if (exceedsHeadLimit(raw)) stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+    else trailers = fromRawHeaders(raw);
+  });
   const assertComplete = (): void => {
     const isReset = stream.closed && stream.rstCode !== constants.NGHTTP2_NO_ERROR;
     if (isReset || isAborted() || !stream.readableEnded) throw cutOff();

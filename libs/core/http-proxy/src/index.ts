@@ -8,6 +8,7 @@ export { Http2Exchange, HTTP2_SERVER_OPTIONS } from './client/http2-exchange.ts'
 export { HttpForwarder, authenticatesConnection } from './forwarder.ts';
 export { foldHeaderName, headerTokens, headerValues, MAX_HEAD_BYTES, withHeader, withoutHeaders } from './headers.ts';
 export type { HeaderField, HeaderList } from './headers.ts';
+export { exceedsHeadLimit } from './http2-streams.ts';
 export type {
   HttpBody,
   ResponseHead,

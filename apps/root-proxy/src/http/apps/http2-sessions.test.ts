@@ -1,22 +1,47 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:http2';
-import { createServer } from 'node:net';
+import { connect as connectTcp, createServer } from 'node:net';
+import { Duplex, PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import { MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import { AppHttp2Sessions } from './http2-sessions.ts';
 
-test("the limit on headers applies to requests that are sent before the server's settings have arrived", async (t) => {
+const OPTIONS = { maxSendHeaderBlockLength: 2 * MAX_HEAD_BYTES };
+const padding = (kibibytes) => ({ padding: Array.from({ length: kibibytes }, () => 'x'.repeat(1_024)) });
+
+async function listen(t, serve) {
   const sessions = new AppHttp2Sessions();
-  const server = createServer((socket) =>
-    sessions.accept(socket, (exchange) => exchange.fail({ status: 404, text: '', headers: [] })),
-  );
+  const server = createServer((socket) => sessions.accept(socket, serve));
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  const client = connect(`http://127.0.0.1:${server.address().port}`, { maxSendHeaderBlockLength: 2 * MAX_HEAD_BYTES });
-  t.after(() => [client.destroy(), server.close()]);
-  const statuses = [MAX_HEAD_BYTES / 1_024, 64].map(async (kibibytes) => {
-    const request = client.request({ padding: Array.from({ length: kibibytes }, () => 'x'.repeat(1_024)) });
-    return (await once(request.resume(), 'response'))[0][':status'];
-  });
+  t.after(() => server.close());
+  return server.address().port;
+}
+
+test("the limit on headers applies to requests that are sent before the server's settings have arrived", async (t) => {
+  const port = await listen(t, (exchange) => exchange.fail({ status: 404, text: '', headers: [] }));
+  const client = connect(`http://127.0.0.1:${port}`, OPTIONS);
+  t.after(() => client.destroy());
+  const statuses = [MAX_HEAD_BYTES / 1_024, 64].map(
+    async (kibibytes) => (await once(client.request(padding(kibibytes)).resume(), 'response'))[0][':status'],
+  );
   assert.deepEqual(await Promise.all(statuses), [431, 404]);
 });
+
+for (const [kibibytes, expected] of [
+  [64, 'fulfilled'],
+  [MAX_HEAD_BYTES / 1_024, 'rejected'],
+]) {
+  test(`a body with ${kibibytes} KiB of trailers is ${expected} if the client ignores the settings`, async (t) => {
+    const { promise, resolve } = Promise.withResolvers();
+    const socket = connectTcp(await listen(t, ({ body }) => resolve(Array.fromAsync(body.chunks))), '127.0.0.1');
+    const output = new PassThrough();
+    output.pipe(socket);
+    const deaf = Duplex.from({ readable: new PassThrough(), writable: output });
+    const client = connect('http://127.0.0.1', { ...OPTIONS, createConnection: () => deaf });
+    t.after(() => [client.destroy(), socket.destroy()]);
+    const request = client.request({ ':method': 'POST' }, { waitForTrailers: true });
+    request.once('wantTrailers', () => request.sendTrailers(padding(kibibytes))).end('body');
+    assert.equal((await Promise.allSettled([promise]))[0].status, expected);
+  });
+}

@@ -1,7 +1,7 @@
 import { performServerHandshake } from 'node:http2';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
-import { Http2Exchange, HTTP2_SERVER_OPTIONS, MAX_HEAD_BYTES } from '@xylem/http-proxy';
+import { exceedsHeadLimit, Http2Exchange, HTTP2_SERVER_OPTIONS, MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
 import { SESSION_WINDOW_BYTES } from './stream-window.ts';
 import { UploadWindows } from './upload-windows.ts';
@@ -34,8 +34,7 @@ export class AppHttp2Sessions {
         idle.refresh();
       });
       const exchange = new Http2Exchange(stream, headers, raw);
-      // Node applies `maxHeaderListSize` only once the client has acknowledged the settings.
-      if (raw.reduce((bytes, text) => bytes + text.length, 0) > MAX_HEAD_BYTES) return exchange.refuse(HEAD_TOO_LONG);
+      if (exceedsHeadLimit(raw)) return exchange.refuse(HEAD_TOO_LONG);
       this.#uploads.add(session, { stream, exchange });
       serve(exchange, session);
     });
