@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/pki';
 import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
+import { RangeCursor } from '@xylem/store';
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { STAMPS_PREFIX } from './checkpoints.ts';
 import { StoreMirror } from './mirror.ts';
@@ -211,15 +212,14 @@ class Store implements RegistryStore {
 
   async *#pages(start: string, end: string, firstSize = PAGE_SIZE): AsyncIterable<Range> {
     let revision = 0n;
-    for (let key = start, limit = firstSize; ; limit = Math.min(2 * limit, PAGE_SIZE)) {
-      const page = await this.#runWithRetry({ type: 'range', key, end, revision, limit });
+    const cursor = new RangeCursor({ start, end });
+    for (let limit = firstSize; ; limit = Math.min(2 * limit, PAGE_SIZE)) {
+      const page = await this.#runWithRetry({ type: 'range', ...cursor.range, revision, limit });
       if (page.result.type !== 'range') throw new StoreDownError('unexpected response to a range request');
       // Read all pages at the revision of the first one.
       if (revision === 0n) revision = page.header.revision;
       yield { kvs: page.result.kvs, revision };
-      const last = page.result.kvs.at(-1);
-      if (!page.result.more || last === undefined) return;
-      key = `${last.key}\0`;
+      if (!cursor.advance(page.result)) return;
     }
   }
 

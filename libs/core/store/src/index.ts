@@ -12,6 +12,7 @@ export { openEtcdStore, findUnauthenticatedEndpoints } from './etcd/store.ts';
 export { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from './format.ts';
 export type { RecordStore, StoreClient, StoreHealth, StoreMaintenance } from './record-store.ts';
 export { RestoreRefusedError, revisionAfterRestore } from './restore.ts';
+export { RangeCursor } from './range-cursor.ts';
 export { readSnapshot } from './snapshot.ts';
 export type { Snapshot, SnapshotRecord } from './snapshot.ts';
 export { migrateEmbeddedStoreToEtcd } from './migrate-to-etcd.ts';

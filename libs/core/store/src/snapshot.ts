@@ -1,5 +1,6 @@
 import type { KeyValue } from './types.ts';
 import { BASE_KEY } from './etcd/base.ts';
+import { RangeCursor } from './range-cursor.ts';
 import type { RecordStore, StoreClient, StoreMaintenance } from './record-store.ts';
 
 /** One record, independent of the store that held it. */
@@ -51,22 +52,20 @@ export async function readSnapshot(store: RecordStore): Promise<Snapshot> {
  * over, so that revisions are never mixed.
  */
 async function readAll(client: StoreClient, name: string): Promise<{ revision: bigint; kvs: readonly KeyValue[] }> {
-  let [key, revision, failures]: [string, bigint, number] = [ALL_KEYS.start, 0n, 0];
+  let [cursor, revision, failures] = [new RangeCursor(ALL_KEYS), 0n, 0];
   let kvs: KeyValue[] = [];
   for (;;) {
-    const outcome = await client.run({ type: 'range', key, end: ALL_KEYS.end, revision, limit: PAGE_SIZE }, TIMEOUT_MS);
+    const outcome = await client.run({ type: 'range', ...cursor.range, revision, limit: PAGE_SIZE }, TIMEOUT_MS);
     if (outcome.status !== 'done' || outcome.result.type !== 'range') {
       failures += 1;
       const detail = outcome.status === 'done' ? 'unexpected response' : outcome.detail;
       if (failures === ATTEMPTS) throw new Error(`cannot read the store at ${name}: ${detail}`);
-      [key, revision, kvs] = [ALL_KEYS.start, 0n, []];
+      [cursor, revision, kvs] = [new RangeCursor(ALL_KEYS), 0n, []];
       continue;
     }
     if (revision === 0n) revision = outcome.header.revision;
     for (const kv of outcome.result.kvs) if (isDurable(kv.key)) kvs.push(kv);
-    const last = outcome.result.kvs.at(-1);
-    if (!outcome.result.more || last === undefined) return { revision, kvs };
-    key = `${last.key}\0`;
+    if (!cursor.advance(outcome.result)) return { revision, kvs };
   }
 }
 

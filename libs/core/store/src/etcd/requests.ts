@@ -33,6 +33,8 @@ export class StoreRequests {
    * records.
    */
   #pageKeys = FIRST_PAGE_KEYS;
+  /** The range that was last read to its end. A listing that continues from there keeps its page size. */
+  #exhausted: { readonly end: string; readonly pageKeys: number } | undefined;
   #closed = false;
   #heardAt = -Infinity;
   #probing: Promise<void> | undefined;
@@ -51,6 +53,10 @@ export class StoreRequests {
     const client = (await this.#clients)[index];
     if (client === undefined || this.#closed)
       return { status: 'failed', cause: 'unavailable', detail: 'the store client is closed' };
+    if (operation.type === 'range' && operation.key === this.#exhausted?.end) {
+      this.#pageKeys = this.#exhausted.pageKeys;
+      this.#exhausted = undefined;
+    }
     try {
       const request =
         operation.type === 'range' && operation.limit > this.#pageKeys
@@ -58,7 +64,10 @@ export class StoreRequests {
           : operation;
       const done = await client.send((etcd) => execute(etcd, request, { deadline: Date.now() + leftMs }));
       this.#heardAt = performance.now();
-      if (done.result.type === 'range') this.#pageKeys = nextPageKeys(done.result);
+      if (operation.type === 'range' && done.result.type === 'range') {
+        if (!done.result.more) this.#exhausted = { end: operation.end, pageKeys: this.#pageKeys };
+        this.#pageKeys = nextPageKeys(done.result);
+      }
       return { status: 'done', ...done };
     } catch (error) {
       if (operation.type === 'range' && this.#pageKeys > 1) {
