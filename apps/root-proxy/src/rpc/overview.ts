@@ -28,6 +28,8 @@ import type { RecentOverloads } from '../telemetry/overloads.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
+/** While a large inventory is still loading after this time, the list of nodes lacks the offline ones. */
+const OFFLINE_NODES_MS = 4_000;
 /**
  * Limit on concurrent queries that ask every peer about a single leaf cluster. Beyond the limit, callers share one
  * query for all leaf clusters.
@@ -177,7 +179,7 @@ export class DeploymentOverview {
     const leaves = new Map<string, Map<string, wire.Node>>();
     const [all, { agents }] = await Promise.all([
       this.#all(leaf),
-      this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS, leaf),
+      this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS, leaf, OFFLINE_NODES_MS),
     ]);
     for (const { tunnels } of all) {
       for (const status of tunnels) {

@@ -1,5 +1,5 @@
 import type { Target } from '@xylem/base';
-import { formatHostPort, isPrivateAddress } from '@xylem/net';
+import { formatHostPort, isPrivateAddress, withDeadline } from '@xylem/net';
 import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -96,15 +96,18 @@ export class AgentInventory {
    * Fetches the known agents from the registry. Falls back to earlier responses if no registry is reachable.
    *
    * @param leaf The leaf cluster whose agents are listed, or empty for all.
+   * @param waitMs Limits the time for all pages together, whereas `deadlineMs` applies to the first.
    */
   async describe(
     deadlineMs: number,
     leaf = '',
+    waitMs?: number,
   ): Promise<{
     readonly answer: wire.DescribeResponse | undefined;
     readonly agents: readonly access.KnownAgent[];
   }> {
-    const answer = await this.#copy.update(leaf, deadlineMs).catch(() => undefined);
+    const update = this.#copy.update(leaf, deadlineMs).catch(() => undefined);
+    const answer = await (waitMs === undefined ? update : withDeadline(update, waitMs));
     return { answer, agents: this.#copy.list(leaf).map((each) => this.#newest(each)) };
   }
 
