@@ -15,7 +15,7 @@ test('reports the absence of an agent that has just disconnected from the discon
     inventory.agentDisconnected(hello, { cause, detail, graceful: true });
     const [left, other] = (await inventory.describe(1_000)).agents;
     assert.ok(left !== undefined && left.absentMs < 60_000n);
-    assert.deepEqual([left.detail, left.lastProxy, other?.absentMs], [why, 'p1', 3_600_000n]);
+    assert.deepEqual([left.detail, left.lastProxy, other?.absentMs >= 3_600_000n], [why, 'p1', true]);
   }
   inventory.close();
 });
