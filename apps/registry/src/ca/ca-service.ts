@@ -203,7 +203,8 @@ export class CaService {
 
   async #sweep(): Promise<void> {
     const now = performance.now();
-    if (now < this.#sweepAt) return;
+    // A sweep reads every identity, which would slow down the first load of a large store.
+    if (now < this.#sweepAt || this.store.mirror.revision === 0n) return;
     await this.#revocations.recreateExpired();
     const { absenceMs } = this.#options;
     await pruneExpiredIdentities(this.store, await chooseSweepTime(this.store, Date.now(), absenceMs), absenceMs);
