@@ -115,6 +115,7 @@ async function measureRenewals(scene: Scene, seconds: number): Promise<void> {
   await delay(seconds * 1_000);
   const elapsed = (performance.now() - startedAt) / 1_000;
   const shares = registries.map(({ pid }, at) => (100 * (readUsage(pid).cpuSeconds - (before[at] ?? 0))) / elapsed);
+  record('failed requests, during renewals', replay.counts.failed);
   record('renewals per second, certificates', replay.counts.certificates / elapsed);
   record('renewals per second, statements', replay.counts.statements / elapsed);
   record('% of a core, the registry that renews', shares[0] ?? 0);
@@ -185,7 +186,7 @@ async function recordTotals(scene: Scene, etcd: EtcdProcess): Promise<void> {
   await delay(PAUSE_MS);
   const count = (event: string): number => rig.recorder.events(event).length;
   record('requests repeated at the other registry', replay.counts.repeated);
-  record('failed renewals', replay.counts.failed);
+  record('failed requests, in the whole run', replay.counts.failed);
   record('lost leases', Math.max(count(EVENT.memberExpired), count(EVENT.memberLost)));
   record('lost watches', count(EVENT.watchRestarted));
   record("MiB of etcd's database", statSync(join(etcd.dataDir, 'member', 'snap', 'db')).size / MIB);

@@ -44,6 +44,7 @@ export class RenewalReplay {
   readonly #proxies: readonly ReplayedProxy[];
   readonly #problems = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
   #sent = { ticks: 0, sites: 0, certificates: 0 };
 
   private constructor(fleet: ReplayedFleet, proxies: readonly ReplayedProxy[]) {
@@ -76,6 +77,7 @@ export class RenewalReplay {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.stop();
     for (const { channels } of this.#proxies) for (const channel of channels.values()) channel.close();
   }
@@ -134,6 +136,7 @@ export class RenewalReplay {
         await channel.connect();
         return await call(channel);
       } catch (error) {
+        if (this.#isClosed) return;
         const problem = `a renewal at ${address} failed: ${errorMessage(error)}`;
         if (!this.#problems.has(problem)) console.error(problem);
         this.#problems.add(problem);
