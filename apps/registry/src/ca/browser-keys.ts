@@ -1,4 +1,5 @@
 import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import { SignJWT } from 'jose';
 import type { JWTPayload } from 'jose';
 import { CookieCipher, deriveP256Key, deriveSecret, keyFingerprint } from '@xylem/pki';
@@ -13,12 +14,21 @@ export interface BrowserKeysOptions {
   readonly page: string;
 }
 
+interface SigningKey {
+  readonly secret: Buffer;
+  readonly key: KeyObject;
+  readonly publicKey: KeyObject;
+  readonly kid: string;
+}
+
 const ALGORITHM = 'ES256';
 const MS_PER_SECOND = 1_000;
 
 /** Derives the keys that seal browser cookies and sign identity assertions for apps. Only registries can sign. */
 export class BrowserKeys {
   readonly #options: BrowserKeysOptions;
+  /** Cached, because `proxyKeys` is read after every change in the store, including each renewal. */
+  #derived: SigningKey | undefined;
 
   constructor(options: BrowserKeysOptions) {
     this.#options = options;
@@ -54,9 +64,11 @@ export class BrowserKeys {
     return deriveSecret(this.#options.keyring.secrets[0], 'xylem-browsers');
   }
 
-  #signingKey() {
-    const key = deriveP256Key(this.#options.keyring.secrets[0], 'xylem-apps');
+  #signingKey(): SigningKey {
+    const [secret] = this.#options.keyring.secrets;
+    if (this.#derived?.secret === secret) return this.#derived;
+    const key = deriveP256Key(secret, 'xylem-apps');
     const publicKey = createPublicKey(key);
-    return { key, publicKey, kid: keyFingerprint(publicKey) };
+    return (this.#derived = { secret, key, publicKey, kid: keyFingerprint(publicKey) });
   }
 }

@@ -7,6 +7,7 @@ export class Keyring {
   readonly #domain: string;
   #trust: TrustRecord;
   #issuer: CertificateIssuer;
+  #secrets: readonly [Buffer, ...Buffer[]] | undefined;
 
   constructor(domain: string, trust: TrustRecord) {
     this.#domain = domain;
@@ -34,10 +35,11 @@ export class Keyring {
    */
   get secrets(): readonly [Buffer, ...Buffer[]] {
     const [first = activeRoot(this.#trust), ...others] = this.#trust.roots;
-    return [deriveRootSecret(first), ...others.map(deriveRootSecret)];
+    return (this.#secrets ??= [deriveRootSecret(first), ...others.map(deriveRootSecret)]);
   }
 
   follow(trust: TrustRecord): void {
+    this.#secrets = undefined;
     this.#trust = trust;
     this.#issuer = this.#createIssuer(trust);
   }

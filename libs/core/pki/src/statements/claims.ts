@@ -3,7 +3,7 @@ import { decodeDistributedPolicy, encodeDistributedPolicy, readCanonicalPolicy, 
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
-import { isName } from '@xylem/base';
+import { BoundedMap, isName } from '@xylem/base';
 import { decodeLegacyPolicy, encodeLegacyClaims, isRevocation } from '../compat/leaf-policy.ts';
 import type {
   AccessToken,
@@ -227,8 +227,13 @@ export const CLAIM_ENCODERS = {
   access: ({ user, domain, login, by }: AccessToken) => ({ sub: `user/${user}`, aud: domain, jti: login, by }),
 } as const;
 
+/** Most sites of a large fleet have the same rules, and compressing them takes as long as signing a statement. */
+const packedRules = new BoundedMap<string, string>(16);
+
 function pack(json: string): string {
-  return deflateRawSync(json).toString('base64');
+  const text = packedRules.get(json) ?? deflateRawSync(json).toString('base64');
+  packedRules.set(json, text);
+  return text;
 }
 
 function pickTimes({ iat, exp }: StatementTimes): StatementTimes {
