@@ -231,9 +231,9 @@ export const CLAIM_ENCODERS = {
 const packedRules = new BoundedMap<string, string>(16);
 
 function pack(json: string): string {
-  const text = packedRules.get(json) ?? deflateRawSync(json).toString('base64');
-  packedRules.set(json, text);
-  return text;
+  const compressed = packedRules.get(json) ?? deflateRawSync(json).toString('base64');
+  packedRules.set(json, compressed);
+  return compressed;
 }
 
 function pickTimes({ iat, exp }: StatementTimes): StatementTimes {
