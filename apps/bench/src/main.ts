@@ -204,7 +204,7 @@ async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Pr
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }
-  const report = new Report(name, flags, name === 'registry' ? `${name}-${options.agents}` : name);
+  const report = new Report(name, flags, ['overload', 'registry'].includes(name) ? `${name}-${options.agents}` : name);
   const startedAt = performance.now();
   const readStealPercent = watchStealTime();
   try {

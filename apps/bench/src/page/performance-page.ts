@@ -24,6 +24,8 @@ const SHOWN = new Set([
   'start',
   'fleet',
   'outage',
+  'overload-400',
+  'overload-1200',
   'registry-1000',
   'registry-10000',
   'registry-100000',
