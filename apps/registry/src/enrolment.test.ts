@@ -130,6 +130,18 @@ it('A33: renews requests that root proxies forward, authenticated only by the si
   );
 });
 
+it('refuses renewals beyond those that it can finish, and admits them again afterwards', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t));
+  const { directory } = await enrol(t, registry, await makeToken(registry));
+  const { promise, reject } = Promise.withResolvers();
+  const inProgress = Array.from({ length: 64 }, () => registry.authority.enrolments.renewals.run(() => promise));
+  const renew = () => renewIdentity(directory, getEnrolmentAddresses(registry));
+  await assert.rejects(renew(), { message: /too many renewals/, final: false });
+  reject(new Error('the store is down'));
+  await Promise.allSettled(inProgress);
+  assert.equal((await renew()).facts.generation, 2);
+});
+
 it('accepts a repeated join with the same key', async (t) => {
   const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t));
   const token = await makeToken(registry);

@@ -40,6 +40,7 @@ import type {
 } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
+import { RenewalAdmission } from './renewal-admission.ts';
 import type { LateRenewal, ReturnQueue } from './returns.ts';
 import { buildCutRevocation, decideJoinSuccession, decideReturnSuccession, describeSuperseded } from './succession.ts';
 import type { RenewedCertificate, Succession } from './succession.ts';
@@ -124,6 +125,7 @@ const TIMER_SLACK_MS = 10;
 
 /** Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. */
 export class EnrolmentService {
+  readonly renewals = new RenewalAdmission();
   readonly #deps: EnrolmentServiceDeps;
 
   constructor(deps: EnrolmentServiceDeps) {

@@ -68,7 +68,11 @@ export const JOIN_OPERATIONS: readonly Operation[] = [
   ),
   enrolmentOperation(
     { path: RENEW_PATH, body: z.unknown() },
-    { caller: 'anyone', viaRootProxy: 'never', handle: renew },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'never',
+      handle: (body, context) => context.caService.enrolments.renewals.run(() => renew(body, context)),
+    },
   ),
   enrolmentOperation(
     { method: 'GET', path: CA_HANDOVERS_PATH, body: z.undefined() },
