@@ -45,14 +45,14 @@ for (const [name, leaves, responses, requests, expected] of [
   ["an older registry's list replaces everything", ['a', ''], [older('c1'), older('c1 d1')], 'a@0 @0', 'c1 d1'],
 ]) {
   test(name, async () => {
-    const [queue, seen] = [[page('a1 a2 b1', 5n, 3), ...responses], []];
+    const [queue, seen] = [[page('a1 a2 b1', 5n, 3), responses].flat(), []];
     const copy = new InventoryCopy({
       unary: async (_method, { leaf, changedAfter, pageToken }) => {
         seen.push(`${leaf}@${changedAfter}${pageToken ? `/${pageToken}` : ''}`);
         return queue.shift() ?? Promise.reject(new Error('away'));
       },
     });
-    for (const leaf of ['', ...leaves]) await copy.update(leaf, 1_000).catch(() => undefined);
+    for (const leaf of ['', leaves].flat()) await copy.update(leaf, 1_000).catch(() => undefined);
     const list = (leaf) =>
       copy
         .list(leaf)

@@ -32,7 +32,7 @@ for (const [name, format] of [
   ['numbered', (index) => `/x/${index % 2 ? 'identities' : 'roster'}/leaf/site-${index >> 1}/agent/a1`],
   ['random', (index) => `/x/devices/${hash('sha1', String(index))}`],
 ]) {
-  test(`200 pages of ${name} keys do not visit the rest of the listing each`, () => {
+  test(`200 pages of ${String(name)} keys do not visit the rest of the listing each`, () => {
     const { requests, visited } = list(generate(10_000, format), 50);
     assert.ok(requests < 600 && visited < 250_000, `${requests} requests visited ${visited} keys`);
   });

@@ -157,7 +157,7 @@ export async function listMachines(names: readonly string[], command: Command, t
   const [agents, labels, pending] = await withRegistry(flags, (registry) =>
     Promise.all([
       isPendingOnly ? [] : fetchSiteAgents(registry, findOnlySite(names)),
-      isPendingOnly ? new Map() : fetchSiteLabels(registry, findOnlySite(names)),
+      isPendingOnly ? new Map<string, never>() : fetchSiteLabels(registry, findOnlySite(names)),
       isFiltered ? [] : fetchDevices(registry, true),
     ]),
   );
