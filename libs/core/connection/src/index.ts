@@ -65,6 +65,7 @@ export { TICKET_TTL_MS, createTicket, findTicket, isTicket } from './sealed/tick
 export { SessionPeer, UNKNOWN_PEER } from './session-peer.ts';
 export type { PeerRefusal, StreamPeer } from './session-peer.ts';
 export type { Endpoint, EndpointListener } from './endpoint.ts';
+export { createDuplexPair } from './duplex-pair.ts';
 export { SocketEndpoint, resetSocket } from './socket-endpoint.ts';
 export { findSockets, parseSocketRows, readSocketTable, formatSocketTableAddress } from './socket-table.ts';
 export type { SocketRow } from './socket-table.ts';

@@ -1,6 +1,5 @@
-import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import { MAX_EARLY_DATA_BYTES } from '@xylem/connection';
+import { MAX_EARLY_DATA_BYTES, createDuplexPair } from '@xylem/connection';
 import { ForwardingError, UpstreamDialError } from '@xylem/http-proxy';
 import type { UpstreamTransport } from '@xylem/http-proxy';
 import { NotConnectedError, carryOnPair } from '@xylem/proxy/routing/in-process';
@@ -23,7 +22,7 @@ export function dialUpstream(
   order: Omit<RouterDialRequest, 'hops' | 'timeoutMs'>,
   onGranted: (grant: carry.Grant | undefined) => void,
 ): Promise<UpstreamTransport> {
-  const [near, stream] = duplexPair();
+  const [near, stream] = createDuplexPair();
   const { promise, resolve, reject } = Promise.withResolvers<UpstreamTransport>();
   let open: OpenConnection | undefined;
   let onEvicted: (() => void) | undefined;

@@ -1,10 +1,10 @@
-import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
 import { errorMessage, formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
   Connection,
+  createDuplexPair,
   DatagramEndpoint,
   PreambleEndpoint,
   outcomeFromWire,
@@ -359,7 +359,7 @@ export class Dialler {
 
   /** Wraps an endpoint from `dial` in an in-process stream. */
   toStream(node: Endpoint): Duplex {
-    const [near, far] = duplexPair();
+    const [near, far] = createDuplexPair();
     near.once('close', () => far.destroy());
     far.once('close', () => near.destroy());
     this.carry(node, far);

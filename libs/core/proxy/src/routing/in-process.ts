@@ -1,6 +1,5 @@
-import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import { SocketEndpoint } from '@xylem/connection';
+import { SocketEndpoint, createDuplexPair } from '@xylem/connection';
 import type { Connection, DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -92,7 +91,7 @@ export function toDuplexStream(
   lostError?: (detail: string) => Error,
   onDenied?: (detail: string) => void,
 ): Duplex {
-  return carryOnPair(duplexPair(), connection, node, lostError, onDenied);
+  return carryOnPair(createDuplexPair(), connection, node, lostError, onDenied);
 }
 
 /** Like `toDuplexStream`, but for an existing pair of streams, of which it returns the second. */
