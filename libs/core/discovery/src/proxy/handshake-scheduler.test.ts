@@ -34,8 +34,8 @@ test('the rate follows the CPU time that the process has', () => {
     [{ utilization: 0.87 }, 369],
     [{ utilization: 0.5 }, 710],
     [{ utilization: 0.5, handshakesPerSecond: 50 }, 49],
-    [{ lateMs: 97 }, 14],
-    [{ lateMs: 97, utilization: 0 }, 14],
+    [{ lateMs: 97 }, 13],
+    [{ lateMs: 97, utilization: 0 }, 13],
   ]) {
     const { offer, pass } = simulate(process);
     const { started } = offer(1_000);
@@ -57,6 +57,23 @@ test('each class keeps its rate beside a flood of the others, and spare time goe
       offers.map(({ started }) => started.length),
       expected,
     );
+  }
+});
+
+test('agents slow down, but do not stop, while a slow process has a backlog of connections', () => {
+  for (const [lateMs, arrivals, claimed, expected] of [
+    [97, 8, 'agent', 12],
+    [97, 7, 'agent', 130],
+    [97, 8, 'user', 130],
+    [7, 8, 'agent', 130],
+  ]) {
+    const { offer, pass } = simulate({ lateMs });
+    const offers = Array.from({ length: 300 }, () => {
+      const { started } = offer(arrivals, claimed);
+      pass(3 + lateMs);
+      return started;
+    });
+    assert.equal(offers.flat().length, expected, `${lateMs} ${arrivals} ${claimed}`);
   }
 });
 

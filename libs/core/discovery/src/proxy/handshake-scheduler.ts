@@ -28,7 +28,14 @@ const BURST_PART = 0.2;
 const TICK_MS = 3;
 /** The most time that one tick counts for. */
 const MAX_TICK_MS = 10;
+/** A tick after this long shows that the process is slow or busy. */
+const LATE_TICK_MS = 20;
 const MAX_STARTS_PER_TICK = 4;
+/**
+ * This many arrivals before a late tick show that more connections wait in the kernel, where users cannot overtake
+ * agents. Agents then get a tenth of their rate and no burst, so that the process accepts those connections sooner.
+ */
+const BACKLOG = { arrivals: 8, tickMs: 1 } as const;
 /** One more handshake starts in a tick for each of these that the event loop's utilization is below. */
 const SPARE_THRESHOLDS = [0.9, 0.85];
 /** Weight of the latest tick in the moving average of the utilization. */
@@ -95,6 +102,8 @@ export class HandshakeScheduler {
   readonly #options: HandshakeSchedulerOptions;
   readonly #classes: Readonly<Record<HandshakeClass, ClassState>>;
   #utilization = 1;
+  /** The number of requests since the previous tick. */
+  #arrivals = 0;
   #isTickScheduled = false;
 
   constructor(clock: Clock, options: HandshakeSchedulerOptions) {
@@ -108,6 +117,7 @@ export class HandshakeScheduler {
   /** Calls `decide` once, now or within MAX_WAIT_MS, unless the returned function withdraws the request first. */
   request(claimed: HandshakeClass, network: string, decide: (isAdmitted: boolean) => void): () => void {
     const now = this.#clock.now();
+    this.#arrivals += 1;
     const isOrdinary = claimed === 'fallback' && this.#classes.agent.queue.size === 0;
     const state = this.#classes[isOrdinary ? 'http' : claimed];
     if (state.queue.size === 0) {
@@ -131,15 +141,20 @@ export class HandshakeScheduler {
   #tick(previous: Instant): void {
     this.#isTickScheduled = false;
     const [now, classes] = [this.#clock.now(), Object.values(this.#classes)];
+    const isLate = now - previous > LATE_TICK_MS;
+    const hasBacklog = isLate && this.#arrivals >= BACKLOG.arrivals;
+    this.#arrivals = 0;
     for (const state of classes) {
-      state.tokens = Math.min(state.burst, state.tokens + state.perMs * Math.min(now - previous, MAX_TICK_MS));
-      state.startsLeft = MAX_STARTS_PER_TICK;
+      const yields = hasBacklog && (state === this.#classes.agent || state === this.#classes.fallback);
+      const countedMs = yields ? BACKLOG.tickMs : Math.min(now - previous, MAX_TICK_MS);
+      state.tokens = Math.min(state.burst, state.tokens + state.perMs * countedMs);
+      state.startsLeft = yields ? Number(state.tokens === state.burst) : MAX_STARTS_PER_TICK;
       state.serve(now);
     }
     if (this.#options.handshakesPerSecond === undefined) {
       const measured = this.#options.readUtilization();
       // A process that was denied the CPU while it waited for I/O has measured that time as idle.
-      this.#utilization += ((now - previous > 2 * MAX_TICK_MS ? 1 : measured) - this.#utilization) * LATEST_WEIGHT;
+      this.#utilization += ((isLate ? 1 : measured) - this.#utilization) * LATEST_WEIGHT;
       for (const threshold of SPARE_THRESHOLDS)
         if (this.#utilization < threshold) classes.find(({ queue }) => queue.size > 0)?.startNext();
     }
