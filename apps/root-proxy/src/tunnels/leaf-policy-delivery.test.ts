@@ -87,6 +87,8 @@ test('agents get a leaf policy from the new root as soon as it signs', { timeout
   const proxy = await world.proxy('p1');
   const tls = await world.credentials.source({ kind: 'user', user: 'admin@r1' });
   const admin = new GrpcChannel({ address: `127.0.0.1:${world.registryPort}`, tls, serverName: `registry.${DOMAIN}` });
+  // The arrival of the first policy renews every statement, which would look like the first step's renewal.
+  await eventually('the root proxy has the policy', () => proxy.status().policyVersion === 1);
   const agent = await ScriptedAgent.attach(world, proxy, 'berlin', 'a1');
   t.after(async () => {
     agent.channel.close();
