@@ -5,10 +5,9 @@ import { join } from 'node:path';
 import { joinByToken } from '@xylem/api';
 import { ROOT_ADDRESSES_FILE } from '@xylem/net';
 import {
-  KeyFileError,
   UNFINISHED_JOIN_FILE,
   deleteInactiveKeys,
-  getOrCreateNextKey,
+  findIdentity,
   installIdentity,
   listRootNames,
   prepareIdentityDirectory,
@@ -25,16 +24,6 @@ export interface JoinResult extends StoredIdentity {
   readonly registryPort?: number | undefined;
   /** The agent's site before this join, if that was another site of the same deployment. */
   readonly formerLeaf?: string | undefined;
-}
-
-/** Returns undefined for a missing or damaged identity, so that the machine can still join again. */
-function findIdentity(directory: string): StoredIdentity | undefined {
-  try {
-    return readIdentityDirectory(directory);
-  } catch (error) {
-    if (error instanceof KeyFileError) return undefined;
-    throw error;
-  }
 }
 
 function leafOf({ facts }: StoredIdentity): string {
@@ -59,20 +48,17 @@ export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): 
   const { directory, token, as } = options;
   prepareIdentityDirectory(directory);
   const file = join(directory, UNFINISHED_JOIN_FILE);
-  const digestOf = (key: string): string => hash('sha256', [token.secret.reveal(), as.name, key.trim()].join());
+  const digestOf = (pem: string): string => hash('sha256', [token.secret.reveal(), as.name, pem.trim()].join());
+  // A machine whose identity is damaged can still join again.
   const current = findIdentity(directory);
-  const unfinished = readUnfinished(directory);
   const origin = current === undefined ? [] : [leafOf(current), ...listRootNames(current.material.ca)];
-  const [digest, leaf, ...roots] = unfinished?.split('\n') ?? ['', ...origin];
-  let joined = current;
-  if (joined === undefined || digest !== digestOf(joined.material.key)) {
-    writeKeyFile(file, [digestOf((await getOrCreateNextKey(directory)).reveal()), leaf, ...roots].join('\n'));
-    joined = await joinByToken(options).catch((error: unknown) => {
-      if (unfinished === undefined) finishJoin(directory);
-      else writeKeyFile(file, unfinished);
-      throw error;
-    });
-  }
+  const [digest, leaf, ...roots] = readUnfinished(directory)?.split('\n') ?? ['', ...origin];
+  // Release 0.6 recorded the key. That is ambiguous, because the running agent may renew its old identity with it.
+  const isRecorded = ({ material }: StoredIdentity): boolean =>
+    [material.cert, material.key].some((pem) => digestOf(pem) === digest);
+  const onIssued = (certificate: string): void =>
+    writeKeyFile(file, [digestOf(certificate), leaf, ...roots].join('\n'));
+  const joined = current !== undefined && isRecorded(current) ? current : await joinByToken({ ...options, onIssued });
   const isSameDeployment = sharesRoot(roots, joined);
   // Delete the previous deployment's addresses, which the agent would otherwise dial and report to the new deployment.
   if (!isSameDeployment) rmSync(join(directory, ROOT_ADDRESSES_FILE), { force: true });

@@ -95,7 +95,7 @@ systemd-socket-activate -l 127.0.0.1:7999 sleep 60 &
 listener=$!
 owner=$(stat -Lc %u $agent)
 xylem join --name a1 --root 127.0.0.1:7999 < token &
-retry test -e $agent/join-unfinished
+retry test -e $agent/next-key.pem
 kill $!
 wait $! || kill $listener
 test "$(stat -Lc %u $agent)" = "$owner"

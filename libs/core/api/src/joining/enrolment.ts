@@ -6,6 +6,7 @@ import type * as z from 'zod';
 import {
   beginRenewal,
   installIdentity,
+  installRenewal,
   getOrCreateNextKey,
   prepareIdentityDirectory,
   readIdentityDirectory,
@@ -51,6 +52,8 @@ export interface JoinOptions {
   readonly domain: string;
   readonly token: JoinToken;
   readonly as: JoinIdentity;
+  /** Called with the new certificate just before it is stored. */
+  readonly onIssued?: (certificate: string) => void;
 }
 
 /** The new identity and, for a root proxy, the registry's gRPC port on the enrolment host. */
@@ -78,6 +81,7 @@ export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResu
   });
   const identity = verifyIssuedCertificate(granted, csr, domain);
   if (!matchesRequest(identity, as)) throw invalidResponse(`the certificate is for ${granted.identity}`);
+  options.onIssued?.(granted.certificate);
   return { ...storeIssuedCertificate(directory, addresses, granted, csr), registryPort: granted.registryPort };
 }
 
@@ -126,8 +130,10 @@ export async function renewIdentity(
   const { stored, key } = await beginRenewal(directory);
   assertSameIdentity(directory, stored.facts, expected ?? stored.facts);
   const renewed = await requestRenewal(stored, key, addresses, transport);
-  installIdentity(directory, renewed);
-  return renewed;
+  if (installRenewal(directory, stored, renewed)) return renewed;
+  const newer = readIdentityDirectory(directory);
+  assertSameIdentity(directory, newer.facts, stored.facts);
+  return newer;
 }
 
 /** Gets a certificate for `key` without touching the disk. Rejects with an EnrolmentError. */

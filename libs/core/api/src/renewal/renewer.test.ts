@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { joinByToken } from '../joining/enrolment.ts';
+import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
-import { readIdentityDirectory } from '@xylem/pki';
+import { installIdentity, readIdentityDirectory } from '@xylem/pki';
 import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import { Renewer } from './renewer.ts';
 
@@ -100,6 +100,48 @@ test('an identity is not saved while the answer to its renewal is missing', asyn
   await renewer.renew(addresses);
   await new Renewer(directory).renew(addresses);
   assert.equal(state.refused, 0);
+});
+
+/** Returns an identity that a later join under this name would store. */
+async function joinElsewhere(t: TestContext, registry: FakeEnrolmentServer, leaf: string) {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-renewer-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  registry.reply = undefined;
+  const as = { role: 'agent', leaf, name: 'a1' } as const;
+  return joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
+}
+
+const RENEWALS = {
+  'a service': (directory, addresses) => new Renewer(directory).renew(addresses),
+  'a command': renewIdentity,
+};
+
+for (const [by, leaf, expected] of [
+  ['a service', 'munich', /^leaf\/berlin/],
+  ['a service', 'berlin', /^leaf\/berlin/],
+  ['a command', 'munich', /now holds leaf\/munich/],
+  ['a command', 'berlin', /^leaf\/berlin/],
+] as const) {
+  test(`a renewal by ${by} does not undo a join to ${leaf} that finished in the meantime`, async (t) => {
+    const { registry, directory, addresses } = await joined(t);
+    const later = await joinElsewhere(t, registry, leaf);
+    registry.reply = (json) => (installIdentity(directory, later), { status: 200, json });
+    assert.match(await RENEWALS[by](directory, addresses).then(({ facts }) => facts.identity, String), expected);
+    assert.equal(readIdentityDirectory(directory).material.cert, later.material.cert);
+    assert.equal(readdirSync(directory).filter((entry) => entry.startsWith('v')).length, 2);
+  });
+}
+
+test('an unsaved identity does not undo a later join', async (t) => {
+  const { registry, directory, state, addresses } = await joined(t);
+  const later = await joinElsewhere(t, registry, 'munich');
+  state.code = 'ENOSPC';
+  const renewer = new Renewer(directory);
+  await renewer.renew(addresses);
+  state.code = '';
+  installIdentity(directory, later);
+  assert.deepEqual([renewer.save(), renewer.unsaved], [false, undefined]);
+  assert.equal(readIdentityDirectory(directory).facts.identity, 'leaf/munich/agent/a1');
 });
 
 test('a running service reports an unsaved certificate, uses it, and saves it once disk space is available', async (t) => {

@@ -4,7 +4,7 @@ import {
   deriveP256Key,
   derivePublicKey,
   beginRenewal,
-  installIdentity,
+  installRenewal,
   keyFingerprint,
   readIdentityDirectory,
   Secret,
@@ -77,18 +77,18 @@ export class Renewer {
     return renewed.current;
   }
 
-  /** Tries to write an unsaved identity to the directory. Returns whether it did. */
+  /** Tries to write an unsaved identity, or discards it if a join has superseded it. Returns whether it was written. */
   save(): boolean {
     const unsaved = this.#unsaved;
     if (unsaved === undefined || unsaved.isAwaitingAnswer) return false;
     try {
-      installIdentity(this.#directory, unsaved.current);
+      const isSaved = installRenewal(this.#directory, unsaved.onDisk, unsaved.current);
+      this.#unsaved = undefined;
+      return isSaved;
     } catch (error) {
       this.#unsaved = { ...unsaved, cause: errorMessage(error) };
       return false;
     }
-    this.#unsaved = undefined;
-    return true;
   }
 
   /** Discards the unsaved identity, because another one was installed in the directory. */

@@ -11,7 +11,7 @@ import {
   getOrCreateNextKey,
   prepareIdentityDirectory,
   readIdentityDirectory,
-  KeyFileError,
+  findIdentity,
   writeKeyFile,
   pemToDer,
   signRequest,
@@ -220,7 +220,7 @@ async function presentFirstFactor(options: LoginOptions, request: string): Promi
         const socket = await connectVerified(address, domain, trust);
         return sendEnrolmentRequest(socket, path, `enrol.${domain}`, body, shape, SIGN_ON_TIMEOUT_MS);
       });
-    return proof.run({ request, previous: readLogin(directory)?.material, send });
+    return proof.run({ request, previous: findIdentity(directory)?.material, send });
   }
   const body = {
     user: proof.user,
@@ -261,23 +261,13 @@ export type LogoutResult =
 
 /** Revokes the login at the root cluster, and deletes the login's keys from the directory even if revocation fails. */
 export async function logOut(directory: string, proxyFor: HttpProxyResolver = () => undefined): Promise<LogoutResult> {
-  const stored = readLogin(directory);
+  const stored = findIdentity(directory);
   const unconfirmed = stored === undefined ? undefined : await endLogins(directory, stored, proxyFor);
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
   storeMfaProof(directory, undefined);
   storeLoginSignature(directory, undefined);
   const wasThere = deleteIdentity(directory);
   return unconfirmed ?? { kind: wasThere ? 'ended' : 'nobody' };
-}
-
-/** Returns the stored login, or undefined if it is missing or unusable. */
-function readLogin(directory: string): StoredIdentity | undefined {
-  try {
-    return hasIdentity(directory) ? readIdentityDirectory(directory) : undefined;
-  } catch (error) {
-    if (error instanceof KeyFileError) return undefined;
-    throw error;
-  }
 }
 
 export function signLogout({ facts: { identity, notAfterMs }, material }: StoredIdentity): SignedLogout {
@@ -287,7 +277,7 @@ export function signLogout({ facts: { identity, notAfterMs }, material }: Stored
 /** Lets the next logout in the directory end the current login, even if another login has replaced it by then. */
 export function prepareLogout(directory: string): void {
   if (hasSavedLogout(directory, readTextOrEmpty(join(directory, 'cert.pem')))) return;
-  const stored = readLogin(directory);
+  const stored = findIdentity(directory);
   if (stored !== undefined) saveLogout(directory, signLogout(stored));
 }
 

@@ -130,6 +130,16 @@ export function readIdentityDirectory(directory: string): StoredIdentity {
   return readStable(current, () => readVersion(join(directory, current())));
 }
 
+/** Like `readIdentityDirectory`, but returns undefined if the identity is missing or unusable. */
+export function findIdentity(directory: string): StoredIdentity | undefined {
+  try {
+    return readIdentityDirectory(directory);
+  } catch (error) {
+    if (error instanceof KeyFileError) return undefined;
+    throw error;
+  }
+}
+
 function readVersion(version: string): StoredIdentity {
   const files = { ca: join(version, 'ca.pem'), cert: join(version, 'cert.pem'), key: join(version, 'key.pem') };
   const ca = readCertificateFile(files.ca);
@@ -229,11 +239,28 @@ export function prepareIdentityDirectory(directory: string): void {
 }
 
 /** Atomically installs a new version of the identity and makes it active. */
-export function installIdentity(
+export function installIdentity(directory: string, identity: StoredIdentity, canLink = canUseSymlinks()): void {
+  installVersion(directory, identity, canLink, () => true);
+}
+
+/**
+ * Like `installIdentity`, unless another process has installed a different certificate since `previous` was read. A slow
+ * renewal would otherwise undo a join. Returns whether `renewed` was installed.
+ */
+export function installRenewal(directory: string, previous: StoredIdentity, renewed: StoredIdentity): boolean {
+  return installVersion(directory, renewed, canUseSymlinks(), () => {
+    const active = findIdentity(directory)?.material.cert;
+    return [undefined, previous.material.cert, renewed.material.cert].includes(active);
+  });
+}
+
+/** @param mayActivate Called after the files have been written, because flushing them can take long. */
+function installVersion(
   directory: string,
   { facts: known, material }: StoredIdentity,
-  canLink = canUseSymlinks(),
-): void {
+  canLink: boolean,
+  mayActivate: () => boolean,
+): boolean {
   prepareIdentityDirectory(directory);
   // A directory copied from Windows keeps its plain files, because they cannot all become symlinks atomically.
   const usesLinks = canLink && readVersionFile(directory) === undefined;
@@ -246,6 +273,10 @@ export function installIdentity(
     writeCertificateFile(join(version, 'ca.pem'), material.ca);
     writeCertificateFile(join(version, METADATA_FILE), `${JSON.stringify(known, null, 2)}\n`);
     syncDirectory(version);
+    if (!mayActivate()) {
+      rmSync(version, { recursive: true, force: true });
+      return false;
+    }
     if (usesLinks) link(directory, name, CURRENT);
     else writeCertificateFile(join(directory, CURRENT), `${name}\n`);
   } catch (error) {
@@ -263,6 +294,7 @@ export function installIdentity(
   const nowMs = statSync(directory).mtimeMs;
   deleteOldVersions(directory, name, nowMs);
   deleteStaleTemporaryFiles(directory, nowMs);
+  return true;
 }
 
 function copyActiveFile(directory: string, file: string): void {

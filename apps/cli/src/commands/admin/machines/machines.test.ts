@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { joinByToken, joinFleet, renewIdentity } from '@xylem/api';
 import type { EnrolmentError } from '@xylem/api';
-import { installIdentity, parseJoinToken } from '@xylem/pki';
+import { installIdentity, listRootNames, parseJoinToken } from '@xylem/pki';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
+import { joinOrResume } from '../../../host/rejoin.ts';
 import { runCommand, runXylem, startXylem } from '../../../testing/run.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-machines-'));
@@ -246,5 +249,38 @@ describe('xylem machines', () => {
     const command = /pi\/a1 .*earlier key.* run: xylem (machines approve \w+)$/m.exec(out)?.[1] ?? assert.fail(out);
     await succeed(...command.split(' '));
     assert.equal((await renewIdentity(disk, addresses)).facts.generation, 3);
+  });
+
+  it('repeats a killed rename, although the agent has since renewed with the pending key', async (t) => {
+    const [disk, addresses] = [join(directory, 'renamed'), [{ host: '127.0.0.1', port }]];
+    const request = { directory: disk, addresses, domain: 'xylem.internal', as: { role: 'agent', name: 'a1' } };
+    await joinByToken({ ...request, token: parseJoinToken((await succeed('tokens', 'add', '--site', 'oslo')).trim()) });
+    const token = parseJoinToken((await succeed('tokens', 'add', '--site', 'bergen')).trim());
+    // A join that waits for a silent server has left the same files as one that was killed.
+    const silent = createServer().listen(0, '127.0.0.1');
+    await once(silent, 'listening');
+    const waiting = joinOrResume({
+      ...request,
+      token,
+      addresses: [{ host: '127.0.0.1', port: silent.address().port }],
+    });
+    const [socket] = await once(silent, 'connection');
+    t.after(() => (silent.close(), socket.destroy(), assert.rejects(waiting)));
+    await renewIdentity(disk, addresses);
+    for (const attempt of ['repeated', 'resumed']) {
+      const { facts, formerLeaf } = await joinOrResume({ ...request, token });
+      assert.deepEqual([facts.identity, formerLeaf], ['leaf/bergen/agent/a1', 'oslo'], attempt);
+    }
+  });
+
+  it('resumes a rename that release 0.6 left unfinished', async () => {
+    const token = parseJoinToken((await succeed('tokens', 'add', '--site', 'turku')).trim());
+    const [disk, addresses] = [join(directory, 'unfinished'), [{ host: '127.0.0.1', port }]];
+    const request = { directory: disk, addresses, domain: 'xylem.internal', token, as: { role: 'agent', name: 'a1' } };
+    const { material } = await joinByToken(request);
+    const digest = hash('sha256', `${token.secret.reveal()},a1,${material.key.trim()}`);
+    writeFileSync(join(disk, 'join-unfinished'), [digest, 'espoo', ...listRootNames(material.ca)].join('\n'));
+    const { facts, formerLeaf } = await joinOrResume(request);
+    assert.deepEqual([facts.identity, formerLeaf], ['leaf/turku/agent/a1', 'espoo']);
   });
 });
