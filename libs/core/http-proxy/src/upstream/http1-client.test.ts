@@ -222,3 +222,10 @@ test('the queue has a bound and a deadline, and a cancelled request leaves it', 
   await pass(1_500);
   assert.deepEqual(results, { 'too-many-requests': 1_025 });
 });
+
+test('a POST is not sent on an idle connection that was destroyed in the same tick', async (t) => {
+  const { seen, run } = simulate(t);
+  await run(1, 200);
+  for (const stream of seen.open) stream.destroy();
+  assert.deepEqual([await run(1, 200, { method: 'POST' }), seen.dials], [{ 200: 1 }, 2]);
+});

@@ -58,6 +58,9 @@ export class PooledConnection implements UpstreamConnection {
   }
 
   meets(need: ConnectionNeed): boolean {
+    // An idle connection that was evicted in this tick stays in the pool until its `close` event. A new connection is
+    // used even if it has failed, so that the request gets the dial's error.
+    if (this.wasIdle && this.transport.stream.destroyed) return false;
     if (need === 'any') return !this.isExpired;
     return performance.now() - this.usedAt < FRESH_MS && (this.isAnswered ? need === 'fresh' : !this.#isTrial);
   }
