@@ -62,3 +62,21 @@ for (const [name, leaves, responses, requests, expected] of [
     assert.equal(list('b'), expected.includes('b1') ? 'b1' : '');
   });
 }
+
+for (const [jumpMs, expected] of [
+  [1_000, [0n, 5n, 5n]],
+  [86_400_000, [0n, 0n, 5n]],
+  [-86_400_000, [0n, 0n, 5n]],
+] as const) {
+  test(`after a clock jump of ${jumpMs} ms, the copy asks for the changes after ${expected[1]}`, async (t) => {
+    const seen = [];
+    const copy = new InventoryCopy({
+      unary: async (_method, { changedAfter }) => (seen.push(changedAfter), page('a1', 5n, 1)),
+    });
+    await copy.update('', 1_000);
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + jumpMs });
+    await copy.update('', 1_000);
+    await copy.update('', 1_000);
+    assert.deepEqual(seen, expected);
+  });
+}

@@ -7,6 +7,7 @@ import type { RegistryChannel } from '../registry/registry-channel.ts';
 const PAGE_SIZE = 1_000;
 /** Timeout of each page after the first, which has shown that the registry responds. */
 const NEXT_PAGE_MS = 5_000;
+const MIN_CLOCK_JUMP_MS = 5_000;
 
 interface Entry {
   readonly known: access.KnownAgent;
@@ -30,6 +31,8 @@ export class InventoryCopy {
   /** The store revision up to which the copy has the changes of all leaf clusters. */
   #revision = 0n;
   #unfilteredCount = 0;
+  /** The wall clock minus the monotonic clock at the last request. */
+  #clockOffsetMs = 0;
 
   constructor(link: Pick<RegistryChannel, 'unary'>) {
     this.#link = link;
@@ -70,6 +73,10 @@ export class InventoryCopy {
   }
 
   async #fetch(leaf: string, deadlineMs: number): Promise<wire.DescribeResponse> {
+    // Entries age by the monotonic clock, which misses a suspension of this host and a correction of the wall clock.
+    const offsetMs = Date.now() - now();
+    if (Math.abs(offsetMs - this.#clockOffsetMs) >= MIN_CLOCK_JUMP_MS) this.#revision = 0n;
+    this.#clockOffsetMs = offsetMs;
     const changedAfter = leaf === '' ? this.#revision : 0n;
     const request = { leaf, changedAfter, pageSize: PAGE_SIZE };
     const first = await this.#link.unary(RegistryService.describe, request, deadlineMs);
