@@ -49,9 +49,7 @@ export class NextHopDialler {
       if (this.#deps.authorizer.refusal({ ...dial, userRequest: forPort }))
         return { outcome: 'denied', reason: 'other', detail };
     }
-    const fence = this.#deps.runner.markOf(tunnel.id);
-    const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
-    const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
+    const open = { target: { leaf, node, port }, hops: 0, user: '' };
     const wasResponsive = !tunnel.isUnresponsive;
     const answer = await this.sendOpenRequest(pending, { kind: 'tunnel', tunnel }, open);
     if (answer === undefined && !pending.isOver && wasResponsive && tunnel.isUnresponsive) {
@@ -69,7 +67,7 @@ export class NextHopDialler {
   async sendOpenRequest(
     pending: PendingDial,
     route: LaneRoute,
-    open: Pick<carry.Open, 'target' | 'hops' | 'user' | 'claim'>,
+    open: Pick<carry.Open, 'target' | 'hops' | 'user'>,
   ): Promise<AttemptResult | undefined> {
     const { request, deadline } = pending;
     const giveUpAt = deadline - deadlineMargin(deadline - now());
@@ -87,9 +85,22 @@ export class NextHopDialler {
     const seal = request.seal && { ...request.seal, ticket: pending.ticket };
     const dial = { user, leaf, node, port, resumes: resume };
     const userRequest = this.#deps.sessions.requestFor(request.userRequest, dial, route.kind);
+    // Read the claim only now, because this root proxy may have registered again during the wait for a lane.
+    const claim = route.kind === 'tunnel' ? this.#describeClaim(route.tunnel, pending.id) : undefined;
     lane.send({
       $case: 'open',
-      value: { ...open, userRequest, recorded, resume, timeoutMs, traceparent, publishedClient, seal, grantOnly },
+      value: {
+        ...open,
+        claim,
+        userRequest,
+        recorded,
+        resume,
+        timeoutMs,
+        traceparent,
+        publishedClient,
+        seal,
+        grantOnly,
+      },
     });
     pending.isInDoubt = true;
     pending.stopEarlyData = request.earlyData?.start(lane, this.#recipients.find(route, request));
@@ -120,6 +131,10 @@ export class NextHopDialler {
     }
     const reason = outcome === 'denied' ? readDenialReason(response) : undefined;
     return { outcome, reason, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
+  }
+
+  #describeClaim(tunnel: Tunnel, connection: string): carry.Open['claim'] {
+    return { tunnelId: tunnel.ownName, connection, ...this.#deps.runner.markOf(tunnel.id) };
   }
 
   #acquireLane(route: LaneRoute, withinMs: number, request: RouterDialRequest): Promise<Lane | undefined> {

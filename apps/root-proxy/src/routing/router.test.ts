@@ -25,12 +25,12 @@ const ORDER: Omit<RouterDialRequest, 'userRequest'> = {
 
 /** A fake lane on which a dial is sent to an agent or a peer. */
 class FakeLane {
-  readonly asked = Promise.withResolvers<void>();
+  readonly asked = Promise.withResolvers<LaneMessage>();
   readonly #answer = Promise.withResolvers<LaneMessage | undefined>();
   isClosed = false;
 
-  send(): void {
-    this.asked.resolve();
+  send(message: LaneMessage): void {
+    this.asked.resolve(message);
   }
 
   next(): Promise<LaneMessage | undefined> {
@@ -136,6 +136,19 @@ test('reports tunnel-lost for a dial that was already sent, and never resends it
   assert.ok(lane.isClosed);
   assert.equal(lanes.length, 2);
   assertFree();
+});
+
+test('a dial that waited for a lane carries the registration that is current when it is sent', async () => {
+  const { deps, dial, lanes } = start({ agents: 1 });
+  const { take } = deps.lanePool;
+  deps.lanePool.take = () => {
+    deps.runner.markOf = () => ({ incarnation: 7n, token: 8n });
+    return take();
+  };
+  const handle = dial();
+  const { claim } = (await (await asked(lanes, 1)).asked.promise).value;
+  handle.abandon();
+  assert.deepEqual([claim.incarnation, claim.token], [7n, 8n]);
 });
 
 test('tries the next peer only if the previous one did not dial the node', async () => {
