@@ -77,7 +77,8 @@ export class RegistryChannel {
    * Calls a method on the current registry. Rejects with a StatusError, which is UNAVAILABLE if there is no session.
    *
    * Requests are never retried, because they may carry a single-use code. With several registries, the call therefore
-   * first checks that the current registry responds, and fails over if it does not.
+   * first checks that the current registry responds, and fails over if it does not. If the session has just been lost,
+   * the call waits for the next one.
    */
   async unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
@@ -85,7 +86,9 @@ export class RegistryChannel {
     deadlineMs = ANSWER_MS,
   ): Promise<Response> {
     const startedAt = now();
-    if (this.#registries.length > 1) await withDeadline(this.#failOverIfSilent(), deadlineMs);
+    if (this.#registries.length > 1) await withDeadline(this.#abortIfSilent(), deadlineMs);
+    const waitMs = Math.min(FAILOVER_MS - this.silence().silentMs, deadlineMs - (now() - startedAt));
+    if (this.#connected() === undefined && waitMs > 0) await withDeadline(this.#nextSession.promise, waitMs);
     const session = this.#connected();
     const leftMs = Math.round(deadlineMs - (now() - startedAt));
     if (session !== undefined && leftMs > 0) return session.unary(method, request, leftMs);
@@ -96,16 +99,12 @@ export class RegistryChannel {
     return this.session?.isOpen === true && this.status().state === 'connected' ? this.session : undefined;
   }
 
-  /** Resolves when the current registry has responded, or when a failover has ended or is overdue. */
-  async #failOverIfSilent(): Promise<void> {
+  async #abortIfSilent(): Promise<void> {
     const session = this.#connected();
-    if (session !== undefined && now() - this.#movedAt > MOVE_INTERVAL_MS) {
-      if (await session.responds(SILENT_MS)) return;
-      if (session.isOpen) this.#movedAt = now();
-      session.abort(`no response to a health check within ${SILENT_MS} ms`);
-    }
-    const waitMs = FAILOVER_MS - this.silence().silentMs;
-    if (this.#connected() === undefined && waitMs > 0) await withDeadline(this.#nextSession.promise, waitMs);
+    if (session === undefined || now() - this.#movedAt <= MOVE_INTERVAL_MS) return;
+    if (await session.responds(SILENT_MS)) return;
+    if (session.isOpen) this.#movedAt = now();
+    session.abort(`no response to a health check within ${SILENT_MS} ms`);
   }
 
   /** Time since the last message from a registry, which bounds how stale the membership view can be. */
