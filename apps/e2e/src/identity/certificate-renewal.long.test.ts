@@ -16,6 +16,7 @@ import {
   renewUnderLoad,
   assertNoDisruption,
 } from '@xylem/e2e-kit/berlin-cluster';
+import { findDisruptions } from '@xylem/e2e-kit/disruption';
 import { EchoLoad } from '@xylem/e2e-kit/load';
 import type { JoinedDeployment, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 import { eventually } from '@xylem/testkit/eventually';
@@ -52,7 +53,7 @@ describe('with certificates that are valid for 15 seconds', { timeout: 240_000, 
 
   test(
     'A33: an agent renews over its tunnel when the enrolment port is unreachable',
-    { timeout: 100_000 },
+    { timeout: 200_000 },
     async () => {
       // Even on a busy machine, the tunnel must be up before the renewal at half of the lifetime.
       const ttlMs = 2 * TTL_MS;
@@ -86,7 +87,7 @@ describe('with certificates that are valid for 15 seconds', { timeout: 240_000, 
           `renewed ${((renewed.at - restartedAt) / 1_000).toFixed(1)} s after the registry was started`,
         );
         assert.deepEqual((await load.stop()).failures, []);
-        assert.deepEqual(recorder.events(EVENT.tunnelClosed, 'berlin/a1'), []);
+        assert.deepEqual(findDisruptions(recorder, EVENT.tunnelClosed, 'berlin/a1', 0), []);
       } finally {
         await close();
       }

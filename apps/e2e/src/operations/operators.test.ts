@@ -7,6 +7,7 @@ import { EVENT } from '@xylem/service';
 import { startEtcd } from '@xylem/testkit';
 import { stringify } from 'yaml';
 import { childEnvironment, serviceCommand, DOMAIN, REPOSITORY, Service } from '@xylem/harness';
+import { findDisruptions } from '@xylem/e2e-kit/disruption';
 import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 import type { ProgramResult, RunningDemo } from '@xylem/e2e-kit/running-demo';
 import { SHARED_DEMO } from '@xylem/e2e-kit/shared/demo';
@@ -281,7 +282,6 @@ describe('misconfiguration', () => {
     const find = () => demo.recorder.lines.find((line) => line.at >= since && refused(line));
     const line = await demo.recorder.until('a root proxy refuses it', find, DEADLINE_MS);
     assert.match(String(line.fields['detail']), /agent tokyo\/a1 is already connected as instance/);
-    const lost = demo.recorder.events(EVENT.claimLost, 'tokyo/a1', since);
-    assert.deepEqual(lost, []);
+    assert.deepEqual(findDisruptions(demo.recorder, EVENT.claimLost, 'tokyo/a1', since), []);
   });
 });

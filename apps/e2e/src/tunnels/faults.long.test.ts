@@ -14,6 +14,7 @@ import type { EtcdProcess, HaproxyProcess, HaproxyServer } from '@xylem/testkit'
 import { openConnect, EchoConnection, DOMAIN, ECHO_PORT, StatusPoller, Rig } from '@xylem/harness';
 import type { ProxyInstance, Service, RecordedLine, RigOptions } from '@xylem/harness';
 import { startCountingRelay } from '@xylem/e2e-kit/counting-relay';
+import { findDisruptions } from '@xylem/e2e-kit/disruption';
 
 const LEASE = { leaseTtlMs: 4_000, heartbeatIntervalMs: 1_000 } as const;
 const DEADLINE_MS = 20_000;
@@ -249,7 +250,7 @@ describe('with the embedded store', () => {
       `provisional claims ${granted.map((line) => ms(line, dial.at)).join(', ')} after the first dial; ` +
         `recorded ${ms(last, readyAt)} after the registry was ready; down for ${(readyAt - killedAt).toFixed(0)} ms`,
     );
-    assert.deepEqual(rig.recorder.events(EVENT.tunnelClosed, undefined, killedAt), [], 'no tunnel closed');
+    assert.deepEqual(findDisruptions(rig.recorder, EVENT.tunnelClosed, undefined, killedAt), [], 'no tunnel closed');
   });
 
   for (const [mode, leaf] of [
@@ -330,7 +331,7 @@ describe('with real etcd', () => {
       ]);
       await exchangeAll([...existing, fresh]);
       for (const connection of [...existing, fresh]) await connection.end();
-      assert.deepEqual(rig.recorder.events(EVENT.tunnelClosed, undefined, failedAt), [], 'no tunnel closed');
+      assert.deepEqual(findDisruptions(rig.recorder, EVENT.tunnelClosed, undefined, failedAt), [], 'no tunnel closed');
       context.diagnostic(
         `unreachable for ${(healedAt - failedAt).toFixed(0)} ms; claims recorded ${recorded.map((line) => ms(line, healedAt)).join(', ')} after its return`,
       );

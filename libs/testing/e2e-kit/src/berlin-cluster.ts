@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
 import { DOMAIN, ECHO_PORT } from '@xylem/harness';
+import { findDisruptions } from './disruption.ts';
 import { JoinedDeployment } from './joined-deployment.ts';
 import type { JoinedAgentOptions, JoinedProxy } from './joined-deployment.ts';
 import { EchoLoad } from './load.ts';
@@ -60,15 +61,10 @@ export function countRenewals(deployment: JoinedDeployment, service: string, sin
   return deployment.recorder.events(EVENT.identityRenewed, service, since).length;
 }
 
-/**
- * Asserts that no tunnel, claim, peer or identity was lost since the given time. It ignores the duplicate tunnels that
- * an agent closes after its periodic discovery probe.
- */
+/** Asserts that no tunnel, claim, peer or identity was lost since the given time. */
 export function assertNoDisruption({ recorder }: JoinedDeployment, since: number): void {
   for (const event of [EVENT.tunnelClosed, EVENT.claimLost, EVENT.peerLost, EVENT.identityExpired]) {
-    const seen = recorder.events(event, undefined, since);
-    const noticed = seen.filter(({ fields }) => ![fields['reason'], fields['detail']].includes('duplicate'));
-    assert.deepEqual(noticed, [], event);
+    assert.deepEqual(findDisruptions(recorder, event, undefined, since), [], event);
   }
 }
 

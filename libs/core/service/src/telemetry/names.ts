@@ -607,7 +607,10 @@ export const EVENT = {
   claimHeld: 'claim.held',
   /** A claim was released and removed from the store. */
   claimReleased: 'claim.released',
-  /** An agent lost its claim because the tunnel closed, or a root proxy could not get a claim recorded. */
+  /**
+   * An agent lost its claim because the tunnel closed, or a root proxy could not get a claim recorded. The `reason`
+   * `replaced` is routine: the agent has moved to a newer tunnel to the same root proxy.
+   */
   claimLost: 'claim.lost',
   /** The agent is keeping a tunnel open as a standby while another agent holds the claim. */
   standbyKept: 'standby.kept',
