@@ -14,7 +14,7 @@ for (const release of ['0.2', '0.3'].map(findRelease)) {
     { timeout: 600_000 },
     async (t) => {
       const released = await shippedReleaseCommand(release);
-      const registry = { keys: { tunnelsPerAgent: 1, leaseTtlMs: 10_000, heartbeatIntervalMs: 2_500 }, env: {} };
+      const registry = { keys: { tunnelsPerAgent: 1 }, env: {} };
       const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, registry });
       t.after(() => deployment.close());
       const { recorder } = deployment;

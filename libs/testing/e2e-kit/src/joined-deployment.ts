@@ -164,8 +164,6 @@ export class JoinedDeployment {
         policy: { file: this.#policyFile() },
         store: { kind: 'etcd', endpoints: [this.#etcd.endpoint], anyEtcdClientBecomesAdministrator: true },
         ops: { listen: ops },
-        leaseTtlMs: 3_000,
-        heartbeatIntervalMs: 500,
         ...registry?.keys,
       },
       registry?.env,
