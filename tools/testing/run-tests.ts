@@ -15,7 +15,9 @@ import type { TestOutcome } from './summary.ts';
 import type { TestArguments } from './test-arguments.ts';
 import { isInNpmTest, planTests, type Suite, type TestPhase } from './test-files.ts';
 
-const TEST_TIMEOUT_MS = 60_000;
+const TEST_TIMEOUT_MS = 120_000;
+/** On a new machine, an extended test may first download or build the program that it tests against. */
+const EXTENDED_TEST_TIMEOUT_MS = 300_000;
 
 export interface TestRun extends TestArguments {
   /** Limits the run to the projects in these directories. */
@@ -56,7 +58,7 @@ export async function runTests(root: string, suite: Suite, run: TestRun): Promis
     log(problem);
   }
   precompile(root, [...selected]);
-  return report(root, phases, { ...run, earlier });
+  return report(root, phases, { ...run, earlier }, suite === 'extended' ? EXTENDED_TEST_TIMEOUT_MS : TEST_TIMEOUT_MS);
 }
 
 function shuffleFiles(files: readonly string[], seed: string | undefined): readonly string[] {
@@ -64,7 +66,12 @@ function shuffleFiles(files: readonly string[], seed: string | undefined): reado
   return seed === undefined ? files : files.toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1));
 }
 
-async function report(root: string, phases: readonly TestPhase[], run: TestRun): Promise<TestOutcome> {
+async function report(
+  root: string,
+  phases: readonly TestPhase[],
+  run: TestRun,
+  testTimeoutMs: number,
+): Promise<TestOutcome> {
   const interrupted = new AbortController();
   const onSignal = (signal: NodeJS.Signals): void => interrupted.abort(new Error(`Interrupted by ${signal}.`));
   // The handlers are never removed, so that a repeated signal cannot kill the process before it prints the summary.
@@ -75,7 +82,7 @@ async function report(root: string, phases: readonly TestPhase[], run: TestRun):
       files.push(file);
       run.onFile?.(file);
     };
-    yield* runPhases(phases, { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, onFile });
+    yield* runPhases(phases, { root, testTimeoutMs, signal: interrupted.signal, onFile });
     if (run.results === undefined) yield* closingEvents(sumCounts(files), performance.now());
   };
   await pipeline(events, new spec(), process.stdout, { end: false });

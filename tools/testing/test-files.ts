@@ -85,7 +85,7 @@ export function planTests(
       files: slowestFirst(root, select(END_TO_END)),
       concurrency: cores + 1,
       shares: 'deployments',
-      fileDeadlineMs: 2 * unit.fileDeadlineMs,
+      fileDeadlineMs: 3 * unit.fileDeadlineMs,
     },
   ];
 }

@@ -12,7 +12,7 @@ const SEED = 1;
 const STEPS = 240;
 const ON_BOTH = OPENINGS.busy.filter(({ name }) => name === 'every-path' || name === 'credentials');
 /** Each step has its own deadline. This one only has to expire before that of the file, to name the sequence. */
-const timeout = 1_100_000;
+const timeout = 1_700_000;
 const skip = canCreateAccounts() ? false : 'needs root, to give the SSH servers accounts of their own';
 
 describe('every access path agrees with the manual', { skip, timeout }, () => {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { freeAddress, guardChild, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
-import { eventually } from '@xylem/testkit/eventually';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { stringify } from 'yaml';
 import { childEnvironment, xylemCommand, REPOSITORY } from '@xylem/harness';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
@@ -206,6 +206,7 @@ before(async () => {
   };
   writeFileSync(path('config'), stringify(config));
   await eventually('the API server is ready', () => run(KUBECTL, 'get', '--raw=/readyz') === 'ok', {
+    ...LONG_WAIT,
     retryErrors: true,
   });
   serve('kube-controller-manager', { kubeconfig: path('config'), controllers: 'statefulset', 'leader-elect': 'false' });

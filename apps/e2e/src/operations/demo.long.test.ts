@@ -10,7 +10,7 @@ import type { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
-import { eventually } from '@xylem/testkit/eventually';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const MAIN = fileURLToPath(new URL('../../../demo/src/main.ts', import.meta.url));
 const LIMIT = { timeout: 120_000 };
@@ -34,6 +34,7 @@ class Demo {
   async waitForOutput(pattern: RegExp): Promise<string> {
     try {
       await eventually(String(pattern), () => pattern.test(this.text) || this.process.exitCode !== null, {
+        ...LONG_WAIT,
         describe: () => this.text,
       });
       return pattern.exec(this.text)?.[0] ?? assert.fail(`${String(pattern)} was not printed:\n${this.text}`);

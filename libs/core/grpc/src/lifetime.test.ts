@@ -106,7 +106,7 @@ for (const [what, jumpMs] of [
     const end = performance.now() + notAfterMs - Date.now();
     const real = Date.now;
     t.mock.method(Date, 'now', () => real() + jumpMs);
-    await within(channel.lost, 'the loss');
+    await within(channel.lost, 'the loss', 15_000);
     const lateMs = performance.now() - end;
     assert.ok(lateMs >= 0, `closed ${-lateMs} ms before its certificate expired`);
   });

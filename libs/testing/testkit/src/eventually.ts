@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 
 interface Options {
-  /** The default of 50 s ends before a test's 60 s, so that a failure names the wait. It interrupts no attempt. */
+  /** The default of 50 s ends before a test's own, so that a failure names the wait. It interrupts no attempt. */
   readonly timeoutMs?: number;
   /** A fixed pause instead of the back-off, for a state that passes quickly, a timed wait or a rate-limited request. */
   readonly intervalMs?: number;

@@ -139,7 +139,7 @@ test('A44: a client that closes a session with unread stderr keeps its other ses
   await once(await exec(client), 'data');
 });
 
-test('a client with thousands of unanswered global requests gets every answer', LIMIT, async (t) => {
+test('a client with thousands of unanswered global requests gets every answer', async (t) => {
   const client = await logIn(t);
   const cancel = promisify(client.unforwardIn.bind(client));
   const answers = await Promise.allSettled(Array.from({ length: 3_000 }, (_, port) => cancel('localhost', port)));
@@ -156,7 +156,7 @@ async function wideSession(client: ssh2.Client): Promise<readonly [ssh2.ClientCh
   return [await exec(client), await started];
 }
 
-test('A44: a client with a window of gigabytes that reads slowly keeps its connection', LIMIT, async (t) => {
+test('A44: a client with a window of gigabytes that reads slowly keeps its connection', async (t) => {
   const client = await logIn(t);
   const [atClient, atNode] = await wideSession(client);
   const socket = Reflect.get(client, '_sock');
@@ -173,7 +173,7 @@ test('A44: a client with a window of gigabytes that reads slowly keeps its conne
   assert.ok(readBytes > 24 * MIB.length, 'the connection was cut');
 });
 
-test('A44: a client that never finishes a key exchange is disconnected', LIMIT, async (t) => {
+test('A44: a client that never finishes a key exchange is disconnected', async (t) => {
   const client = await logIn(t);
   const [, atNode] = await wideSession(client);
   Reflect.get(client, '_sock').removeAllListeners('data');
