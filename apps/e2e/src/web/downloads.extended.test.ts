@@ -73,7 +73,7 @@ describe('downloads from a root proxy', LONG, () => {
     await page.getByLabel('New password').fill(PASSWORD);
     await page.getByLabel('Repeat the password').fill(PASSWORD);
     await page.keyboard.press('Enter');
-    await page.getByText('Your account is ready').waitFor();
+    await page.getByText('Use Xylem from a terminal').click();
     return page;
   }
 

@@ -108,8 +108,9 @@ test('A55: one-byte frames are read in small batches per tick and buffered as on
   await connection.closed;
 });
 
-test('1,000 short connections leak no resources', { timeout: 60_000 }, async () => {
+test('1,000 short connections leak no resources', { timeout: 60_000 }, async (t) => {
   const world = await createConnectionFixture();
+  t.after(() => world.close());
   const dialOnce = async (): Promise<void> => {
     const { user, node, ends } = await world.dial();
     user.end('ping');
@@ -117,14 +118,13 @@ test('1,000 short connections leak no resources', { timeout: 60_000 }, async () 
     user.resume();
     await Promise.all([ends, once(user, 'close'), once(node, 'close')]);
   };
-  const resources = (): string => process.getActiveResourcesInfo().sort().join(' ');
-  // There is one lane per concurrent connection.
-  await Promise.all(Array.from({ length: 20 }, dialOnce));
-  const before = resources();
+  const resources = (): string[] => process.getActiveResourcesInfo().sort();
+  const before = resources().filter((kind) => kind === 'PipeWrap' || kind === 'TCPServerWrap');
   for (let round = 0; round < 50; round += 1) await Promise.all(Array.from({ length: 20 }, dialOnce));
-  // Sockets close in a later tick.
-  for (let turn = 0; turn < 20 && resources() !== before; turn += 1)
+  assert.ok(world.lanesOpened <= 20, 'there is at most one lane per concurrent connection');
+  // Only the two ends of each idle lane remain, once the final acknowledgements are sent and the sockets have closed.
+  const expected = [...before, ...Array<string>(2 * world.lanesOpened).fill('TCPSocketWrap')].sort();
+  for (let turn = 0; turn < 100 && resources().join() !== expected.join(); turn += 1)
     await new Promise((resolve) => setTimeout(resolve, 100));
-  assert.equal(resources(), before);
-  await world.close();
+  assert.deepEqual(resources(), expected);
 });

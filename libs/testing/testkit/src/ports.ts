@@ -12,7 +12,9 @@ const BLOCKS = 240;
 /** Ports are reserved in blocks. A process owns a block while it listens on the block's first port. */
 const BLOCK_PORTS = 50;
 const ATTEMPTS = 10 * BLOCKS;
-const DEFAULT_SERVICE_PORTS = [7_100, 7_101, 7_201, 9_100, 9_101, 9_102];
+const SERVER_PORTS = [7_100, 7_101, 7_201, 9_100, 9_101, 9_102];
+/** The demo's nodes also prefer 7400 and 7401. */
+const DRILL_PORTS = [7_300, 7_301, 7_400, 7_401, 9_300, 9_301];
 
 /** First port of the current block and the number of its ports in use. The initial block counts as full. */
 let block = Promise.resolve(0);
@@ -41,11 +43,12 @@ export async function freeAddress(): Promise<string> {
 }
 
 /**
- * Occupies the default private ports of `xylem server` and `xylem join` until this process exits, so that each service
- * chooses ports of its own. Services that different tests configure at the same time would all find the defaults free.
+ * Occupies the default private ports of `xylem server`, `xylem join` and a restore drill until this process exits, so
+ * that each service chooses ports of its own. Services that different tests configure at the same time would all find
+ * the defaults free.
  */
 export async function occupyDefaultServicePorts(): Promise<void> {
-  for (const placeholder of await Promise.all(DEFAULT_SERVICE_PORTS.map((port) => listenOn(port))))
+  for (const placeholder of await Promise.all([...SERVER_PORTS, ...DRILL_PORTS].map((port) => listenOn(port))))
     placeholder?.on('connection', (socket) => socket.destroy()).unref();
 }
 

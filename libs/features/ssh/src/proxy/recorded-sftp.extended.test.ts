@@ -103,6 +103,8 @@ async function throughAgent(t: TestContext): Promise<Route> {
       .pipe(socket),
   );
   t.after(() => void server.close());
+  // The connection would otherwise wait five minutes for its last bytes to be read, and keep this process alive.
+  t.after(() => void stream.resume());
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return [server.address().port, SSH_ACCOUNT, key];
 }
