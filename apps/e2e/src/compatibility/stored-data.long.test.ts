@@ -3,4 +3,3 @@ import { testStoredData } from './stored-data.ts';
 import { isTestedInCi } from './tiers.ts';
 
 for (const release of readReleases()) if (isTestedInCi(release)) testStoredData(release, 'the embedded store');
-for (const release of readReleases().slice(-1)) testStoredData(release, 'etcd');

@@ -23,6 +23,7 @@ const DOMAINS = {
   link: 'apps.localhost',
   public: 'public.localhost',
 };
+export const WAYS = Object.keys(DOMAINS) as readonly Way[];
 const ELSEWHERE = 'elsewhere.localhost';
 const SIGN_IN = `(async () => {
   for (const [selector, text] of [['[autocomplete^=username]', 'tester'], ['[type=password]', 'a long password']]) {
@@ -37,7 +38,11 @@ const INSTALL_WORKER = `new Promise((resolve, reject) => {
   navigator.serviceWorker.register('/worker.js').catch(reject);
 })`;
 
-export async function checkHabits(t: TestContext, createProfile: () => Promise<Profile>): Promise<void> {
+export async function checkHabits(
+  t: TestContext,
+  ways: readonly Way[],
+  createProfile: () => Promise<Profile>,
+): Promise<void> {
   const site = await startAppSite(await listen(t, createServer()));
   t.after(() => site.deployment.close());
   const { cert, key } = writeLoopbackCertificate(site.deployment.directory);
@@ -46,7 +51,7 @@ export async function checkHabits(t: TestContext, createProfile: () => Promise<P
     createSecureServer({ cert: readFileSync(cert), key: readFileSync(key), allowHTTP1: true }),
   );
   const links = await addHosts(site);
-  for (const way of Object.keys(DOMAINS) as Way[]) {
+  for (const way of ways) {
     const profile = await createProfile();
     const url: Visit['url'] = (host, path = '/') =>
       `https://${host}.${DOMAINS[way]}:${way === 'direct' ? direct : site.port}${path}`;

@@ -10,7 +10,7 @@ import type { TestContext } from 'node:test';
 import { guardChild, installDebianPackages } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import type { Tab } from './browser.ts';
-import { checkHabits } from './check.ts';
+import { WAYS, checkHabits } from './check.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-firefox-'));
 /** Emits each reply under its ID, and each event under its name. */
@@ -93,7 +93,7 @@ async function openTab(userContext: string): Promise<Tab> {
 
 test('browser habits in Firefox', { timeout: 1_500_000 }, async (t) => {
   await startFirefox(t);
-  await checkHabits(t, async () => {
+  await checkHabits(t, WAYS, async () => {
     const { userContext } = await send('browser.createUserContext', {});
     const destinationFolder = mkdtempSync(join(directory, 'downloads-'));
     await send('browser.setDownloadBehavior', { downloadBehavior: { type: 'allowed', destinationFolder } });

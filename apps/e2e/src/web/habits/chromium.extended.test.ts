@@ -1,0 +1,3 @@
+import { testChromiumHabits } from './chromium.ts';
+
+testChromiumHabits('extended');
