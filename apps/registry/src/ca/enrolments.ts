@@ -386,12 +386,15 @@ export class EnrolmentService {
   /**
    * Waits until the next whole second after the identity's revocation. Issue times have one-second precision, so a
    * certificate issued sooner would be treated as revoked. The wait also covers a small clock skew between replicas.
+   *
+   * A revocation at exactly a whole second is waited for too. `decideRenewal` takes a lineage that starts at the time
+   * of the revocation to mean that the join caused it.
    */
   async #waitPastRevocation(name: string): Promise<void> {
     const { store, now } = this.#deps;
     const { record } = await store.read(revocationKey(name), decodeRevocation);
     if (record === undefined) return;
-    const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - now();
+    const waitMs = toCertificateTime(record.beforeMs) + MS_PER_SECOND - now();
     if (waitMs <= 0) return;
     if (waitMs > MAX_CLOCK_WAIT_MS) {
       throw new RegistryRequestError(
@@ -400,7 +403,7 @@ export class EnrolmentService {
         'try again',
       );
     }
-    await sleep(waitMs);
+    await sleep(waitMs + TIMER_SLACK_MS);
   }
 
   #reportDuplicate(record: IdentityRecord | undefined, older: string): void {

@@ -10,6 +10,7 @@ import {
   identityKey,
   installIdentity,
   parseJoinToken,
+  planRevocation,
   revocationKey,
   writeKeyFile,
 } from '@xylem/pki';
@@ -133,6 +134,24 @@ test('A252: a machine that was replaced on purpose is cut off, and is never offe
   await assert.rejects(world.renew(world.first.directory), { code: 'replaced' });
   assert.deepEqual(await world.returns.list(), []);
 });
+
+for (const [when, offsetMs, lagMs] of [
+  ['at a whole second', 0, 0],
+  ['within a second, and a timer fires early', 1, 8],
+] as const) {
+  test(`a name is revoked ${when}: the old machine is told so, and the next one can renew`, async (t) => {
+    const realNow = Date.now;
+    let atMs = Infinity;
+    t.mock.method(Date, 'now', () => realNow() - (realNow() > atMs + 900 ? lagMs : 0));
+    const { registry, store, first, renew } = await startWorld(t);
+    const token = await makeToken(registry, { name: 'a1' });
+    atMs = Math.ceil((realNow() + 1) / 1_000) * 1_000 + offsetMs;
+    await store.commit(planRevocation(NAME, await store.read(identityKey(NAME), decodeIdentity), '', atMs, 60_000));
+    const next = await enrol(t, registry, token);
+    assert.equal((await renew(next.directory)).facts.generation, 3);
+    await assert.rejects(renew(first.directory), { code: 'revoked' });
+  });
+}
 
 test('a machine that joins again with its newest key is not cut off', async (t) => {
   const { registry, first, addresses, isCut } = await startWorld(t);
