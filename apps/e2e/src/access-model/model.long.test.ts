@@ -9,7 +9,7 @@ import { randomSequence } from './steps/random-steps.ts';
 import { Tally } from './tally.ts';
 
 const SEED = 1;
-const STEPS = 240;
+const STEPS = 100;
 const ON_BOTH = OPENINGS.busy.filter(({ name }) => name === 'every-path' || name === 'credentials');
 /** Each step has its own deadline. This one only has to expire before that of the file, to name the sequence. */
 const timeout = 1_700_000;

@@ -13,7 +13,7 @@ import { ConnectionCrowd, ECHO_PORT, Rig, USER, childEnvironment, xylemCommand }
 import type { CrowdMember, ProxyInstance, RecordedLine, Service } from '@xylem/harness';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
-import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
+import { readReleases, releaseCommand } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 170_000 };
@@ -235,7 +235,7 @@ async function upgradeAndRollBack(ignoresStdin: boolean): Promise<void> {
 test('connections of clients of earlier releases outlive a restart', LIMIT, async () => {
   await startFirst();
   for (const release of readReleases().filter(({ format }) => format >= 2))
-    await crowd.open(await forward(await shippedReleaseCommand(release)), 2);
+    await crowd.open(await forward(await releaseCommand(release)), 2);
   await handOver();
   assert.deepEqual(await collect(), { connections: crowd.members.length, reset: 0 });
   await worksBothWays(crowd.members);
