@@ -250,7 +250,11 @@ export class TunnelDialHandler {
             MEMORY_COST.lane + MEMORY_COST.connection,
             this.#deps.lanes.acceptSealed(this.#proxy, ticket, requester.user),
           ),
-        lacksProof: () => siteProof === undefined && this.#deps.proveSite() !== undefined,
+        // A lane keeps the claim and the site's proof with which it was granted. Every dial under a stale claim would be
+        // refused, and the client learns of a site's new key only on a new lane.
+        isOutdated: () =>
+          this.#tunnel.whyStale(claim) !== undefined ||
+          (siteProof === undefined && this.#deps.proveSite() !== undefined),
         dial: (...dial) => {
           granted.share.release();
           return this.#dialSealed(sealed, ...dial);

@@ -27,8 +27,8 @@ export interface AgentSealedLaneDeps {
    * lane was granted.
    */
   accept(ticket: string): Promise<{ readonly lane: Lane; readonly peer: StreamPeer } | undefined>;
-  /** Whether the site has got a key since the lane was granted. The client learns of that key only on a new lane. */
-  readonly lacksProof?: () => boolean;
+  /** Whether the client needs a new lane for further connections. This lane is then closed once it is idle. */
+  readonly isOutdated?: () => boolean;
   /** Serves a dial exactly as on an ordinary lane. Returns true if the lane now forwards a connection. */
   dial(lane: Lane, open: carry.Open, onOutcome: SealedDialListener): Promise<boolean>;
 }
@@ -130,7 +130,7 @@ export class AgentSealedLane {
     let ticks = 0;
     const timer = setInterval(() => {
       this.#reportProgress(lane);
-      if (!this.#isDraining && this.#deps.lacksProof?.() === true) this.drain();
+      if (!this.#isDraining && this.#deps.isOutdated?.() === true) this.drain();
       ticks += 1;
       if (ticks % REPORTS_PER_HEARTBEAT === 0) lane.beat();
     }, REPORT_INTERVAL_MS).unref();
