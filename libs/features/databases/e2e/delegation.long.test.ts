@@ -91,7 +91,7 @@ test('a revocation and the expiry close its sessions, and leave those of the use
   assert.equal(await own.query('SELECT 1'), '1');
   for (const [login, flags] of [
     ['revoked', '--for 1h'],
-    ['expiring', '--for 10s'],
+    ['expiring', '--for 25s'],
   ]) {
     await delegateTo(login, flags);
     const psql = await site.connect('alice', login);
