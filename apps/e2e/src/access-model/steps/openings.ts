@@ -595,7 +595,7 @@ function toSequences(openings: Readonly<Record<string, readonly Step[]>>): reado
 
 export const OPENINGS = {
   busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS, ...SCIM_OPENINGS }),
-  /** The deployment that waits has time to spare, because the other one also follows the random sequence. */
+  /** These run on the second deployment, while the first follows the busy openings and the random sequence. */
   waiting: toSequences({
     ...RECORDING_OPENINGS,
     ...REQUEST_OPENINGS,
