@@ -239,12 +239,14 @@ describe('the web UI', { timeout: 540_000 }, () => {
 
   test('terminates a connection and reports it in the terminal', async () => {
     await openScreen(page, 'Activity', 'Connections');
-    await page.getByRole('rowheader', { name: 'web.berlin:22' }).waitFor();
+    // The list may also have idle connections to the app, which the root proxy keeps for reuse.
+    const row = page.getByRole('rowheader', { name: 'web.berlin:22' });
+    await row.waitFor();
     await assertAccessible(page, 'connections');
     await page.getByRole('button', { name: 'End: web.berlin:22' }).click();
     await page.getByText('The connection of tester is reset.').waitFor();
     await confirm('End');
-    await page.getByRole('heading', { name: 'No open connections' }).waitFor();
+    await row.waitFor({ state: 'detached' });
     await page.getByRole('link', { name: 'Terminals' }).click();
     await page.getByText('The connection to the node was lost.').waitFor();
   });
