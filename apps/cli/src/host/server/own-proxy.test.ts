@@ -44,6 +44,7 @@ test('a server recovers from a distrust, a removal and a killed registry', { tim
   process.kill(findRegistry(), 'SIGKILL');
   await waitForNote(/more machines/);
   await waitForNote(/starting another/);
+  assert.equal(await awaitReady(loaded.config.registry.ops.listen, 30_000), undefined);
   output = '';
 
   // A root proxy does not renew in the first ten seconds, so these steps leave it behind.

@@ -8,14 +8,18 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { RegistryLink } from './registry-link.ts';
 
-test('a registry that hangs at its start is replaced', async (t) => {
+async function openLink(t) {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-link-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const server = createServer((socket) => socket.resume()).listen(join(directory, 'socket'));
   await once(server, 'listening');
-  t.mock.timers.enable({ apis: ['setTimeout'] });
   const notes: string[] = [];
-  const link = new RegistryLink(directory, join(directory, 'socket'), (text) => notes.push(text));
+  return { server, notes, link: new RegistryLink(directory, join(directory, 'socket'), (text) => notes.push(text)) };
+}
+
+test('a registry that hangs at its start is replaced', async (t) => {
+  const { server, notes, link } = await openLink(t);
+  t.mock.timers.enable({ apis: ['setTimeout'] });
   const started = link.start();
   await once(server, 'connection');
   server.once('connection', (socket) => socket.end('"ready"\n'));
@@ -28,4 +32,22 @@ test('a registry that hangs at its start is replaced', async (t) => {
   assert.ok(link.isReady);
   await link.stop();
   await once(server.close(), 'close');
+});
+
+test('a startup step that fails while the registry is restarting is repeated', async (t) => {
+  const { server, link } = await openLink(t);
+  const started = link.start();
+  const [socket] = await once(server, 'connection');
+  t.after(() => {
+    socket.destroy();
+    server.close();
+  });
+  await nextTurn();
+  const result = link.supervise(async () => {
+    if (link.isReady) return 'done';
+    socket.write('"ready"\n');
+    throw new Error('connection refused');
+  });
+  await Promise.all([started, result]);
+  assert.equal(await result, 'done');
 });

@@ -76,7 +76,9 @@ export class RegistryLink {
         .catch(() => undefined)
         .finally(() => (reviving = undefined)));
     for (let attempt = 1; ; attempt += 1) {
-      const [socket, timer] = [this.#socket, setInterval(() => void revive(), POLL_MS)];
+      // A registry that is still starting counts as a replacement, so that a step that needed it is repeated.
+      const socket = this.#isReady ? this.#socket : undefined;
+      const timer = setInterval(() => void revive(), POLL_MS);
       try {
         return await step();
       } catch (error) {
