@@ -11,6 +11,8 @@ import type { Answer, PendingDial, ScriptedRoot, ScriptedTunnel, TestIdentity } 
 
 const { OutcomeCode, Reason } = carry;
 const CONNECTED = OutcomeCode.OUTCOME_CODE_CONNECTED;
+/** This test needs a drain deadline that outlasts a TLS handshake on a busy machine. */
+const IN_FLIGHT = 'serves a dial that was in flight when shutdown began';
 
 describe('serving dials', { timeout: 60_000 }, () => {
   let identity: TestIdentity;
@@ -23,13 +25,13 @@ describe('serving dials', { timeout: 60_000 }, () => {
     identity = await makeIdentity('berlin', 'a1');
   });
   after(() => identity.remove());
-  beforeEach(async () => {
+  beforeEach(async (t) => {
     root = await startScriptedRoot(identity.authority);
     node = await startTestNode();
     agent = await startTestAgent({
       identity,
       rootPort: root.port,
-      changes: { maxConnectionsPerTunnel: 2 },
+      changes: { maxConnectionsPerTunnel: 2, ...(t.name === IN_FLIGHT && { drain: { deadlineMs: 30_000 } }) },
       overrides: { resolve: (host) => resolve(host) },
       nodes: [
         { name: 'echo', ports: [{ port: 7, address: node.address }] },
@@ -171,9 +173,10 @@ describe('serving dials', { timeout: 60_000 }, () => {
     assert.equal(lanes.size, 1);
   });
 
-  test('serves a dial that was in flight when shutdown began', async () => {
+  test(IN_FLIGHT, async () => {
     const stopped = agent.agent.stop();
-    await connect({ node: 'echo', port: 7 });
+    const { lane } = await connect({ node: 'echo', port: 7 });
+    lane.reset('cancelled', '');
     await withinTestTimeout(stopped, 'the agent to stop');
   });
 

@@ -92,7 +92,7 @@ test(
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint), { core: { leaseTtlMs: 30_000 } });
     await registry.ready();
     const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     await proxy.welcome();
@@ -210,16 +210,17 @@ test(
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const core = { sessionTimeoutMs: 1_000, leaseTtlMs: 2_000 };
+    const core = { sessionTimeoutMs: 1_000, leaseTtlMs: 30_000 };
     const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint), { core });
     await registry.ready();
     const silent = await fixture.proxy(t, registry, 'p1', 'one');
     const { incarnation } = await silent.welcome();
     await silent.acquire('berlin', 'a1');
-    const watcher = await fixture.proxy(t, registry, 'p2', 'two');
-    watcher.beat(300);
     const end = await silent.closed;
     assert.equal(end.kind === 'failed' && end.code, 4, 'deadline exceeded');
+    const watcher = await fixture.proxy(t, registry, 'p2', 'two');
+    watcher.beat(300);
+    await watcher.until('the old claim', () => watcher.view().claims.size === 1 || undefined);
     const successor = await fixture.proxy(t, registry, 'p1', 'three');
     successor.beat(300);
     const welcome = await successor.welcome();

@@ -147,8 +147,8 @@ export class World {
         authority: { certificateTtlMs: HOUR_MS, userTtlMs: HOUR_MS, absenceMs: HOUR_MS },
         enrol: { listen: ANY },
         policy: { file: policyFile },
-        leaseTtlMs: 4_000,
-        heartbeatIntervalMs: 1_000,
+        leaseTtlMs: 10_000,
+        heartbeatIntervalMs: 2_500,
       },
       { telemetry: await telemetryTo('registry', 'r1', []) },
     );

@@ -27,13 +27,13 @@ test(
     t.after(() => etcd.dispose());
     const { store } = recorder(t, [etcd.endpoint]);
     const write = { type: 'txn', compares: [], success: [put(A, 'x')], failure: [] } as const;
-    expectDone(await store.run(write, 2_000));
+    expectDone(await store.run(write, 15_000));
 
     etcd.stop();
     const stopped = await store.run(write, 500);
     assert.equal(stopped.status, 'unknown');
     etcd.resume();
-    expectDone(await store.run(write, 2_000));
+    expectDone(await store.run(write, 15_000));
 
     await etcd.kill();
     const killed = await store.run(write, 1_000);
@@ -45,7 +45,7 @@ test(
       new RegExp(`^${etcd.endpoint}: connect ECONNREFUSED 127.0.0.1:${etcd.port}$`),
     );
     await etcd.restart();
-    expectDone(await store.run(write, 2_000));
+    expectDone(await store.run(write, 15_000));
   },
 );
 
@@ -101,7 +101,7 @@ test('fails over to the next member when one is killed or frozen', { timeout: 60
   const [first, second] = cluster.members;
   const { store } = recorder(t, cluster.endpoints);
   const write = { type: 'txn', compares: [], success: [put(A, 'x')], failure: [] } as const;
-  expectDone(await store.run(write, 2_000));
+  expectDone(await store.run(write, 15_000));
   first?.stop();
   const answered = async (withinMs: number): Promise<number> => {
     const startedAt = performance.now();

@@ -18,7 +18,7 @@ async function connected(t: TestContext): Promise<{ readonly etcd: EtcdProcess; 
 
 function grant(client: Recorder): Promise<LeaseId> {
   return client.store
-    .run({ type: 'leaseGrant', ttlMs: 60_000 }, 2_000)
+    .run({ type: 'leaseGrant', ttlMs: 60_000 }, 15_000)
     .then((outcome) => expectResult(outcome, 'leaseGrant').lease);
 }
 

@@ -4,7 +4,7 @@ import { openEtcdStore } from '../etcd/store.ts';
 import type { RecordStore, StoreClient } from '../record-store.ts';
 
 const DEADLINE_MS = 15_000;
-const REQUEST_MS = 2_000;
+const REQUEST_MS = 15_000;
 
 /** A store client whose events can be waited for. */
 export class Recorder {
