@@ -182,6 +182,9 @@ describe('UDP', LIMIT, () => {
     const port = Number(/:(\d+)\/udp$/m.exec(output)?.[1]);
     const [datagrams, everyMs] = [100, 20];
     const client = createSocket('udp4');
+    // The first datagram waits for the dial.
+    client.send('hello', port, '127.0.0.1');
+    await once(client, 'message', { signal: AbortSignal.timeout(DEADLINE_MS) });
     const tripsMs: number[] = [];
     const all = Promise.withResolvers<void>();
     const sentAt: number[] = [];
@@ -204,7 +207,6 @@ describe('UDP', LIMIT, () => {
     const jitterMs = tripsMs.reduce((mean, trip, at) => {
       return at === 0 ? 0 : mean + (Math.abs(trip - (tripsMs[at - 1] ?? 0)) - mean) / 16;
     }, 0);
-    // The first datagrams are delayed by the dial.
     const median = tripsMs.toSorted((a, b) => a - b)[datagrams / 2] ?? Infinity;
     context.diagnostic(`${datagrams - tripsMs.length} lost, ${median.toFixed(1)} ms, jitter ${jitterMs.toFixed(1)} ms`);
     assert.equal(tripsMs.length, datagrams);
@@ -247,8 +249,8 @@ describe('xylem publish', LIMIT, () => {
     await opened(String(open), since);
     for (const address of PROXIES) assert.equal(await ask(address), 'engine ');
     assert.match(await publish('ls'), new RegExp(`:${open} +docker\\.berlin:80 +tester$`, 'm'));
-    const audit = readFileSync(join(deployment.directory, 'p2.audit'), 'utf8');
-    assert.match(audit, /"actor":"user\/tester","subject":"docker\.berlin:80".*"source":"127\.0\.0\.1:\d+"/);
+    const audit = () => readFileSync(join(deployment.directory, 'p2.audit'), 'utf8');
+    await eventually(audit, /"actor":"user\/tester","subject":"docker\.berlin:80".*"source":"127\.0\.0\.1:\d+"/);
   });
 
   test('dig queries a published DNS server', async () => {

@@ -125,11 +125,11 @@ async function run(path: Path, exchange: ScriptedExchange) {
   const received = await eventually('the response', () => readResponses(client, line.startsWith('HEAD')));
   const responses = path.startsWith('an app') ? withoutPrivateMark(received) : received;
   // How much of an abandoned upload arrives depends on timing.
-  const seen = { request: isEarly && next === undefined ? request()?.headers : request(), responses };
+  const isAbandoned = isEarly && next === undefined;
+  const seen = { request: isAbandoned ? request()?.headers : request(), responses };
   client.socket.destroy();
   // A connection that is still open could deliver the rest of an upload during the next exchange.
-  if (isEarly || isTunnel) accepted.splice(accepted.indexOf(upstream), 1)[0]?.socket.destroy();
-  if (isEarly && path !== 'direct') await delay(50);
+  if (isAbandoned || isTunnel) accepted.splice(accepted.indexOf(upstream), 1)[0]?.socket.destroy();
   return { seen, upstream };
 }
 

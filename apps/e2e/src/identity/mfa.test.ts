@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { eventually } from '@xylem/testkit/eventually';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { computeTotp } from '@xylem/e2e-kit/totp';
 
@@ -60,8 +61,8 @@ describe('xylem mfa', { timeout: 230_000 }, () => {
     assert.match(wrong.err, /the code is incorrect/);
     assert.match(codes.err, /recovery codes require a second factor; run: xylem mfa add/);
     assert.equal((await mfa('ls')).out, 'you have no second factor; add one: xylem mfa add\n');
-    const audit = readFileSync(join(deployment.directory, 'berlin-a1.audit'), 'utf8');
-    assert.match(audit, /"denied".*second factor required/);
+    const audit = () => readFileSync(join(deployment.directory, 'berlin-a1.audit'), 'utf8');
+    await eventually(audit, /"denied".*second factor required/);
   });
 
   test('add sets up an app, after which the agent admits the login', async () => {

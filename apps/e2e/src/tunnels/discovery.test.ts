@@ -14,6 +14,7 @@ import { connect as tlsConnect } from 'node:tls';
 import { promisify } from 'node:util';
 import type { StatusMatrix } from '@xylem/status';
 import { EVENT } from '@xylem/service';
+import { eventually } from '@xylem/testkit/eventually';
 import {
   EchoConnection,
   fetchText,
@@ -129,9 +130,11 @@ test('3. a root proxy sends its list of root proxies when an agent connects and 
   assert.ok(gossipCount >= 1, 'the agent received a list');
   const added = await deployment.startProxy(deployment.newProxyId());
   await waitForFullMesh();
-  const found = events(EVENT.proxyFound, 'tokyo/a1').map((line) => line.fields['proxy']);
-  assert.ok(found.includes(added.id), 'the agent learned of the new root proxy through gossip');
-  assert.ok(events(EVENT.gossipReceived, 'tokyo/a1').length > gossipCount, 'the agent received the updated list');
+  // The log lines can arrive after the status matrix has changed.
+  await eventually('the agent to learn of the new root proxy through gossip', () =>
+    events(EVENT.proxyFound, 'tokyo/a1').some(({ fields }) => fields['proxy'] === added.id),
+  );
+  await eventually('the updated list', () => events(EVENT.gossipReceived, 'tokyo/a1').length > gossipCount);
 });
 
 test('4. the agent keeps dialling until it has claimed every proxy, and then stops dialling', async () => {

@@ -145,7 +145,9 @@ test('xylem connect prints what came before a reset, and fails', LIMIT, async ()
   node.write(sent);
   await once(child.stdout, 'data');
   // A reset discards what the node's own kernel has not sent.
-  await delay(50);
+  const [from, to] = [node.localPort, node.remotePort].map((port) => port?.toString(16).padStart(4, '0'));
+  const emptySendQueue = new RegExp(`:${from} \\w+:${to} 01 00000000:`, 'i');
+  await eventually(() => node.writableLength === 0 && emptySendQueue.test(readFileSync('/proc/net/tcp', 'utf8')));
   node.resetAndDestroy();
   await once(child.stdout, 'end');
   assert.deepEqual([bytes, (await exited)[0]], [sent.length, 1]);

@@ -184,7 +184,9 @@ describe('a login with a password', () => {
     let network = 1;
     while ((await from(network, 'wrong')) === 401) network += 1;
     assert.ok(network > 50 && network < 100, `${network} guesses`);
-    assert.equal(await from(network + 1, 'correct horse'), 429);
+    // One attempt becomes available every 4 s, and the first of these may get it.
+    const statuses = [await from(network + 1, 'correct horse'), await from(network + 2, 'correct horse')];
+    assert.ok(statuses.includes(429), statuses.join());
     await enter(t, bench, password('correct horse'));
   });
 

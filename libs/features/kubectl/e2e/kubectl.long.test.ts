@@ -177,8 +177,7 @@ test("the cluster's RBAC decides, and both audit logs name the user", LONG, asyn
     /kubernetes\.request.*user\/tester.*denied.*shop\/secrets.*"auditId":"([^"]+)"/,
   );
   await findAuditLine(new RegExp(`kubernetes\\.request.*user/tester.*"auditId":"${id}"`), ['p1', 'p2']);
-  const lines = readFileSync(join(deployment.directory, 'cluster.audit'), 'utf8');
-  assert.match(lines, new RegExp(`"auditID":"${id}".*"impersonatedUser":\\{"username":"xylem:tester"`));
+  await findAuditLine(new RegExp(`"auditID":"${id}".*"impersonatedUser":\\{"username":"xylem:tester"`), ['cluster']);
 });
 
 test('A87: kubectl --as is refused, and a token of its own changes nothing', LONG, async () => {

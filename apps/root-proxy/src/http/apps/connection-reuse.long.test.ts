@@ -117,7 +117,11 @@ test("no request is lost or delivered twice at nginx's GOAWAY", async () => {
     }
   };
   await Promise.all(Array.from({ length: 100 }, work));
-  const served = readFileSync(join(world.tempDir, 'nginx/access.log'), 'utf8').match(/\S+ HTTP\/2.0/g);
+  // nginx logs a request after it has sent the response.
+  const served = await eventually(
+    () => readFileSync(join(world.tempDir, 'nginx/access.log'), 'utf8').match(/\S+ HTTP\/2.0/g),
+    (lines) => new Set(lines).size >= 2_100,
+  );
   assert.deepEqual([served.length, new Set(served).size], [2_100, 2_100]);
 });
 

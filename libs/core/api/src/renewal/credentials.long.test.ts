@@ -227,10 +227,22 @@ describe('credentials of a service', { timeout: 120_000 }, () => {
     registry.reply = () => ({ status: 409, json: { code: 'replaced', error: 'a newer one', remedy: 'join' } });
     const refused = await waitForEvent('renewal-refused');
     assert.ok(refused.kind === 'renewal-refused' && refused.detail === 'a newer one; join');
-    assert.equal(events.at(-1)?.kind, 'alarm-raised', 'a refusal raises the alarm immediately');
     await waitForEvent('expired');
     registry.reply = undefined;
     await waitForEvent('renewed');
+  });
+
+  it('raise the alarm immediately after a refusal', async () => {
+    const directory = await joined();
+    const { facts, material } = readIdentityDirectory(directory);
+    // With 40% of the lifetime left, the renewal is due and the timed alarm is not.
+    installIdentity(directory, { facts: { ...facts, issuedAtMs: facts.notAfterMs - 9_000_000 }, material });
+    registry.reply = () => ({ status: 409, json: { code: 'replaced', error: 'a newer one', remedy: 'join' } });
+    await Promise.all([waitForEvent('renewal-refused'), open(directory)]);
+    assert.deepEqual(
+      events.map(({ kind }) => kind),
+      ['renewal-refused', 'alarm-raised'],
+    );
   });
 
   it('outlast a refusal at startup that the server later undoes', async () => {

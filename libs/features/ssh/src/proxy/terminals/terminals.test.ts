@@ -95,7 +95,11 @@ test(
       const headers = { authorization: `Bearer ${world.token(user)}` };
       return fetch(`http://127.0.0.1:${proxy.ports.public}/api/recordings${path}`, { headers });
     };
-    const [recording] = (await (await asks('alice', '')).json()) as readonly RecordingMetadata[];
+    // The last output becomes searchable when it has reached the disk, which is after the shell has ended.
+    const [recording] = await eventually(
+      async () => (await (await asks('alice', '')).json()) as readonly RecordingMetadata[],
+      ([newest]) => newest?.isRunning === false,
+    );
     const file = `/${recording?.id ?? ''}.cast`;
     const found = (await (await asks('alice', '/search?text=KEPT+42')).json()) as RecordingSearchResult;
     assert.deepEqual([found.isComplete, found.recordings[0]?.id], [true, recording?.id]);
