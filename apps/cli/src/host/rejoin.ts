@@ -2,10 +2,12 @@
 import { hash, randomUUID } from 'node:crypto';
 import { existsSync, lstatSync, readlinkSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { joinByToken } from '@xylem/api';
+import { EnrolmentError, joinByToken } from '@xylem/api';
 import { ROOT_ADDRESSES_FILE } from '@xylem/net';
 import {
+  Secret,
   UNFINISHED_JOIN_FILE,
+  beginRenewal,
   deleteInactiveKeys,
   findIdentity,
   installIdentity,
@@ -19,6 +21,11 @@ import { readForeignFile, replaceFile, syncDirectory } from '@xylem/platform';
 import { agentConfigFile } from '@xylem/client/host/installations';
 import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { awaitReady } from './readiness.ts';
+
+/** Holds a digest of the token, name and key of a join that may have reached the registry. */
+const REQUESTED_JOIN_FILE = 'join-requested';
+
+type JoinOptions = Parameters<typeof joinByToken>[0];
 
 export interface JoinResult extends StoredIdentity {
   readonly registryPort?: number | undefined;
@@ -34,8 +41,8 @@ function leafOf({ facts }: StoredIdentity): string {
  * Reads the record of an unfinished join. Symlinks are ignored, because the agent could use one to make root copy any
  * file.
  */
-function readUnfinished(directory: string): string | undefined {
-  const file = join(directory, UNFINISHED_JOIN_FILE);
+function readUnfinished(directory: string, name = UNFINISHED_JOIN_FILE): string | undefined {
+  const file = join(directory, name);
   return lstatSync(file, { throwIfNoEntry: false })?.isFile() === true ? readForeignFile(file) : undefined;
 }
 
@@ -43,22 +50,41 @@ function sharesRoot(roots: readonly string[], { material }: StoredIdentity): boo
   return listRootNames(material.ca).some((root) => roots.includes(root));
 }
 
+function digestJoin({ token, as }: JoinOptions, pem: string): string {
+  return hash('sha256', [token.secret.reveal(), as.name, pem.trim()].join());
+}
+
+/**
+ * Joins in a directory whose agent may be running. If a join is interrupted, that agent may renew its old identity with
+ * the pending key, and the registry repeats a join only for the key that spent the token.
+ */
+async function joinBesideAgent(options: JoinOptions): Promise<JoinResult> {
+  const { directory } = options;
+  const { stored, key } = await beginRenewal(directory);
+  const isKeyTaken = readUnfinished(directory, REQUESTED_JOIN_FILE) === digestJoin(options, stored.material.key);
+  if (!isKeyTaken) writeKeyFile(join(directory, REQUESTED_JOIN_FILE), digestJoin(options, key.reveal()));
+  return joinByToken({ ...options, key }).catch((error: unknown) => {
+    if (!isKeyTaken || !(error instanceof EnrolmentError) || error.code !== 'token-refused') throw error;
+    return joinByToken({ ...options, key: new Secret(stored.material.key) });
+  });
+}
+
 /** Spends an agent's single-use token, unless a join that did not reach `finishJoin` has already done so. */
-export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): Promise<JoinResult> {
-  const { directory, token, as } = options;
+export async function joinOrResume(options: JoinOptions): Promise<JoinResult> {
+  const { directory } = options;
   prepareIdentityDirectory(directory);
   const file = join(directory, UNFINISHED_JOIN_FILE);
-  const digestOf = (pem: string): string => hash('sha256', [token.secret.reveal(), as.name, pem.trim()].join());
   // A machine whose identity is damaged can still join again.
   const current = findIdentity(directory);
   const origin = current === undefined ? [] : [leafOf(current), ...listRootNames(current.material.ca)];
   const [digest, leaf, ...roots] = readUnfinished(directory)?.split('\n') ?? ['', ...origin];
   // Release 0.6 recorded the key. That is ambiguous, because the running agent may renew its old identity with it.
   const isRecorded = ({ material }: StoredIdentity): boolean =>
-    [material.cert, material.key].some((pem) => digestOf(pem) === digest);
+    [material.cert, material.key].some((pem) => digestJoin(options, pem) === digest);
   const onIssued = (certificate: string): void =>
-    writeKeyFile(file, [digestOf(certificate), leaf, ...roots].join('\n'));
-  const joined = current !== undefined && isRecorded(current) ? current : await joinByToken({ ...options, onIssued });
+    writeKeyFile(file, [digestJoin(options, certificate), leaf, ...roots].join('\n'));
+  const spendToken = current === undefined ? joinByToken : joinBesideAgent;
+  const joined = current !== undefined && isRecorded(current) ? current : await spendToken({ ...options, onIssued });
   const isSameDeployment = sharesRoot(roots, joined);
   // Delete the previous deployment's addresses, which the agent would otherwise dial and report to the new deployment.
   if (!isSameDeployment) rmSync(join(directory, ROOT_ADDRESSES_FILE), { force: true });
@@ -66,7 +92,7 @@ export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): 
 }
 
 export function finishJoin(directory: string): void {
-  rmSync(join(directory, UNFINISHED_JOIN_FILE), { force: true });
+  for (const name of [REQUESTED_JOIN_FILE, UNFINISHED_JOIN_FILE]) rmSync(join(directory, name), { force: true });
 }
 
 /**

@@ -52,6 +52,8 @@ export interface JoinOptions {
   readonly domain: string;
   readonly token: JoinToken;
   readonly as: JoinIdentity;
+  /** The key to certify. Defaults to the directory's pending key. */
+  readonly key?: Secret<string>;
   /** Called with the new certificate just before it is stored. */
   readonly onIssued?: (certificate: string) => void;
 }
@@ -68,7 +70,7 @@ export interface JoinByTokenResult extends StoredIdentity {
 export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResult> {
   const { directory, addresses, domain, token, as } = options;
   prepareIdentityDirectory(directory);
-  const csr = createCsr(await getOrCreateNextKey(directory));
+  const csr = createCsr(options.key ?? (await getOrCreateNextKey(directory)));
   const body = { secret: token.secret.reveal(), ...as, request: csr.request };
   const holder = as.role === 'agent' ? proveHolder(directory, as.name, csr.request) : undefined;
   const granted = await tryEachAddress(addresses, async (address) => {

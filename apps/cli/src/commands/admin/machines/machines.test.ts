@@ -12,7 +12,7 @@ import { installIdentity, listRootNames, parseJoinToken } from '@xylem/pki';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
-import { joinOrResume } from '../../../host/rejoin.ts';
+import { finishJoin, joinOrResume } from '../../../host/rejoin.ts';
 import { runCommand, runXylem, startXylem } from '../../../testing/run.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-machines-'));
@@ -251,27 +251,36 @@ describe('xylem machines', () => {
     assert.equal((await renewIdentity(disk, addresses)).facts.generation, 3);
   });
 
-  it('repeats a killed rename, although the agent has since renewed with the pending key', async (t) => {
-    const [disk, addresses] = [join(directory, 'renamed'), [{ host: '127.0.0.1', port }]];
-    const request = { directory: disk, addresses, domain: 'xylem.internal', as: { role: 'agent', name: 'a1' } };
-    await joinByToken({ ...request, token: parseJoinToken((await succeed('tokens', 'add', '--site', 'oslo')).trim()) });
-    const token = parseJoinToken((await succeed('tokens', 'add', '--site', 'bergen')).trim());
-    // A join that waits for a silent server has left the same files as one that was killed.
-    const silent = createServer().listen(0, '127.0.0.1');
-    await once(silent, 'listening');
-    const waiting = joinOrResume({
-      ...request,
-      token,
-      addresses: [{ host: '127.0.0.1', port: silent.address().port }],
+  for (const [moment, from, to, isGranted] of [
+    ['before', 'oslo', 'bergen', false],
+    ['after', 'malmo', 'lund', true],
+  ])
+    it(`repeats a rename killed ${moment} its token was spent, although the agent has renewed since`, async (t) => {
+      const [disk, addresses] = [join(directory, from), [{ host: '127.0.0.1', port }]];
+      const request = { directory: disk, addresses, domain: 'xylem.internal', as: { role: 'agent', name: 'a1' } };
+      await joinByToken({ ...request, token: parseJoinToken((await succeed('tokens', 'add', '--site', from)).trim()) });
+      const token = parseJoinToken((await succeed('tokens', 'add', '--site', to)).trim());
+      // A join that waits for a silent server has left the same files as one that was killed.
+      const silent = createServer().listen(0, '127.0.0.1');
+      await once(silent, 'listening');
+      const waiting = joinOrResume({
+        ...request,
+        token,
+        addresses: [{ host: '127.0.0.1', port: silent.address().port }],
+      });
+      const [socket] = await once(silent, 'connection');
+      t.after(() => (silent.close(), socket.destroy(), assert.rejects(waiting)));
+      if (isGranted)
+        await assert.rejects(joinByToken({ ...request, token, onIssued: () => assert.fail('killed') }), /killed/);
+      await renewIdentity(disk, addresses);
+      for (const attempt of ['repeated', 'resumed']) {
+        const { facts, formerLeaf } = await joinOrResume({ ...request, token });
+        assert.deepEqual([facts.identity, formerLeaf], [`leaf/${to}/agent/a1`, from], attempt);
+      }
+      finishJoin(disk);
+      await assert.rejects(joinOrResume({ ...request, token }), { code: 'token-refused' });
+      assert.equal((await renewIdentity(disk, addresses)).facts.identity, `leaf/${to}/agent/a1`);
     });
-    const [socket] = await once(silent, 'connection');
-    t.after(() => (silent.close(), socket.destroy(), assert.rejects(waiting)));
-    await renewIdentity(disk, addresses);
-    for (const attempt of ['repeated', 'resumed']) {
-      const { facts, formerLeaf } = await joinOrResume({ ...request, token });
-      assert.deepEqual([facts.identity, formerLeaf], ['leaf/bergen/agent/a1', 'oslo'], attempt);
-    }
-  });
 
   it('resumes a rename that release 0.6 left unfinished', async () => {
     const token = parseJoinToken((await succeed('tokens', 'add', '--site', 'turku')).trim());
