@@ -48,18 +48,12 @@ export async function benchOutage({ createRig, options: { agents }, report }: Be
   try {
     await startBalanced(fleet, agents, proxies, balancers);
     record('seconds until every agent has two tunnels', await fleet.settle(proxies));
-    for (const [name, services] of Object.entries({
-      agents: fleet.processes,
-      'root proxies': proxies.map(({ service }) => service),
-    })) {
-      const usages = services.map(({ pid }) => readUsage(pid));
-      record(
-        `CPU seconds of all ${name} until then`,
-        usages.reduce((sum, { cpuSeconds }) => sum + cpuSeconds, 0),
-      );
+    const groups = { agents: fleet.processes, 'root proxies': proxies.map(({ service }) => service) };
+    for (const [name, services] of Object.entries(groups)) {
+      record(`CPU seconds of all ${name} until then`, sumCpuSeconds(services));
       record(
         `resident MiB of all ${name}`,
-        usages.reduce((sum, { residentMib }) => sum + residentMib, 0),
+        services.reduce((sum, { pid }) => sum + readUsage(pid).residentMib, 0),
       );
     }
     await fleet.collectGarbage(proxies);
@@ -72,9 +66,13 @@ export async function benchOutage({ createRig, options: { agents }, report }: Be
     await delay(LEAD_MS);
     victim.service.kill('SIGKILL');
     const killedAt = performance.now();
+    const living = { ...groups, 'root proxies': survivors.map(({ service }) => service) };
+    const cpuAtKill = Object.values(living).map(sumCpuSeconds);
     const [seconds] = await Promise.all([fleet.settle(survivors), delay(MIN_OUTAGE_MS)]);
     clearInterval(dialling);
     record('seconds from the kill until every agent has two tunnels again', seconds);
+    for (const [index, [name, services]] of Object.entries(living).entries())
+      record(`CPU seconds of all ${name} in that time`, sumCpuSeconds(services) - (cpuAtKill[index] ?? 0));
     record('ms, longest stall of a process that runs agents', fleet.longestStallMs(killedAt));
     recordDials(await Promise.all(dials), killedAt, record);
   } finally {
@@ -86,6 +84,10 @@ export async function benchOutage({ createRig, options: { agents }, report }: Be
     "Each agent is its own site with its own certificate, and runs the product's discovery, TLS, gRPC, policy checks and lanes. Up to 2,500 share a process, without certificate renewal, audit log, ops port or upgrades. An agent begins a tunnel only while its process's event loop is on time, because real agents share no CPU. Each process collects its garbage before the dials start. They connect through HAProxy, which routes by server name.",
     'Every 50 ms, unless eight dials are pending, a random site is dialled with HTTP CONNECT through one of the four surviving root proxies, and one byte is echoed. The client does not retry.',
   );
+}
+
+function sumCpuSeconds(services: readonly { readonly pid: number }[]): number {
+  return services.reduce((sum, { pid }) => sum + readUsage(pid).cpuSeconds, 0);
 }
 
 function recordDials(dials: readonly Dial[], killedAt: number, record: (row: string, value: number) => void): void {
