@@ -74,6 +74,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await access.activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     const ports = await listen(services, servers, closers);
+    await services.roster.join(ports.port);
     observer.attach(replica, store.mirror);
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.backend.name });
     return {
@@ -87,6 +88,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
         replica.shutDown();
         await servers.grpc.close(CLOSE_LIMIT_MS);
         await withDeadline(services.accessReports.saveHistory(), CLOSE_LIMIT_MS);
+        if (context.maintenance.isAuditUploaded) await withDeadline(services.roster.leave(), CLOSE_LIMIT_MS);
         await closeAll(closers);
         telemetry.log.info(EVENT.serviceStopped);
         await telemetry.shutdown();

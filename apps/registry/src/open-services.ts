@@ -49,6 +49,7 @@ import type { ReplicaObserver } from './membership/observer.ts';
 import { PublicAddresses } from './membership/public-addresses.ts';
 import { startReplica } from './membership/replica.ts';
 import { RollbackDetector } from './membership/rollback-detector.ts';
+import { ServiceRoster } from './membership/roster.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
 import { Http2SettingStore } from './apps/http2-setting.ts';
@@ -256,11 +257,11 @@ type AppStores = Pick<RegistryServices, 'appPins' | 'http2'>;
 
 /** Creates the services that send changes to root proxies, collect their confirmations and detect store rollbacks. */
 function openUpdates(
-  { settings, telemetry, closers }: Context,
+  { settings, telemetry, audit, closers }: Context,
   { store, caService, replica, access, callers }: CoreServices,
   apps: AppStores,
   browserKeys: BrowserKeys,
-): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'rollbacks'> {
+): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'roster' | 'rollbacks'> {
   const { activePolicy } = access;
   const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring: caService.keyring, replica });
   const broadcaster = new SecurityBroadcaster({
@@ -277,8 +278,12 @@ function openUpdates(
   caService.onChange(() => broadcaster.refresh());
   const flush = (): bigint => broadcaster.flush();
   const confirmations = new ChangeConfirmations({ store, replica, metrics: telemetry.metrics, flush });
-  closers.push(() => confirmations.close());
-  return { broadcaster, confirmations, rollbacks };
+  const roster = new ServiceRoster({ settings, store, audit, replica, confirmations });
+  closers.push(
+    () => confirmations.close(),
+    () => roster.close(),
+  );
+  return { broadcaster, confirmations, roster, rollbacks };
 }
 
 /** Returns the host names of the policy's apps, followed by the published ones whose TLS ends at a root proxy. */

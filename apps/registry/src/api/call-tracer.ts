@@ -25,6 +25,7 @@ const ROUTINE_CALLS: ReadonlySet<string> = new Set(
   [
     // Root proxies make these periodically, or for every site.
     RegistryService.describe,
+    RegistryService.listServices,
     RegistryService.reportAgents,
     RegistryService.getLeafPolicy,
     RegistryService.getLeafPolicies,

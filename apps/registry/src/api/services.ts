@@ -31,6 +31,7 @@ import type { ResourceReconciler } from '../resources/reconciler.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CallerChecker } from '../users/callers.ts';
 import type { ChangeConfirmations } from '../membership/confirmations.ts';
+import type { ServiceRoster } from '../membership/roster.ts';
 import type { RollbackDetector } from '../membership/rollback-detector.ts';
 import type { PublicAddresses } from '../membership/public-addresses.ts';
 import type { AppService } from '../apps/app-service.ts';
@@ -63,6 +64,7 @@ export interface RegistryServices {
   readonly apiCalls: RootProxyApiCalls;
   readonly broadcaster: SecurityBroadcaster;
   readonly confirmations: ChangeConfirmations;
+  readonly roster: ServiceRoster;
   readonly rollbacks: RollbackDetector;
   readonly access: AccessServices;
   readonly accessReports: AccessReports;

@@ -7,6 +7,7 @@ import type { RecordStore, Snapshot } from '@xylem/store';
 import { TRUST_KEY } from '@xylem/pki';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
+import { REGISTRIES_PREFIX } from '../membership/roster-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 
@@ -32,6 +33,7 @@ export function buildBackup(settings: RegistrySettings, snapshot: Snapshot, stor
     registry: settings.id,
     server: serverConfiguration(resolve(getRegistryDataDir(settings))),
     ...snapshot,
+    records: snapshot.records.filter(({ key }) => !key.startsWith(REGISTRIES_PREFIX)),
   };
 }
 

@@ -67,6 +67,11 @@ export class RegistryMaintenance {
     return this.#findOriginal()?.withheld ?? [];
   }
 
+  /** Whether the audit log is copied to a bucket, without failures. */
+  get isAuditUploaded(): boolean {
+    return this.#deps.storage?.problems().length === 0;
+  }
+
   async start(records: RegistryStore): Promise<void> {
     const { audit, telemetry } = this.#deps;
     await this.#monitor.start();

@@ -88,7 +88,7 @@ export class ChangeConfirmations {
       }),
     );
     deps.metrics.observe(METRIC.rootProxyMissing, () =>
-      this.#listLost().map((proxy) => ({ labels: { proxy }, value: 1 })),
+      this.listLost().map((proxy) => ({ labels: { proxy }, value: 1 })),
     );
     deps.metrics.observe(METRIC.changeUnconfirmed, () =>
       this.#listOverdue().map(({ proxy }) => ({ labels: { proxy }, value: 1 })),
@@ -141,7 +141,7 @@ export class ChangeConfirmations {
       cause === 'lost'
         ? `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`
         : 'it is still registered, so check its load and the latency of the store';
-    const lost = this.#listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
+    const lost = this.listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
     return [
       ...overdue.map(({ proxy, cause }) => ({
         component: 'confirmation',
@@ -159,6 +159,13 @@ export class ChangeConfirmations {
         detail: `a second root proxy named ${proxy} runs at ${address}; stop it, or have it join under a different name`,
       })),
     ];
+  }
+
+  /** Returns the root proxies whose membership has ended without a shutdown. */
+  listLost(): readonly string[] {
+    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    const lost = [...this.#readRecords().values()].filter((each) => !members.has(each.proxy) && !this.#isRevoked(each));
+    return lost.map(({ proxy }) => proxy);
   }
 
   close(): void {
@@ -212,13 +219,6 @@ export class ChangeConfirmations {
         cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
       };
     });
-  }
-
-  /** Returns the root proxies whose membership has ended without a shutdown. */
-  #listLost(): readonly string[] {
-    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
-    const lost = [...this.#readRecords().values()].filter((each) => !members.has(each.proxy) && !this.#isRevoked(each));
-    return lost.map(({ proxy }) => proxy);
   }
 
   #listOverdue(): readonly UnconfirmedProxy[] {

@@ -46,6 +46,18 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
       webCertificate: webCertificate(),
     }),
   }),
+  operation(RegistryService.listServices, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (_request, { roster }) => roster.list(),
+  }),
+  operation(AdminService.removeRegistry, {
+    route: 'DELETE /v1/registries/{name}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    foundIf: 'removed',
+    handle: async ({ name }, { roster, actor }) => ({ removed: await roster.remove(name, actor) }),
+  }),
   operation(RegistryService.listMeshChanges, {
     caller: 'root-proxy',
     viaRootProxy: 'never',

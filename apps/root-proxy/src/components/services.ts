@@ -83,7 +83,7 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
 
 function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {
   const { proxy, config, telemetry, storage } = context;
-  const { link, peers, dials, security } = core;
+  const { link, peers, roster, dials, security } = core;
   const webValidity = () => security.certificate.fileValidity();
   observeWebCertificate(telemetry.metrics, webValidity);
   const retention = {
@@ -102,8 +102,8 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
   return {
     overview,
     machines: new MachineDirectory({ ...core, proxy, overview, authorizer: security.authorizer }),
-    live: new LiveConnections({ proxy, dials, peers }),
-    trail: new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers }),
+    live: new LiveConnections({ proxy, dials, peers, roster }),
+    trail: new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers, roster }),
   };
 }
 

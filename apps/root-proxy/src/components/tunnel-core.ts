@@ -15,6 +15,7 @@ import { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { BuildContext } from './context.ts';
 import { RegistryMonitor } from '../registry/monitor.ts';
+import { ClusterRoster } from '../registry/roster.ts';
 
 /** The components that accept tunnels and route connections through them. */
 export interface TunnelCore {
@@ -27,6 +28,7 @@ export interface TunnelCore {
   readonly lanePool: AgentLanePool;
   readonly history: MachineHistory;
   readonly registryMonitor: RegistryMonitor;
+  readonly roster: ClusterRoster;
   readonly dials: DialRouter;
   readonly tunnelServer: TunnelServer;
 }
@@ -64,7 +66,9 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   telemetry.metrics.observe(METRIC.registryDown, () =>
     registryMonitor.listFailed().map((address) => ({ labels: { address }, value: 1 })),
   );
-  return { runner, link, registryMonitor, security, peers, leaves, lanePool, history, dials, tunnelServer };
+  const hasBucket = context.storage !== undefined;
+  const roster = new ClusterRoster({ proxy, domain, tls, addresses: config.registries, hasBucket, link, peers });
+  return { runner, link, registryMonitor, roster, security, peers, leaves, lanePool, history, dials, tunnelServer };
 }
 
 function makeRouter(

@@ -6,6 +6,7 @@ import type { TlsSource } from '@xylem/pki';
 import { health } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
+import type { registry as wire } from '@xylem/wire/registry';
 import type { RegistryChannel } from './registry-channel.ts';
 import type { RegistrySession } from './session.ts';
 
@@ -24,9 +25,11 @@ const SESSION_CHECK_MS = 15_000;
  */
 const SETTLE_MS = 4_000;
 const CLOCK_WARNING_MS = 10_000;
+/** The components whose problems all registries share, so that the current registry reports them for all. */
+const SHARED_COMPONENTS = ['store', 'rollback'];
 
 /**
- * Checks the readiness and clock of every configured registry. Ends the current session if its registry is not ready
+ * Checks the readiness, clock and problems of every configured registry. Ends the current session if its registry is not ready
  * and another registry is.
  */
 export class RegistryMonitor {
@@ -35,6 +38,8 @@ export class RegistryMonitor {
   readonly #timer = setInterval(() => void this.#checkSession(), SESSION_CHECK_MS).unref();
   /** Each registry's time minus this process's monotonic time, by address. */
   readonly #clocks = new Map<string, number>();
+  /** What each registry last said about itself, by address. */
+  readonly #reports = new Map<string, wire.DescribeResponse>();
 
   constructor(options: RegistryMonitorOptions) {
     this.#options = options;
@@ -64,7 +69,8 @@ export class RegistryMonitor {
       const detail = `the registry at ${address} is ${difference} the registry at ${used}; synchronize the clocks with NTP`;
       return { component: 'clock', detail };
     });
-    return [...failed, ...skewed];
+    const others = [...this.#reports].flatMap(([address, report]) => (address === used ? [] : listOwnProblems(report)));
+    return [...failed, ...skewed, ...others];
   }
 
   close(): void {
@@ -106,17 +112,38 @@ export class RegistryMonitor {
     try {
       await channel.connect();
       await channel.unary(RegistryService.describe, { omitsAgents: true }, PROBE_TIMEOUT_MS).then(
-        ({ clockMs }) => this.#clocks.set(address, Number(clockMs) - performance.now()),
-        () => this.#clocks.delete(address),
+        (report) => {
+          this.#clocks.set(address, Number(report.clockMs) - performance.now());
+          this.#reports.set(address, report);
+        },
+        () => this.#forget(address),
       );
       return (await isReady(channel)) ? 'ready' : 'not ready';
     } catch {
-      this.#clocks.delete(address);
+      this.#forget(address);
       return 'unreachable';
     } finally {
       channel.close();
     }
   }
+
+  #forget(address: string): void {
+    this.#clocks.delete(address);
+    this.#reports.delete(address);
+  }
+}
+
+/** Returns the problems of one registry's own disk and configuration, such as failing backups. */
+export function listOwnProblems({
+  registry,
+  problems,
+  warnings,
+}: Pick<wire.DescribeResponse, 'registry' | 'problems' | 'warnings'>): access.HealthProblem[] {
+  return [
+    ...problems.flatMap(({ component, detail }) => (SHARED_COMPONENTS.includes(component) ? [] : detail)),
+    ...(warnings?.audit === undefined ? [] : [warnings.audit]),
+    ...(warnings?.lacksAuditFile === true ? ['it has no audit file; set audit.file in its configuration'] : []),
+  ].map((detail) => ({ component: 'membership', detail: `registry ${registry} reports: ${detail}` }));
 }
 
 async function isReady(connection: Pick<RegistrySession, 'unary'>): Promise<boolean> {

@@ -9,6 +9,7 @@ import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { PeerPool } from '../peers/peers.ts';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
+import type { ClusterRoster } from '../registry/roster.ts';
 
 export interface ClusterAuditSearchDeps {
   readonly proxy: string;
@@ -17,7 +18,8 @@ export interface ClusterAuditSearchDeps {
   /** The bucket to which services upload their audit logs, if there is one. */
   readonly bucket: Bucket | undefined;
   readonly link: Pick<RegistryChannel, 'unary'>;
-  readonly peers: PeerPool;
+  readonly peers: Pick<PeerPool, 'names' | 'get'>;
+  readonly roster: Pick<ClusterRoster, 'listAbsent' | 'callRegistry'>;
 }
 
 type SearchRequest = access.SearchAuditRequest;
@@ -29,7 +31,7 @@ const SERVICE_MS = 5_000;
 /** Timeout for a peer, which also queries its registry. */
 const PEER_MS = 6_000;
 
-/** Searches the audit files of all root proxies and their registries, and the bucket, and merges the results. */
+/** Searches the audit files of all root proxies and registries, and the bucket, and merges the results. */
 export class ClusterAuditSearch {
   readonly #deps: ClusterAuditSearchDeps;
   readonly #own = new MergedSearch();
@@ -51,8 +53,14 @@ export class ClusterAuditSearch {
     } catch (error) {
       throw new StatusError(status.INVALID_ARGUMENT, errorMessage(error));
     }
-    const { peers, bucket } = this.#deps;
+    const { peers, bucket, roster } = this.#deps;
+    const { registries, fileGaps } = await roster.listAbsent();
     const sources = this.#listOwnSources(searchRequest);
+    for (const registry of concernsRegistries(searchRequest) ? registries : []) {
+      const ask = (): Promise<Answer> =>
+        roster.callRegistry(registry, RegistryService.searchAudit, searchRequest, SERVICE_MS);
+      sources.push(toSource(`registry ${registry.id}`, ask));
+    }
     for (const name of peers.names()) {
       const peer = peers.get(name);
       if (peer !== undefined)
@@ -62,17 +70,22 @@ export class ClusterAuditSearch {
     if (bucket !== undefined && searchRequest.occurredAfterMs === undefined)
       sources.push(toSource('the bucket', () => searchAuditBucket(bucket, searchRequest)));
     const page = await this.#all.search(searchRequest, sources);
-    return { ...page, isComplete: page.sinceMs === 0n && page.silent.length === 0 };
+    const silent = [...page.silent, ...fileGaps];
+    return { ...page, silent, isComplete: page.sinceMs === 0n && silent.length === 0 };
   }
 
   #listOwnSources(searchRequest: SearchRequest): Source[] {
     const { proxy, file, link, bucket } = this.#deps;
     const here = toSource(proxy, () => searchAudit(proxy, file, searchRequest, bucket !== undefined));
-    // Only root proxies log sessions and the events of agents.
-    if (searchRequest.sessionsOnly === true || searchRequest.occurredAfterMs !== undefined) return [here];
+    if (!concernsRegistries(searchRequest)) return [here];
     const askRegistry = (): Promise<Answer> => link.unary(RegistryService.searchAudit, searchRequest, SERVICE_MS);
     return [here, toSource(`the registry of ${proxy}`, askRegistry)];
   }
+}
+
+/** Only root proxies log sessions and the events of agents. */
+function concernsRegistries({ sessionsOnly, occurredAfterMs }: SearchRequest): boolean {
+  return sessionsOnly !== true && occurredAfterMs === undefined;
 }
 
 /** Returns a source that reports a failure in its answer. */

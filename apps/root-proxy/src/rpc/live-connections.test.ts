@@ -9,7 +9,8 @@ function createLive(answers: Record<string, object | undefined>): LiveConnection
     names: () => Object.keys(answers),
     get: (name) => ({ unary: async () => answers[name] ?? Promise.reject(new Error('deadline exceeded')) }),
   };
-  return new LiveConnections({ proxy: 'p1', dials: { live: () => [], end: () => undefined }, peers });
+  const roster = { listAbsent: async () => ({ connectionGaps: [] }) };
+  return new LiveConnections({ proxy: 'p1', dials: { live: () => [], end: () => undefined }, peers, roster });
 }
 
 test('a list names the root proxies that did not respond', async () => {

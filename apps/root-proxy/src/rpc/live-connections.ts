@@ -7,6 +7,7 @@ import type { DialRouter } from '../routing/router.ts';
 import type { TrackedConnection } from '@xylem/proxy/routing/types';
 import type { PeerPool } from '../peers/peers.ts';
 import { callPeers, describeSilentPeers } from '../peers/peers.ts';
+import type { ClusterRoster } from '../registry/roster.ts';
 
 /** Timeout for a peer's list. The response names a peer that times out. */
 const LIST_MS = 1_000;
@@ -18,56 +19,59 @@ interface LiveConnectionsDeps {
   readonly proxy: string;
   readonly dials: Pick<DialRouter, 'live' | 'end'>;
   readonly peers: PeerPool;
+  readonly roster: Pick<ClusterRoster, 'listAbsent'>;
 }
 
 /**
  * Lists and closes user connections across all root proxies. Each is reported by the proxy that its user connected to.
  */
 export class LiveConnections {
-  readonly #proxy: string;
-  readonly #dials: Pick<DialRouter, 'live' | 'end'>;
-  readonly #peers: PeerPool;
+  readonly #deps: LiveConnectionsDeps;
 
-  constructor({ proxy, dials, peers }: LiveConnectionsDeps) {
-    this.#proxy = proxy;
-    this.#dials = dials;
-    this.#peers = peers;
+  constructor(deps: LiveConnectionsDeps) {
+    this.#deps = deps;
   }
 
   /** Lists the connections on this root proxy for `user`, or for all users if it is empty. */
   own(user: string): access.ListConnectionsResponse {
-    const all = this.#dials.live().filter((one) => one.hops === 0 && (user === '' || one.user === user));
-    return listed(all.map((one) => toWire(one, this.#proxy)));
+    const all = this.#deps.dials.live().filter((one) => one.hops === 0 && (user === '' || one.user === user));
+    return listed(all.map((one) => toWire(one, this.#deps.proxy)));
   }
 
   async list(user: string): Promise<access.ListConnectionsResponse> {
-    const others = await callPeers(this.#peers, PeerService.listConnections, { user }, LIST_MS);
+    const [others, { connectionGaps }] = await Promise.all([
+      callPeers(this.#deps.peers, PeerService.listConnections, { user }, LIST_MS),
+      this.#deps.roster.listAbsent(LIST_MS),
+    ]);
     const answers = [this.own(user), ...others.answers];
     const leftOut = answers.reduce((total, answer) => total + answer.leftOut, 0);
     const all = answers.flatMap(({ connections }) => connections);
     const sorted = all.toSorted((a, b) => Number(a.ageMs - b.ageMs));
-    const omission = `${describeSilentPeers(others.silent)}, so some connections may be missing`;
-    return { ...listed(sorted, leftOut), ...(others.silent.length > 0 && { omission }) };
+    const gaps = [...(others.silent.length > 0 ? [describeSilentPeers(others.silent)] : []), ...connectionGaps];
+    const omission = `${gaps.join(', and ')}, so some connections may be missing`;
+    return { ...listed(sorted, leftOut), ...(gaps.length > 0 && { omission }) };
   }
 
   /** Closes a connection on this root proxy. Returns false if it does not exist or the user may not close it. */
   endOwn({ id, user, any }: wire.EndConnectionRequest): boolean {
-    const found = this.#dials.live().some((one) => one.id === id && one.hops === 0 && (any || one.user === user));
-    if (found) this.#dials.end(id, `ended by ${user}`);
+    const found = this.#deps.dials.live().some((one) => one.id === id && one.hops === 0 && (any || one.user === user));
+    if (found) this.#deps.dials.end(id, `ended by ${user}`);
     return found;
   }
 
   /** Closes a connection on any root proxy. Rejects with NOT_FOUND if there is none, and UNAVAILABLE if that is unknown. */
   async end(request: wire.EndConnectionRequest): Promise<void> {
     if (this.endOwn(request)) return;
-    const { answers, silent } = await callPeers(this.#peers, PeerService.endConnection, request, END_MS);
+    const { answers, silent } = await callPeers(this.#deps.peers, PeerService.endConnection, request, END_MS);
     if (answers.some(({ ended }) => ended)) return;
     if (silent.length > 0) {
       const detail = `${describeSilentPeers(silent)}, so connection ${request.id} may still be open; try again`;
       throw new StatusError(Status.UNAVAILABLE, detail);
     }
     const remedy = request.any ? 'see: xylem top' : "only administrators can end other users' connections";
-    throw new StatusError(Status.NOT_FOUND, `you have no open connection with ID ${request.id}; ${remedy}`);
+    const { connectionGaps } = await this.#deps.roster.listAbsent(LIST_MS);
+    const problem = [`you have no open connection with ID ${request.id}`, ...connectionGaps].join(', but ');
+    throw new StatusError(Status.NOT_FOUND, `${problem}; ${remedy}`);
   }
 }
 

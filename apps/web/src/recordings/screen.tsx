@@ -111,13 +111,10 @@ function searchableNames({ user, login, address }: ListedRecording): string {
 function Note() {
   const silent = unresponsiveProxies.value;
   const missing = [...new Set([...silent, ...unreachableProxies.value])];
-  if (missing.length > 0)
-    return (
-      <>
-        Recordings may be missing.{' '}
-        {mayAudit() ? `Unreachable root proxies: ${missing.join(', ')}` : 'A server is unreachable.'}
-      </>
-    );
+  const omission = recordingArchive.value?.omission;
+  const cause =
+    missing.length > 0 ? `Unreachable root proxies: ${missing.join(', ')}` : omission && `Cause: ${omission}.`;
+  if (cause) return <>Recordings may be missing. {mayAudit() ? cause : 'A server is unreachable.'}</>;
   if (recordingSearchState.value === 'busy') return <span role="status">Searching…</span>;
   if (recordingSearchState.value === 'partial')
     return <span role="status">Some recordings were not searched. Try again, or narrow your search.</span>;

@@ -111,6 +111,8 @@ export type AuditKind =
   | 'receiver.added'
   /** An administrator removed a receiver of notifications. */
   | 'receiver.removed'
+  /** An administrator declared a registry gone for good. */
+  | 'registry.removed'
   /** A root CA rotation moved to another phase. */
   | 'authority.rotated'
   /** The key of a root CA was declared compromised. */

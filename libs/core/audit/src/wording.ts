@@ -102,6 +102,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
     done: 'removed the notification receiver',
     failed: 'failed to remove the notification receiver',
   },
+  'registry.removed': { done: 'removed the registry', failed: 'failed to remove the registry' },
   'http2.set': { done: 'changed the HTTP/2 setting of', failed: 'failed to change the HTTP/2 setting of' },
   'app.pinned': { done: 'trusted the first certificate of', failed: 'failed to store the certificate of' },
   'resources.applied': { done: 'applied the files of', failed: 'failed to apply the files of' },

@@ -15,6 +15,7 @@ import { fetchIdentities, fetchUser, fetchUsers } from '../../admin/admin-lists.
 import { warningLines } from './invitations.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
+const REGISTRY = /^registry\/([a-z0-9-]{1,63})$/;
 
 interface RevokeFlags {
   readonly reason: string;
@@ -61,7 +62,7 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
 }
 
 /** Revokes an agent or root proxy, and removes it from the lists. */
-async function removeIdentity(registry: Registry, identity: string): Promise<void> {
+async function removeIdentity(registry: Registry, identity: string): Promise<string> {
   const own = await fetchIdentities(registry, /^leaf\/([^/]+)\//.exec(identity)?.[1]);
   const all = own.length > 0 ? own : await fetchIdentities(registry);
   const record = all.find((each) => each.identity === identity);
@@ -75,6 +76,17 @@ async function removeIdentity(registry: Registry, identity: string): Promise<voi
   }
   const request = { identity, reason: record.detail || 'the identity was removed', unlist: true };
   await registry.channel.unary(AdminService.revoke, request, registry.deadlineMs);
+  return `${identity} is revoked and no longer listed; to let it join again: ${formatTokenCommand(identity)}\n`;
+}
+
+async function removeRegistry({ channel, deadlineMs }: Registry, name: string): Promise<string> {
+  const { removed } = await channel.unary(AdminService.removeRegistry, { name }, deadlineMs);
+  if (!removed)
+    throw new CommandError(
+      STATUS.noHost,
+      `cannot remove registry/${name}: no such registry is known; xylem audit names those that are missing`,
+    );
+  return `registry/${name} is no longer expected in audit searches, unless it runs again\nIts disk may hold the CA key and etcd's credentials. If it was stolen, remove its access to etcd, and see: xylem ca rotate\n`;
 }
 
 async function describeFutureLogins(registry: Registry, name: string): Promise<string> {
@@ -126,14 +138,18 @@ export function addIdentitiesCommand(program: Command, terminal: Terminal): void
       await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
     });
   withAdminOptions(identities.command('rm <identity>'))
-    .description('revoke an agent or root proxy, and remove it from the lists and from xylem doctor')
+    .description(
+      'revoke an agent or root proxy, and remove it from the lists and from xylem doctor; or forget registry/NAME',
+    )
     .option(...JSON_OPTION)
     .action(async (text: string, { json }: JsonFlag, self: Command) => {
-      const identity = parseIdentityArgument(text);
+      const name = REGISTRY.exec(text)?.[1];
+      const identity = name === undefined ? parseIdentityArgument(text) : text;
       await printFromRegistry(terminal, self, async (registry) => {
-        await removeIdentity(registry, identity);
-        if (json === true) return formatJsonOutput({ identity });
-        return `${identity} is revoked and no longer listed; to let it join again: ${formatTokenCommand(identity)}\n`;
+        const message = await (name === undefined
+          ? removeIdentity(registry, identity)
+          : removeRegistry(registry, name));
+        return json === true ? formatJsonOutput({ identity }) : message;
       });
     });
 }

@@ -87,6 +87,7 @@ const TOPICS = {
   'resources.applied': [],
 
   // These change no record that controls access.
+  'registry.removed': [],
   'identity.refused': [],
   'identity.rivals': [],
   'identity.locked': [],

@@ -121,6 +121,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   RemoveAddress: { fields: () => ({ address: '127.0.0.1:2' }) },
   AddReceiver: { allowedAs: ABSENT },
   RemoveReceiver: { fields: nobody },
+  RemoveRegistry: { fields: nobody },
   TestReceiver: { fields: nobody },
   RemoveSite: { fields: () => ({ leaf: 'nowhere' }) },
   UpdateLabels: { fields: () => ({ leaf: 'berlin', set: ['env=prod'] }) },

@@ -96,8 +96,10 @@ async function list(text: string, options: ListOptions, self: Command, terminal:
     await readKeys(options),
   ];
   const results: Results = { found: [], gaps: new Set(), locked: 0 };
+  let omission: string | undefined;
   await RecordingsClient.connect(connectionFlags(self), async (client) => {
     for await (const page of client.pages(filter, text)) {
+      omission ??= page.omission;
       for (const { detail } of page.silent) results.gaps.add(detail);
       for (const listed of page.recordings) {
         const lines = text === '' ? undefined : await search(listed, page, { client, text, keys, results });
@@ -116,6 +118,8 @@ async function list(text: string, options: ListOptions, self: Command, terminal:
     terminal.note(
       `xylem: ${locked} encrypted ${locked === 1 ? 'recording was' : 'recordings were'} not searched; ${remedy}\n`,
     );
+  // This is only a warning, because scripts rely on status 0 while a root proxy is stopped.
+  if (omission !== undefined) terminal.note(`xylem: recordings may be missing: ${escapeUnprintable(omission)}\n`);
   if (gaps.size > 0)
     throw new CommandError(STATUS.temporary, `recordings may be missing: ${escapeUnprintable([...gaps].join('; '))}`);
   if (text !== '' && found.length === 0) throw new CommandError(locked > 0 ? STATUS.denied : STATUS.failed, '');

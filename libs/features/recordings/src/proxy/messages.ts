@@ -9,6 +9,8 @@ export interface ArchiveListing {
   readonly recordings: readonly (RecordingMetadata & { readonly proxy: string })[];
   /** The reason why the list is incomplete, or an empty string if it is complete. */
   readonly problem: string;
+  /** Names the root proxies whose recordings are neither in the bucket nor reachable. */
+  readonly omission?: string;
 }
 
 export interface RecordingSearchResult {

@@ -16,6 +16,7 @@ export interface ClusterRecordingsDeps {
   readonly proxy: string;
   readonly local: LocalRecordingFiles;
   readonly peers: FeatureHost['peers'];
+  readonly roster: FeatureHost['roster'];
 }
 
 const PEER_MS = 5_000;
@@ -54,12 +55,19 @@ export class ClusterRecordings {
         return { files: [], nextPageToken: '' };
       }
     });
-    const [archived, ...pages] = await Promise.all([local.listBucket(viewer, filter), ...onDisks]);
+    const inBucket = local.listBucket(viewer, filter);
+    const [omission, archived, ...pages] = await Promise.all([this.describeOmission(), inBucket, ...onDisks]);
     if (archived.problem !== '') silent.push({ name: BUCKET, detail: archived.problem });
     const merged = mergePages([archived, ...pages]);
     const files = groupRecordingFiles(merged.files).flatMap((recording) => recording.files);
     const matches = text === '' ? [] : await this.#search(viewer, files, text, silent);
-    return { files, matches, answered, silent, nextPageToken: merged.nextPageToken };
+    return { files, matches, answered, silent, nextPageToken: merged.nextPageToken, ...omission };
+  }
+
+  /** Names the root proxies that `list` cannot ask, if there are any. */
+  async describeOmission(): Promise<{ readonly omission?: string }> {
+    const { fileGaps } = await this.#deps.roster.listAbsent();
+    return fileGaps.length === 0 ? {} : { omission: fileGaps.join('; ') };
   }
 
   /**

@@ -13,7 +13,7 @@ import { SearchQueue } from '../storage/search.ts';
 import type { FeatureHost } from '@xylem/proxy/feature';
 
 export interface PlaybackDeps
-  extends Omit<LocalRecordingFilesDeps, 'archive' | 'searches'>, Pick<ClusterRecordingsDeps, 'peers'> {
+  extends Omit<LocalRecordingFilesDeps, 'archive' | 'searches'>, Pick<ClusterRecordingsDeps, 'peers' | 'roster'> {
   readonly domain: string;
   readonly bucket: Bucket | undefined;
   readonly link: FeatureHost['link'];

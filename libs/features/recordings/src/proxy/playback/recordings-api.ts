@@ -53,12 +53,13 @@ export class RecordingsApi {
     response: ServerResponse,
     principal: UserPrincipal,
   ): Promise<void> {
-    const { recordings, authorizer } = this.#deps;
+    const { recordings, authorizer, cluster } = this.#deps;
     const disconnected = new AbortController();
     response.once('close', () => disconnected.abort());
     const owner = authorizer.mayAudit(principal.user) ? undefined : principal;
     const call = { request, response, principal, owner, signal: disconnected.signal };
-    if (path === '/archive') return sendJsonResponse(response, await this.#listArchive(call));
+    if (path === '/archive')
+      return sendJsonResponse(response, { ...(await this.#listArchive(call)), ...(await cluster.describeOmission()) });
     if (path === '/archive/search') return sendJsonResponse(response, await this.#searchArchive(call));
     const local = await recordings.list(owner);
     if (path === '') return sendJsonResponse(response, local);

@@ -10,6 +10,7 @@ export function openLonePlayback(
     proxy: 'lone',
     domain: DOMAIN,
     peers: { names: () => [], get: () => undefined },
+    roster: { listAbsent: async () => ({ fileGaps: [] }) },
     link: { unary: () => Promise.reject(new Error('no registry')) },
     ownTrust: () => '',
     onOpened: () => undefined,

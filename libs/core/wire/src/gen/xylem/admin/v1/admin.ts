@@ -1122,6 +1122,18 @@ export interface RevokeResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface RemoveRegistryRequest {
+  /** The registry's ID. */
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveRegistryResponse {
+  /** False if no such registry was known. */
+  removed: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface UnlockRequest {
   identity: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -11384,6 +11396,148 @@ export const RevokeResponse: MessageFns<RevokeResponse> = {
   },
 };
 
+function createBaseRemoveRegistryRequest(): RemoveRegistryRequest {
+  return { name: "", _unknownFields: {} };
+}
+
+export const RemoveRegistryRequest: MessageFns<RemoveRegistryRequest> = {
+  encode(message: RemoveRegistryRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveRegistryRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveRegistryRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveRegistryRequest>, I>>(base?: I): RemoveRegistryRequest {
+    return RemoveRegistryRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveRegistryRequest>, I>>(object: I): RemoveRegistryRequest {
+    const message = createBaseRemoveRegistryRequest();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveRegistryResponse(): RemoveRegistryResponse {
+  return { removed: false, _unknownFields: {} };
+}
+
+export const RemoveRegistryResponse: MessageFns<RemoveRegistryResponse> = {
+  encode(message: RemoveRegistryResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.removed !== false) {
+      writer.uint32(8).bool(message.removed);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveRegistryResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveRegistryResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.removed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveRegistryResponse>, I>>(base?: I): RemoveRegistryResponse {
+    return RemoveRegistryResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveRegistryResponse>, I>>(object: I): RemoveRegistryResponse {
+    const message = createBaseRemoveRegistryResponse();
+    message.removed = object.removed ?? false;
+    return message;
+  },
+};
+
 function createBaseUnlockRequest(): UnlockRequest {
   return { identity: "", _unknownFields: {} };
 }
@@ -15749,6 +15903,21 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): RevokeResponse => RevokeResponse.decode(value),
   },
   /**
+   * Stops expecting a registry that is gone for good, so that audit searches no longer report it as missing. This
+   * revokes nothing, and a registry that is running adds itself again.
+   */
+  removeRegistry: {
+    path: "/xylem.admin.v1.AdminService/RemoveRegistry" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveRegistryRequest): Buffer =>
+      Buffer.from(RemoveRegistryRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveRegistryRequest => RemoveRegistryRequest.decode(value),
+    responseSerialize: (value: RemoveRegistryResponse): Buffer =>
+      Buffer.from(RemoveRegistryResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveRegistryResponse => RemoveRegistryResponse.decode(value),
+  },
+  /**
    * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
    * names it.
    */
@@ -16029,6 +16198,11 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * again with a token that names it.
    */
   revoke: handleUnaryCall<RevokeRequest, RevokeResponse>;
+  /**
+   * Stops expecting a registry that is gone for good, so that audit searches no longer report it as missing. This
+   * revokes nothing, and a registry that is running adds itself again.
+   */
+  removeRegistry: handleUnaryCall<RemoveRegistryRequest, RemoveRegistryResponse>;
   /**
    * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
    * names it.

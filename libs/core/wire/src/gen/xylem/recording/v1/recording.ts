@@ -99,6 +99,8 @@ export interface ListRecordingFilesResponse {
   silent: SilentStorage[];
   /** Empty on the last page. */
   nextPageToken: string;
+  /** Names the root proxies that exist but could not be asked, because they are stopped or lost. */
+  omission?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -911,7 +913,15 @@ export const ListRecordingFilesRequest: MessageFns<ListRecordingFilesRequest> = 
 };
 
 function createBaseListRecordingFilesResponse(): ListRecordingFilesResponse {
-  return { files: [], matches: [], answered: [], silent: [], nextPageToken: "", _unknownFields: {} };
+  return {
+    files: [],
+    matches: [],
+    answered: [],
+    silent: [],
+    nextPageToken: "",
+    omission: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const ListRecordingFilesResponse: MessageFns<ListRecordingFilesResponse> = {
@@ -930,6 +940,9 @@ export const ListRecordingFilesResponse: MessageFns<ListRecordingFilesResponse> 
     }
     if (message.nextPageToken !== "") {
       writer.uint32(42).string(message.nextPageToken);
+    }
+    if (message.omission !== undefined) {
+      writer.uint32(50).string(message.omission);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -995,6 +1008,14 @@ export const ListRecordingFilesResponse: MessageFns<ListRecordingFilesResponse> 
             message.nextPageToken = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.omission = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1025,6 +1046,7 @@ export const ListRecordingFilesResponse: MessageFns<ListRecordingFilesResponse> 
     message.answered = object.answered?.map((e) => e) || [];
     message.silent = object.silent?.map((e) => SilentStorage.fromPartial(e)) || [];
     message.nextPageToken = object.nextPageToken ?? "";
+    message.omission = object.omission ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,21 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { status } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
+import { ClusterRoster } from './roster.ts';
+
+const listing = { otherRegistries: [], runningProxies: ['p1', 'peer', 'lost'], stoppedProxies: ['stopped'] };
+const failWith = (code) => () => Promise.reject(new StatusError(code, 'failed'));
+
+for (const [name, unary, hasBucket, connections, files] of [
+  ['without a bucket, a stopped root proxy has files', async () => listing, false, ['lost'], ['lost', 'stopped']],
+  ['with a bucket, only a lost root proxy is missing', async () => listing, true, ['lost'], ['lost']],
+  ['without a registry, nothing is known to be complete', failWith(status.UNAVAILABLE), true, ['said'], ['said']],
+  ['a registry of release 0.7 knows of no other service', failWith(status.UNIMPLEMENTED), false, [], []],
+])
+  test(name, async () => {
+    const roster = new ClusterRoster({ proxy: 'p1', hasBucket, link: { unary }, peers: { names: () => ['peer'] } });
+    const { connectionGaps, fileGaps } = await roster.listAbsent();
+    const subjects = (gaps) => gaps.map((gap) => gap.split(' ')[2]);
+    assert.deepEqual([subjects(connectionGaps), subjects(fileGaps)], [connections, files]);
+  });

@@ -1,0 +1,95 @@
+/** Finds the services that exist but are not connected to this root proxy. See the registry's `ServiceRoster`. */
+import { status } from '@grpc/grpc-js';
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { GrpcChannel, StatusError } from '@xylem/grpc';
+import { systemResolver } from '@xylem/net/resolve';
+import type { TlsSource } from '@xylem/pki';
+import { RegistryService } from '@xylem/wire/registry';
+import type { registry as wire } from '@xylem/wire/registry';
+import type { RegistryChannel } from './registry-channel.ts';
+
+export interface ClusterRosterDeps {
+  readonly proxy: string;
+  readonly domain: string;
+  readonly tls: TlsSource;
+  /** The configured addresses of the registries. */
+  readonly addresses: readonly string[];
+  readonly hasBucket: boolean;
+  readonly link: Pick<RegistryChannel, 'unary'>;
+  readonly peers: { names(): readonly string[] };
+}
+
+export interface Absent {
+  /** The registries other than that of this root proxy's session. */
+  readonly registries: readonly wire.KnownRegistry[];
+  /** Why the peers may not hold every open connection, one sentence for each cause. */
+  readonly connectionGaps: readonly string[];
+  /** Why the peers and the bucket may not hold every audit event and recording. */
+  readonly fileGaps: readonly string[];
+}
+
+const LIST_MS = 3_000;
+const CONNECT_MS = 3_000;
+
+export class ClusterRoster {
+  readonly #deps: ClusterRosterDeps;
+
+  constructor(deps: ClusterRosterDeps) {
+    this.#deps = deps;
+  }
+
+  /** Never rejects. */
+  async listAbsent(deadlineMs: number = LIST_MS): Promise<Absent> {
+    const { proxy, link, peers, hasBucket } = this.#deps;
+    try {
+      const { otherRegistries, runningProxies, stoppedProxies } = await link.unary(
+        RegistryService.listServices,
+        {},
+        deadlineMs,
+      );
+      const present = [proxy, ...peers.names()];
+      const describe = (names: readonly string[], state: string): string[] =>
+        names
+          .filter((name) => !present.includes(name))
+          .map((name) => `root proxy ${name} ${state} (if it is gone for good: xylem identities revoke proxy/${name})`);
+      // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files.
+      const lost = describe(runningProxies, 'has no connection to a registry');
+      const stopped = hasBucket ? [] : describe(stoppedProxies, 'is stopped');
+      return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
+    } catch (error) {
+      // Registries up to 0.7 keep no list.
+      const isOld = error instanceof StatusError && error.code === status.UNIMPLEMENTED;
+      const gaps = isOld ? [] : ['no registry said which other services exist'];
+      return { registries: [], connectionGaps: gaps, fileGaps: gaps };
+    }
+  }
+
+  /**
+   * Calls a registry on a connection of its own. The address that a registry knows itself by may not be reachable from
+   * here, so the configured addresses are tried too, and the certificate tells which registry has answered.
+   */
+  async callRegistry<Request, Response>(
+    { id, address: own }: wire.KnownRegistry,
+    method: MethodDefinition<Request, Response>,
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Response> {
+    const { domain, tls, addresses } = this.#deps;
+    const options = { resolve: systemResolver, tls, serverName: `registry.${domain}`, timeoutMs: CONNECT_MS };
+    const channels = [...new Set([own, ...addresses])].map((address) => new GrpcChannel({ ...options, address }));
+    const connect = async (channel: GrpcChannel): Promise<GrpcChannel> => {
+      await channel.connect();
+      if (channel.peer?.uris.includes(`spiffe://${domain}/registry/${id}`) === true) return channel;
+      throw new Error('another registry answered');
+    };
+    try {
+      const channel = await Promise.any(channels.map(connect)).catch((cause: unknown) => {
+        const remedy = `if it is gone for good: xylem identities rm registry/${id}`;
+        throw new Error(`it is not reachable at ${own} (${remedy})`, { cause });
+      });
+      return await channel.unary(method, request, deadlineMs);
+    } finally {
+      for (const channel of channels) channel.close();
+    }
+  }
+}
