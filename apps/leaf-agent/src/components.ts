@@ -22,6 +22,7 @@ import { defaultLeafConfig } from '@xylem/discovery';
 import type { LeafConfig } from '@xylem/discovery';
 import { ResumableConnections, setMemoryLimit } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
+import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import { FEATURES } from './features.ts';
@@ -150,7 +151,11 @@ export function createAgent(
         ...tables,
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
-        lanes: new SpareLanePool({ ...route, refusal: (peer) => policy.refusal(peer) }),
+        lanes: new SpareLanePool({
+          ...route,
+          refusal: (peer) => policy.refusal(peer),
+          onFailed: (failure) => telemetry.log.warn(EVENT.laneFailed, failure),
+        }),
         protocols: [PLAIN_PROTOCOL, ...features.flatMap(({ protocol }) => protocol ?? [])],
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
         resolve: overrides.resolve,

@@ -369,6 +369,7 @@ export class DiscoveryAgent implements AgentHost {
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,
       capabilities: { names: [...CAPABILITIES] },
       metered: this.#deps.metered === true ? true : undefined,
+      reportsPausedLanes: true,
       traceparent,
     };
   }

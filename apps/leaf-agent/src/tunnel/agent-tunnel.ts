@@ -102,7 +102,10 @@ export class AgentTunnel implements PingHost {
     this.#dials = new TunnelDialHandler(dialDeps, this);
     this.#lanes = dialDeps.lanes;
     this.#recordingsFinished = dialDeps.recordingsFinished;
-    this.#lanes.tunnelOpened(attached.proxy, id, this.#dials);
+    this.#lanes.tunnelOpened(attached.proxy, id, {
+      dial: (lane, open) => this.#dials.dial(lane, open),
+      reportLaneFailure: (detail) => this.#send({ $case: 'laneFailure', value: { detail } }),
+    });
     this.#agent = agent;
     const { pingIntervalMs, deadAfterMs } = attached;
     const liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, SYSTEM_RANDOM, SYSTEM_CLOCK.now());

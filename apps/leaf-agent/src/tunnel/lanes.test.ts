@@ -80,12 +80,13 @@ async function lanesTo(
     domain: DOMAIN,
     tls,
     refusal: () => undefined,
+    onFailed: () => undefined,
     ...changes,
   });
 }
 
 /** A dial handler that rejects every dial. */
-const NO_NODES = { dial: () => Promise.resolve(false) };
+const NO_NODES = { dial: () => Promise.resolve(false), reportLaneFailure: () => undefined };
 
 async function arrives({ arrived }: Balancer, proxy: string): Promise<Lane> {
   const lane = await arrived.get(proxy)?.take(`a lane at ${proxy}`);

@@ -1,6 +1,7 @@
 import { EventEmitter, once } from 'node:events';
 import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:timers/promises';
 import { systemResolver } from '@xylem/net/resolve';
+import { errorMessage } from '@xylem/base';
 import {
   LANE_PROTOCOL,
   TICKET_TTL_MS,
@@ -13,7 +14,7 @@ import {
 } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { HandshakeWindow, Preconnector, checkDescriptorReserve } from '@xylem/net';
+import { ConnectError, HandshakeWindow, Preconnector, checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity, isLogin } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
@@ -21,6 +22,8 @@ import type { carry } from '@xylem/wire';
 interface Dials {
   /** Returns true if the lane now forwards a connection. */
   dial(lane: Lane, open: carry.Open): Promise<boolean>;
+  /** Tells the root proxy why a lane that it requested could not be opened. */
+  reportLaneFailure(detail: string): void;
 }
 
 export interface AgentLanePoolOptions {
@@ -39,6 +42,7 @@ export interface AgentLanePoolOptions {
   readonly tls: TlsSource;
   /** Returns the reason to reject the root proxy's certificate, or undefined if it is acceptable. */
   readonly refusal: (peer: StreamPeer | undefined) => string | undefined;
+  readonly onFailed: (failure: { readonly proxy: string; readonly detail: string }) => void;
 }
 
 /** Lane state for one root proxy to which this agent has a tunnel. */
@@ -55,6 +59,8 @@ interface ProxyLanes {
   wanted: number;
   /** How many of the `wanted` lanes are for dials that request a sealed lane. */
   wantedSealed: number;
+  /** When a failure to open a lane was last reported. */
+  reportedAt: number;
 }
 
 const OPEN_TIMEOUT_MS = 5_000;
@@ -70,6 +76,9 @@ const WINDOW_VALID_MS = 1_500;
 const WELCOME_MS = 2_000;
 /** Idle timeout for a lane. The root proxy normally closes unused lanes much sooner. */
 const IDLE_TIMEOUT_MS = 180_000;
+const REPORT_INTERVAL_MS = 5_000;
+/** Interval of the heartbeats on a lane that is not being read. The root proxy relies on it. */
+const PAUSED_BEAT_MS = 1_000;
 
 /** Opens lanes when root proxies request them, and serves the dials on each lane one at a time. */
 export class SpareLanePool {
@@ -85,6 +94,7 @@ export class SpareLanePool {
   /** The root proxy at the other end of each open lane. */
   readonly #peers = new Map<Lane, StreamPeer>();
   readonly #preconnector = new Preconnector();
+  #pauseReports: NodeJS.Timeout | undefined;
   #isTryingDirect = false;
   /** Terminates the TLS of sealed lanes. It is created on first use. */
   #sealedServer: TlsServer | undefined;
@@ -102,6 +112,7 @@ export class SpareLanePool {
       measuredAt: 0,
       wanted: 0,
       wantedSealed: 0,
+      reportedAt: -Infinity,
     };
     reached.tunnels.set(tunnelId, dials);
     this.#reached.set(proxy, reached);
@@ -164,8 +175,11 @@ export class SpareLanePool {
       silentMs: this.#reached.get(proxy)?.window.silentMs,
     };
     const options = { ...route, serverName: `${proxy}.${domain}`, ticket };
-    // The root proxy logs the failure, and the client tries again.
-    const accepted = await acceptSealedLane(options, this.#sealedServer).catch(() => undefined);
+    // The client tries again.
+    const accepted = await acceptSealedLane(options, this.#sealedServer).catch((error: unknown) => {
+      // Otherwise the client or the root proxy gave up, and has logged why.
+      if (error instanceof ConnectError && error.stage !== 'tls') this.#report(proxy, error.message);
+    });
     if (accepted === undefined) return undefined;
     const identity = parseIdentity(accepted.peer.uris, domain);
     if (isLogin(identity) && identity.user === user) return accepted;
@@ -206,31 +220,46 @@ export class SpareLanePool {
     // Also try to open a direct lane.
     if (isNamed && !this.hasTunnelLimit) void this.#tryDirectLane();
     const giveUpAt = performance.now() + OPEN_TIMEOUT_MS;
+    let failure = 'the load balancer keeps choosing other root proxies';
     // Without a server name, the load balancer may pick any root proxy, so retry until it picks the intended one.
     for (let attempt = 0; attempt < MAX_ATTEMPTS && this.#reached.has(proxy); attempt += 1) {
       const leftMs = giveUpAt - performance.now();
-      if (leftMs < 1) return false;
+      if (leftMs < 1) break;
       // An agent that is limited to one tunnel omits the server name on every second attempt. A lane with a server name
       // may have to be relayed, which fails if root proxies cannot reach each other.
       const usesName = isNamed || ((this.hasTunnelLimit || this.#options.metered === true) && attempt % 2 === 0);
-      const reached = await this.#openOne(usesName ? proxy : undefined, leftMs, silentMs);
-      if (reached === proxy) return true;
-      // During a rolling replacement, the load balancer may briefly have no healthy backend.
-      if (reached === undefined) await pause(RETRY_MS);
+      try {
+        if ((await this.#openOne(usesName ? proxy : undefined, leftMs, silentMs)) === proxy) return true;
+      } catch (error) {
+        // The last attempt may have had almost no time, so its timeout must not hide the cause.
+        if (attempt === 0 || leftMs > 2 * RETRY_MS) failure = errorMessage(error);
+        // During a rolling replacement, the load balancer may briefly have no healthy backend.
+        await pause(RETRY_MS);
+      }
     }
+    this.#report(proxy, failure);
     return false;
+  }
+
+  #report(proxy: string, detail: string): void {
+    const reached = this.#reached.get(proxy);
+    if (reached === undefined || performance.now() - reached.reportedAt < REPORT_INTERVAL_MS) return;
+    reached.reportedAt = performance.now();
+    this.#options.onFailed({ proxy, detail });
+    for (const dials of reached.tunnels.values()) dials.reportLaneFailure(detail);
   }
 
   /** Opens one lane without a server name. It is never relayed, and serves whichever root proxy it reaches. */
   async #tryDirectLane(): Promise<void> {
     if (this.#isTryingDirect) return;
     this.#isTryingDirect = true;
-    await this.#openOne(undefined, OPEN_TIMEOUT_MS);
+    // The attempt beside this one reports a failure.
+    await this.#openOne(undefined, OPEN_TIMEOUT_MS).catch(() => undefined);
     this.#isTryingDirect = false;
   }
 
-  /** Opens a lane and starts serving it. Returns the ID of the root proxy that it reached, or undefined on failure. */
-  async #openOne(named: string | undefined, timeoutMs: number, silentMs?: number): Promise<string | undefined> {
+  /** Opens a lane and starts serving it. Resolves with the ID of the root proxy that it reached. */
+  async #openOne(named: string | undefined, timeoutMs: number, silentMs?: number): Promise<string> {
     const { root, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
     // List the address several times: if the load balancer picks an unresponsive root proxy, a later attempt may reach
     // another one. Use fewer attempts in a burst, when handshakes are slow because they share a CPU and further
@@ -242,20 +271,25 @@ export class SpareLanePool {
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };
     const isSameServer = named !== undefined || (this.#reached.size === 1 && !this.hasTunnelLimit);
     const route = { preconnector: this.#preconnector, transport, silentMs, isSameServer };
-    // The error is dropped here because the dial that is waiting for the lane reports the failure.
-    const opened = await openLane({ ...options, ...route }).catch(() => undefined);
-    if (opened === undefined) return undefined;
-    const { lane, peer } = opened;
+    const { lane, peer } = await openLane({ ...options, ...route });
     const identity = parseIdentity(peer.uris, domain);
     if (identity.kind !== 'proxy' || refusal(peer) !== undefined) {
       lane.close();
-      return undefined;
+      throw new Error(refusal(peer) ?? 'the server is not a root proxy');
     }
     const { proxy } = identity;
     this.#peers.set(lane, peer);
+    this.#pauseReports ??= setInterval(() => this.#reportPauses(), PAUSED_BEAT_MS).unref();
     void lane.closed.then(() => this.#peers.delete(lane));
     void this.#serve(proxy, lane);
     return proxy;
+  }
+
+  #reportPauses(): void {
+    for (const lane of this.#peers.keys()) lane.reportPause();
+    if (this.#peers.size > 0) return;
+    clearInterval(this.#pauseReports);
+    this.#pauseReports = undefined;
   }
 
   async #serve(proxy: string, lane: Lane): Promise<void> {

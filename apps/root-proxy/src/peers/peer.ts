@@ -42,6 +42,9 @@ const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
  */
 const STALL = { afterMs: 500, deadlineMs: 1_000 } as const;
 
+/** Lanes to peers can switch to raw bytes at any time, so TCP keeps them alive in firewalls, instead of pings. */
+const LANE_KEEPALIVE_MS = 20_000;
+
 /**
  * A lane, or the raw socket of a sealed lane. The socket lacks `use` and `onRequest`, because this root proxy sends no
  * requests on it.
@@ -126,7 +129,7 @@ export class Peer {
     const timeoutMs = Math.max(1, Math.ceil(withinMs - (performance.now() - startedAt)));
     const options = { ...this.#to(), timeoutMs, signal: this.#loss.signal };
     // The dial that requested the lane reports the failure.
-    const opened = await openLane(options).catch(() => undefined);
+    const opened = await openLane(options, LANE_KEEPALIVE_MS).catch(() => undefined);
     if (opened === undefined && timeoutMs >= STALL.afterMs) this.#isSilent = true;
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;

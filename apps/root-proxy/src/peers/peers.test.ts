@@ -3,6 +3,7 @@ import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { TLSSocket } from 'node:tls';
 import { bindServer } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel, handleUnary } from '@xylem/grpc';
@@ -142,6 +143,13 @@ test('a dial to a slow node keeps waiting while the peer responds', async (t) =>
   lane.send(OPEN);
   await eventually('three health checks', () => checks.callCount() >= 3);
   assert.deepEqual([lane.isOpen, lane.use], [true, 'requesting']);
+});
+
+test('a lane sends TCP keepalives before a firewall forgets it after 30 s', async (t) => {
+  const setKeepAlive = t.mock.method(TLSSocket.prototype, 'setKeepAlive');
+  peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
+  await peers.get('p2')?.takeLane(LANE_MS);
+  assert.deepEqual(setKeepAlive.mock.calls.at(-1).arguments, [true, 20_000]);
 });
 
 test('a lane that is returned to the pool serves the next dial', async () => {

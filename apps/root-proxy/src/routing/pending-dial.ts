@@ -3,6 +3,7 @@ import { isName } from '@xylem/base';
 import type { SpanHandle } from '@xylem/service';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
+import { principalOf } from './quotas.ts';
 import type { DialRoute } from './select-route.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
@@ -54,6 +55,16 @@ export interface PendingDial {
 export function stopEarlyData(pending: PendingDial): void {
   pending.stopEarlyData?.();
   pending.stopEarlyData = undefined;
+}
+
+/** Names the node only if the dial was sent to its agent, or to a peer. */
+export function explainTimeout({ request, route, lane }: PendingDial): string {
+  const { node, leaf } = request;
+  if (route.kind !== 'tunnel' || lane !== undefined) return `node ${node}.${leaf} did not respond in time`;
+  const { hello, laneFailure } = route.tunnel;
+  // The agent's error may name hosts of the site, which visitors must not learn.
+  const cause = laneFailure === undefined || principalOf(request).isAnonymous ? ' in time' : `: ${laneFailure.detail}`;
+  return `agent ${leaf}/${hello.agent} could not open a connection to the root proxy${cause}`;
 }
 
 /** Returns the names of the hops after this root proxy. */

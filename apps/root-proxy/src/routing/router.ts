@@ -30,7 +30,7 @@ import { SealedRoutes } from './sealed-routes.ts';
 import { endDialSpan, startDialSpan } from './span.ts';
 import type { RouterDialRequest, TrackedConnection } from '@xylem/proxy/routing/types';
 import type { TunnelEnd } from '../telemetry/events.ts';
-import { CANCELLED, downstreamHops, stopEarlyData } from './pending-dial.ts';
+import { CANCELLED, downstreamHops, explainTimeout, stopEarlyData } from './pending-dial.ts';
 import type { AttemptResult, PendingDial } from './pending-dial.ts';
 import { describeDialThrough, NextHopDialler } from './next-hop.ts';
 import type { DialRouterDeps } from './deps.ts';
@@ -285,7 +285,6 @@ export class DialRouter implements ConnectionOwner {
   /** Waits for the rate limiter, then tries routes until the deadline. */
   async #runWithDeadline(pending: PendingDial, waitMs: number): Promise<AttemptResult> {
     const { request, end } = pending;
-    const { leaf, node } = request;
     if (waitMs > 0) await delay(waitMs, undefined, { ref: false });
     await new Promise<void>((go) => this.#starts.begin(turnKey(request), go));
     if (pending.isOver) return CANCELLED;
@@ -299,7 +298,7 @@ export class DialRouter implements ConnectionOwner {
       // The user chooses the timeout, so the agent is marked as unresponsive only if the timeout was long enough.
       const hadTime = timeoutMs >= this.#limits.defaultTimeoutMs / 2;
       if (hadTime && pending.route.kind === 'tunnel') pending.route.tunnel.recordDialResult(false);
-      end({ outcome: 'timed-out', detail: `node ${node}.${leaf} did not respond in time` });
+      end({ outcome: 'timed-out', detail: explainTimeout(pending) });
     };
     const timer = setTimeout(late, timeoutMs);
     const result = await this.#finder.route(pending, timeoutMs);

@@ -23,6 +23,7 @@ import type { PeerPool } from '../peers/peers.ts';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
+import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 import type { ProxyFeature } from '@xylem/proxy/feature';
 import { splitStatement } from '@xylem/discovery';
@@ -47,6 +48,7 @@ export interface DeploymentOverviewDeps {
   readonly proxy: string;
   readonly tunnelServer: TunnelServer;
   readonly dials: DialRouter;
+  readonly lanePool: Pick<AgentLanePool, 'listFailures'>;
   readonly recorder: { readonly overloads: RecentOverloads };
   readonly registryMonitor: RegistryMonitor;
   readonly link: RegistryChannel;
@@ -108,8 +110,9 @@ export class DeploymentOverview {
   }
 
   #warnings(): access.Warnings | undefined {
-    const { recorder, registryMonitor } = this.#deps;
-    const entries = [...recorder.overloads.describe(), ...registryMonitor.listWarnings()];
+    const { recorder, registryMonitor, lanePool } = this.#deps;
+    const lanes = lanePool.listFailures().map((detail) => ({ component: 'capacity', detail }));
+    const entries = [...recorder.overloads.describe(), ...registryMonitor.listWarnings(), ...lanes];
     const audit = this.#deps.audit.warning;
     const runtime = describeVulnerableRuntime();
     return entries.length === 0 && audit === undefined && runtime === undefined

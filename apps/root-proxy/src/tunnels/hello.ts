@@ -55,6 +55,8 @@ export interface AcceptedHello {
   readonly capabilities?: wire.Capabilities;
   /** Set if the agent's traffic is charged by volume. */
   readonly metered?: true;
+  /** Set if the agent sends heartbeats on the lanes that it is not reading. */
+  readonly reportsPausedLanes?: true;
   readonly traceparent: string;
   /** How far the agent's clock is ahead of ours. */
   readonly clockAheadMs: number;
@@ -183,6 +185,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
       capabilities: { names: CAPABILITIES.filter((name) => hello.capabilities?.names.includes(name)) },
     }),
     ...(hello.metered === true && { metered: true }),
+    ...(hello.reportsPausedLanes === true && { reportsPausedLanes: true }),
     traceparent: hello.traceparent.length > MAX_TRACEPARENT ? '' : hello.traceparent,
     clockAheadMs: hello.clockMs === 0n ? 0 : Math.min(Number(hello.clockMs) - Date.now(), MAX_AHEAD_MS),
   };

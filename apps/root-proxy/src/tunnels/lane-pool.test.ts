@@ -8,7 +8,8 @@ test('a user who waits for a lane does not queue behind all visitors', async () 
   pool.tunnelOpened(tunnel);
   const principals = ['visitors', 'visitors', 'visitors', 'alice'];
   const lanes = principals.map((principal) => pool.take(tunnel, 60_000, undefined, { principal }));
-  for (const order of principals.keys()) pool.opened('berlin', 'a1', { order, isOpen: true }, false);
+  for (const order of principals.keys())
+    pool.opened('berlin', 'a1', { order, isOpen: true, closed: Promise.resolve() }, false);
   assert.deepEqual(
     (await Promise.all(lanes)).map(({ order }) => order),
     [0, 2, 3, 1],
@@ -27,6 +28,7 @@ test('spare lanes are requested once, and kept for two minutes while the tunnel 
     const send = () =>
       lanes.push({
         isOpen: true,
+        closed: Promise.resolve(),
         idle() {},
         close() {
           this.isOpen = false;
@@ -56,7 +58,8 @@ for (const [name, arrivals, afterMs, expected] of [
     pool.tunnelOpened(tunnel);
     void pool.take(tunnel, 60_000, undefined, { spareLanes: 3 });
     t.mock.timers.tick(afterMs);
-    for (let index = 0; index < arrivals; index += 1) pool.opened('berlin', 'a1', { isOpen: true, idle() {} }, false);
+    for (let index = 0; index < arrivals; index += 1)
+      pool.opened('berlin', 'a1', { isOpen: true, closed: Promise.resolve(), idle() {} }, false);
     void pool.take(tunnel, 60_000, undefined, { spareLanes: 9 });
     assert.equal(tunnel.send.mock.callCount() - 4, expected);
   });

@@ -1,11 +1,14 @@
 import { IdleLanePool } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import type { Peer } from '../peers/peer.ts';
+import { AgentLaneWatch } from './lane-watch.ts';
 import type { Tunnel } from './tunnel.ts';
 
 interface Agent {
-  tunnels: number;
+  /** Oldest first. */
+  tunnels: readonly Tunnel[];
   readonly idle: IdleLanePool;
+  readonly watch: AgentLaneWatch;
   /** The number of requested lanes that have not arrived, and the time of the latest request. */
   requested: number;
   requestedAt: number;
@@ -24,6 +27,9 @@ const MAX_FREE = 256;
 const REQUEST_MS = 1_500;
 /** How long an agent counts as slow after such a delay. */
 const SLOW_AGENT_MS = 600_000;
+const WATCH_INTERVAL_MS = 250;
+/** How long an agent's failure to open a lane is reported, and for how many agents. */
+const FAILURES = { ms: 600_000, agents: 10 } as const;
 
 interface LaneDemand {
   readonly isSealed?: boolean;
@@ -38,18 +44,22 @@ export class AgentLanePool {
   readonly #agents = new Map<string, Agent>();
   /** Lanes that are relayed through another root proxy. */
   readonly #viaPeer = new WeakSet<Lane>();
+  /** The agents that have lanes. */
+  readonly #watched = new Set<Agent>();
+  #timer: NodeJS.Timeout | undefined;
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
     const agent: Agent = this.#agents.get(name) ?? {
-      tunnels: 0,
+      tunnels: [],
       idle: new IdleLanePool(),
+      watch: new AgentLaneWatch(),
       requested: 0,
       requestedAt: 0,
       slowUntil: 0,
       waiting: new Map(),
     };
-    agent.tunnels += 1;
+    agent.tunnels = [...agent.tunnels, tunnel];
     this.#agents.set(name, agent);
   }
 
@@ -57,8 +67,8 @@ export class AgentLanePool {
     const name = agentOf(tunnel);
     const agent = this.#agents.get(name);
     if (agent === undefined) return;
-    agent.tunnels -= 1;
-    if (agent.tunnels > 0) return;
+    agent.tunnels = agent.tunnels.filter((other) => other !== tunnel);
+    if (agent.tunnels.length > 0) return;
     this.#agents.delete(name);
     agent.idle.close();
   }
@@ -95,7 +105,7 @@ export class AgentLanePool {
     }
     const isRequested = wantsSpares && agent.requested > 0;
     if (!isRequested) request();
-    // The agent does not report a lane that it failed to open.
+    // The agent does not try again to open a lane that it has given up on.
     const again = isRequested ? setTimeout(request, 2 * REQUEST_MS) : undefined;
     const queue = agent.waiting.get(principal) ?? new Set();
     agent.waiting.set(principal, queue);
@@ -123,10 +133,40 @@ export class AgentLanePool {
   /** Adds a lane that an agent has opened. */
   opened(leaf: string, agent: string, lane: Lane, arrivedViaPeer: boolean): void {
     const known = this.#agents.get(`${leaf}/${agent}`);
-    if (known !== undefined) expireRequests(known);
-    if (known !== undefined && known.requested > 0) known.requested -= 1;
+    if (known === undefined) return lane.close();
+    expireRequests(known);
+    if (known.requested > 0) known.requested -= 1;
     if (arrivedViaPeer) this.#viaPeer.add(lane);
+    for (const tunnel of known.tunnels) tunnel.laneFailure = undefined;
+    known.watch.add(lane);
+    void lane.closed.then(() => known.watch.delete(lane));
+    this.#watched.add(known);
+    // Read pending answers first. Otherwise a pause of this process would look like silence.
+    this.#timer ??= setInterval(() => setImmediate(() => this.#checkLanes()), WATCH_INTERVAL_MS).unref();
     this.#put(`${leaf}/${agent}`, lane);
+  }
+
+  /** Describes the agents that have a tunnel, but could not open their latest lane. */
+  listFailures(): readonly string[] {
+    const details: string[] = [];
+    for (const [name, { tunnels }] of this.#agents) {
+      const failure = tunnels.at(-1)?.laneFailure;
+      if (failure === undefined || performance.now() - failure.at > FAILURES.ms) continue;
+      const detail = `agent ${name} has a tunnel, but could not open a connection for a user: ${failure.detail}`;
+      if (details.push(detail) === FAILURES.agents) break;
+    }
+    return details;
+  }
+
+  #checkLanes(): void {
+    for (const agent of this.#watched) {
+      const tunnel = agent.tunnels.at(-1);
+      if (tunnel === undefined || agent.watch.isEmpty) this.#watched.delete(agent);
+      else agent.watch.check(tunnel, performance.now());
+    }
+    if (this.#watched.size > 0) return;
+    clearInterval(this.#timer);
+    this.#timer = undefined;
   }
 
   #put(name: string, lane: Lane): void {

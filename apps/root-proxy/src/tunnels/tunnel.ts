@@ -96,6 +96,8 @@ export class Tunnel implements PingHost {
   hasRoom = true;
   /** Until this time, the status reports that another running agent has the same name as this tunnel's agent. */
   contestedUntil = 0;
+  /** Why the agent could not open a lane, unless it has opened one since. */
+  laneFailure: { readonly detail: string; readonly at: number } | undefined;
   #unresponsiveUntil = 0;
   /** Start of the current wait for a PONG: when the first unanswered PING was sent, or when the latest PONG arrived. */
   #awaitedSince = 0;
@@ -200,6 +202,12 @@ export class Tunnel implements PingHost {
     return this.#isStalled;
   }
 
+  /** Returns when the agent answered a PING that was sent after `since`. Sends such a PING if there is none. */
+  findAnswerAfter(since: number): number | undefined {
+    if (this.#ping.sentAt < since) this.sendPing('ping', 0n);
+    return this.#unansweredPings === 0 ? this.#awaitedSince : undefined;
+  }
+
   /** Sends a liveness probe immediately. */
   challenge(): void {
     this.#pings.challenge();
@@ -278,6 +286,9 @@ export class Tunnel implements PingHost {
         return;
       case 'policyWanted':
         return this.#observer.policyNeeded(this, true);
+      case 'laneFailure':
+        this.laneFailure = { detail: toPrintableAscii(message.value.detail), at: now() };
+        return;
       case 'drain':
         return this.#observer.leaving(this);
       case 'goodbye':

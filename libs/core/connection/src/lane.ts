@@ -88,6 +88,8 @@ export class Lane implements DialTransport {
   failure: LaneFailure | undefined;
   /** When the last bytes arrived, by `performance.now()`. */
   receivedAt = performance.now();
+  /** When this end first sent an `open` message or payload that no bytes from the peer have followed. */
+  awaitedSince: number | undefined;
   /** Whether the peer has ever answered `ping`. Releases before 0.7 do not. */
   peerAnswersPings = false;
   readonly #stream: Duplex;
@@ -176,6 +178,11 @@ export class Lane implements DialTransport {
     return this.#use;
   }
 
+  /** False while backpressure or a pending dial keeps this end from reading. */
+  get isReading(): boolean {
+    return !this.#stream.isPaused();
+  }
+
   /** Resolves when the connection ends cleanly and frees the lane, or when the lane closes. Call it before `start`. */
   done(): Promise<void> {
     return this.#isClosed ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
@@ -192,6 +199,11 @@ export class Lane implements DialTransport {
     this.#hasSent = false;
   }
 
+  /** Sends a heartbeat if this end is not reading, and so cannot answer a ping. */
+  reportPause(): void {
+    if (!this.isReading && !this.#stream.writableNeedDrain) this.send({ $case: 'alive', value: {} });
+  }
+
   /** Sends a heartbeat that the peer answers as soon as it reads it. A peer does not read while it serves an `open`. */
   ping(): void {
     this.send({ $case: 'alive', value: { ping: true } });
@@ -202,7 +214,7 @@ export class Lane implements DialTransport {
    * reset while reading is paused.
    */
   countSilence(): number {
-    this.#silentIntervals = this.#hasReceived || this.#stream.isPaused() ? 0 : this.#silentIntervals + 1;
+    this.#silentIntervals = this.#hasReceived || !this.isReading ? 0 : this.#silentIntervals + 1;
     this.#hasReceived = false;
     return this.#silentIntervals;
   }
@@ -246,6 +258,7 @@ export class Lane implements DialTransport {
     this.#flushFinalAck();
     if (message.$case !== 'open') return;
     this.#use = 'requesting';
+    this.awaitedSince ??= performance.now();
     this.onRequest?.();
   }
 
@@ -285,6 +298,7 @@ export class Lane implements DialTransport {
     const stream = this.#stream;
     this.#sentBytes += bytes;
     this.totals.sent += bytes;
+    this.awaitedSince ??= performance.now();
     this.#hasSent = true;
     // Write the header and the payload as one buffer. Otherwise TLS would copy them to combine them.
     if (pooled === undefined) stream.write(Buffer.concat([encodeHeader(PAYLOAD, bytes), ...pieces]));
@@ -381,6 +395,7 @@ export class Lane implements DialTransport {
   #readBorrowed(bytes: Buffer): void {
     this.#hasReceived = true;
     this.receivedAt = performance.now();
+    this.awaitedSince = undefined;
     if (this.#isClosed) return;
     if (this.#unread !== undefined) {
       this.#unread = Buffer.concat([this.#unread, bytes]);

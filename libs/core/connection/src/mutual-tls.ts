@@ -116,11 +116,17 @@ function createExpiryError(): Error {
   return Object.assign(new Error(message), { code: 'CERT_HAS_EXPIRED' });
 }
 
-/** Opens a lane over mutual TLS. Rejects with a ConnectError. */
+/**
+ * Opens a lane over mutual TLS. Rejects with a ConnectError.
+ *
+ * @param keepaliveMs Shortens the delay before TCP keepalives, for a lane that gets no pings or heartbeats.
+ */
 export async function openLane(
   options: MutualTlsOptions,
+  keepaliveMs?: number,
 ): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
-  const { socket, peer } = await openMutualTls(options, LANE_PROTOCOL);
+  const { socket, peer } = await openMutualTls({ ...options, usesKnownAddress: true }, LANE_PROTOCOL);
+  if (keepaliveMs !== undefined) socket.setKeepAlive(true, keepaliveMs);
   return { lane: new Lane(socket), peer };
 }
 

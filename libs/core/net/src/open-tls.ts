@@ -12,6 +12,7 @@ import {
 } from './connect-error.ts';
 import type { ConnectReason } from './connect-error.ts';
 import { systemResolver } from './dns/resolve.ts';
+import { KnownAddresses } from './known-addresses.ts';
 import { packetLossError, PathProbes, probePacketLoss } from './path-mtu.ts';
 import type { PathDial } from './path-mtu.ts';
 import type { Preconnector } from './preconnector.ts';
@@ -45,6 +46,8 @@ export interface TlsDialOptions {
    * several to `systemResolver`, with which one name cannot stall the next.
    */
   readonly resolve?: (host: string, signal: AbortSignal) => Promise<readonly string[]>;
+  /** Set for a further connection to a server that is already connected. See `KnownAddresses`. */
+  readonly usesKnownAddress?: boolean;
   /** Overall timeout for DNS, TCP and TLS across all addresses. Default 5 s. */
   readonly timeoutMs?: number | undefined;
   /** Delay before the next address is tried in parallel, in case the server is frozen. Default 1 s. */
@@ -93,6 +96,7 @@ const STALLED: ReadonlySet<ConnectReason> = new Set(['timeout', 'server-closed',
 const LOOPBACK = /^(?:127\.|::1$)/;
 
 const pathProbes = new PathProbes();
+const knownAddresses = new KnownAddresses();
 const silentAddresses = new SilentEndpoints<HostPort>(formatHostPort);
 /** Remembers unresponsive IP addresses, so that a host name's other addresses are tried first. */
 const silentRoutes = new SilentEndpoints<Route>(({ at }) => formatHostPort(at));
@@ -111,7 +115,8 @@ export async function openTls<Started extends Socket>(
   const redirect = options.transport?.redirect(given);
   const { proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = { ...options, ...redirect };
   const addresses = (redirect?.address ?? given).map(readHostPort);
-  const { resolve = addresses.length > 1 ? systemResolver : getaddrinfo } = options;
+  const { resolve: lookUp = addresses.length > 1 ? systemResolver : getaddrinfo } = options;
+  const resolve = options.usesKnownAddress === true ? knownAddresses.wrap(lookUp) : lookUp;
   let answered: string | undefined;
   const done = new AbortController();
   const deadline = setTimeout(() => done.abort(), timeoutMs);
@@ -144,6 +149,7 @@ export async function openTls<Started extends Socket>(
         const attempt = async (route: Route): Promise<Started> => {
           const started = await dialRoute(route, handshake, signal);
           pathProbes.markWorking(formatHostPort(route.at));
+          knownAddresses.remember((proxy ?? named).host, route.at.host);
           preconnector?.remember({ at: route.at, connect: connectTcp.bind(undefined, route.at) });
           return started;
         };

@@ -98,6 +98,20 @@ export class NatSite {
     runIn(this.#natPid, `sysctl -qw net.netfilter.nf_conntrack_tcp_timeout_established=${seconds}`);
   }
 
+  /** Makes the NAT drop the packets that match an nftables expression, without a reset. */
+  drop(expression: string): void {
+    runIn(
+      this.#natPid,
+      `nft 'table ip loss { chain forwarded { type filter hook forward priority 0; ${expression} drop; }; }'`,
+    );
+  }
+
+  /** Returns the local ports of the site's TCP connections to the port of `address`. */
+  listPorts(address: string): readonly string[] {
+    const sockets = runIn(this.#sitePid, `ss -Hnt state established dport = :${address.split(':').at(-1)}`);
+    return [...sockets.matchAll(/10\.0\.0\.2:(\d+)/g)].map(([, port = '']) => port);
+  }
+
   /** A command that runs another one in the site. */
   get launcher(): Command {
     return ['nsenter', `--target=${this.#sitePid}`, '--net'];

@@ -98,7 +98,11 @@ export async function openSealedLane(options: SealedClientOptions): Promise<Seal
     invalid = wrongPeer(found);
     throw invalid;
   };
-  const socket = await openTls({ ...options, isSingleUse: true }, startTls, rejectInvalid).catch((error: unknown) => {
+  const socket = await openTls(
+    { ...options, isSingleUse: true, usesKnownAddress: true },
+    startTls,
+    rejectInvalid,
+  ).catch((error: unknown) => {
     throw invalid ?? error;
   });
   const verified = verify(socket);
@@ -129,7 +133,10 @@ export async function acceptSealedLane(
   options: SealedDialOptions,
   server: TlsServer,
 ): Promise<{ lane: Lane; peer: SessionPeer }> {
-  const tcp = await openWithGreeting(options, buildTicketHello(options.serverName, options.ticket));
+  const tcp = await openWithGreeting(
+    { ...options, usesKnownAddress: true },
+    buildTicketHello(options.serverName, options.ticket),
+  );
   const { socket, peer } = await server.accept(tcp, options.serverName);
   return { lane: new Lane(socket), peer };
 }

@@ -525,6 +525,8 @@ export const EVENT = {
   dialStarted: 'discovery.dial_started',
   /** The agent opened a tunnel to a root proxy. */
   dialSucceeded: 'discovery.dial_succeeded',
+  /** The agent has a tunnel, but could not open a further connection to the root proxy for a user. */
+  laneFailed: 'lane.failed',
   /** An attempt by the agent to open a tunnel failed. */
   dialFailed: 'discovery.dial_failed',
   /** The agent switched between direct TLS and the WebSocket transport. */

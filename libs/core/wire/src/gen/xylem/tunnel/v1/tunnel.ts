@@ -98,7 +98,15 @@ export interface AttachRequest {
   /** The upgrade status has changed since the hello. */
   { $case: "upgradeStatus"; value: UpgradeStatus } | //
   /** A metered agent needs a policy, and its own has expired. */
-  { $case: "policyWanted"; value: PolicyWanted } | undefined;
+  { $case: "policyWanted"; value: PolicyWanted } | //
+  /** The agent gave up on a lane that the root proxy had requested. Sent at most every 5 s. */
+  { $case: "laneFailure"; value: LaneFailure } | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface LaneFailure {
+  /** The error of the last attempt, on one line. */
+  detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -189,7 +197,11 @@ export interface AgentHello {
     | boolean
     | undefined;
   /** Older agents omit it. */
-  root?: RootAddressReport | undefined;
+  root?:
+    | RootAddressReport
+    | undefined;
+  /** The agent sends `alive` every second on each lane that it is not reading, so silence after a ping means a dead lane. */
+  reportsPausedLanes?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1298,6 +1310,9 @@ export const AttachRequest: MessageFns<AttachRequest> = {
       case "policyWanted":
         PolicyWanted.encode(message.kind.value, writer.uint32(402).fork()).join();
         break;
+      case "laneFailure":
+        LaneFailure.encode(message.kind.value, writer.uint32(410).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1395,6 +1410,14 @@ export const AttachRequest: MessageFns<AttachRequest> = {
             message.kind = { $case: "policyWanted", value: PolicyWanted.decode(reader, reader.uint32()) };
             continue;
           }
+          case 51: {
+            if (tag !== 410) {
+              break;
+            }
+
+            message.kind = { $case: "laneFailure", value: LaneFailure.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1475,7 +1498,84 @@ export const AttachRequest: MessageFns<AttachRequest> = {
         }
         break;
       }
+      case "laneFailure": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "laneFailure", value: LaneFailure.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseLaneFailure(): LaneFailure {
+  return { detail: "", _unknownFields: {} };
+}
+
+export const LaneFailure: MessageFns<LaneFailure> = {
+  encode(message: LaneFailure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.detail !== "") {
+      writer.uint32(10).string(message.detail);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LaneFailure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLaneFailure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<LaneFailure>, I>>(base?: I): LaneFailure {
+    return LaneFailure.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<LaneFailure>, I>>(object: I): LaneFailure {
+    const message = createBaseLaneFailure();
+    message.detail = object.detail ?? "";
     return message;
   },
 };
@@ -1837,6 +1937,7 @@ function createBaseAgentHello(): AgentHello {
     addresses: undefined,
     isOfferDeferred: undefined,
     root: undefined,
+    reportsPausedLanes: undefined,
     _unknownFields: {},
   };
 }
@@ -1905,6 +2006,9 @@ export const AgentHello: MessageFns<AgentHello> = {
     }
     if (message.root !== undefined) {
       RootAddressReport.encode(message.root, writer.uint32(346).fork()).join();
+    }
+    if (message.reportsPausedLanes !== undefined) {
+      writer.uint32(352).bool(message.reportsPausedLanes);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2090,6 +2194,14 @@ export const AgentHello: MessageFns<AgentHello> = {
             message.root = RootAddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 44: {
+            if (tag !== 352) {
+              break;
+            }
+
+            message.reportsPausedLanes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2145,6 +2257,7 @@ export const AgentHello: MessageFns<AgentHello> = {
     message.root = (object.root !== undefined && object.root !== null)
       ? RootAddressReport.fromPartial(object.root)
       : undefined;
+    message.reportsPausedLanes = object.reportsPausedLanes ?? undefined;
     return message;
   },
 };
