@@ -22,6 +22,7 @@ import { HOLD_KEY } from './backup/original.ts';
 import { AcmeRenewer } from './ca/acme/renewer.ts';
 import { encodeAcmeStatus, observeAcme } from './ca/acme/status.ts';
 import { BrowserKeys } from './ca/browser-keys.ts';
+import { watchRootExpiry } from './ca/expired-root.ts';
 import { openExternalCa } from './ca/external-ca.ts';
 import { IdentityStore } from './ca/identities.ts';
 import { openCaService } from './ca/open-ca.ts';
@@ -139,6 +140,7 @@ export async function openServices(
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
   const core = { store, caService, signer, verifier, replica, access, revoked, callers, inventory };
   const features = await openFeatures(context, core);
+  if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, features.rotation));
   const acme = startAcme(context, core);
   const resources = openResources(context, core);
   const accessReports = new AccessReports({

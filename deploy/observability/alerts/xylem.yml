@@ -39,6 +39,14 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} expires within 15 minutes and is not being renewed. Its connections close when it expires.
 
+      # A rotation waits for every machine, even those that are switched off for weeks.
+      - alert: XylemCaExpiring
+        expr: min(xylem_ca_expiry_seconds) < 180 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The root CA has {{ $value | humanizeDuration }} left. Rotate it before it expires, or every machine must join again.
+
       - alert: XylemStoreAway
         expr: xylem_store_reachable == 0
         for: 1m

@@ -130,6 +130,11 @@ export class CaService {
     return this.#own.notAfterMs;
   }
 
+  /** Whether the replica or its local administrator lacks a valid certificate, as when the root has expired. */
+  get isExpired(): boolean {
+    return this.#own.isExpired;
+  }
+
   /** The enrolment listener's port, or 0 before it is listening. */
   get enrolPort(): number {
     return this.#enrolPort;

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
+import { activeRoot, installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
 import type { Identity, IssuedCertificate, TlsSource } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 
@@ -51,6 +51,11 @@ export class OwnIdentity {
     return this.#own.notAfterMs;
   }
 
+  /** Whether either certificate has expired. This lasts only if the root has expired. */
+  get isExpired(): boolean {
+    return this.#options.now() > Math.min(this.#own.notAfterMs, this.#admin?.notAfterMs ?? Infinity);
+  }
+
   /** Writes the administrator's credentials, which record `enrolPort` as the enrolment port. */
   async start(enrolPort: number): Promise<void> {
     this.#enrolPort = enrolPort;
@@ -63,6 +68,7 @@ export class OwnIdentity {
    */
   async renewIfDue(changed: boolean): Promise<boolean> {
     const now = this.#options.now();
+    if (!changed && now > activeRoot(this.#options.keyring.trust).notAfterMs) return false;
     const isOwnDue = changed || isDue(this.#own, now);
     if (isOwnDue) {
       this.#own = await issueOwn(this.#options);

@@ -5,6 +5,7 @@ import {
   decodeIdentity,
   TRUST_KEY,
   WORKLOAD_KEY_PREFIX,
+  activeRoot,
   findRotationBlockers,
   decodeTrust,
   needsNewRoot,
@@ -96,6 +97,20 @@ export class CaRotation {
     const left = await this.#findBehind(before.trust, direction, after);
     const subject = `${before.trust.phase} to ${after.trust.phase}`;
     return this.#change(read, before, after, left, force, { kind: 'authority.rotated', actor, subject });
+  }
+
+  /** If the active root has expired, takes all the steps to a valid root at once, and leaves every identity behind. */
+  async replaceExpired(actor: string): Promise<void> {
+    const read = await this.#read();
+    const isExpired = ({ trust }: Roots): boolean => this.#deps.now() > activeRoot(trust).notAfterMs;
+    const before = { trust: read.record, retired: await this.retiredRoots.list() };
+    if (!isExpired(before)) return;
+    let after: Roots = before;
+    while (isExpired(after) || after.trust.phase !== 'steady')
+      after = await this.#move(after, 'forward', after.trust.phase === 'signing');
+    const left = { services: this.#describeServices(await this.#listServices(), after), users: [], usersUntilMs: 0 };
+    const subject = `${before.trust.phase} to ${after.trust.phase}`;
+    await this.#change(read, before, after, left, true, { kind: 'authority.rotated', actor, subject });
   }
 
   /**

@@ -38,7 +38,7 @@ test('a certificate outside its validity is blamed on the server first', () => {
   };
   assert.deepEqual(explain('certificate has expired'), [
     'bad-certificate',
-    "the server's certificate has expired; the server has not renewed it, unless this machine's clock is ahead",
+    "the server's certificate has expired; the server has not renewed it or its CA has expired, unless this machine's clock is ahead",
   ]);
   assert.deepEqual(explain('certificate is not yet valid'), [
     'bad-certificate',

@@ -103,7 +103,7 @@ export function serverClosedError(): Error {
 }
 
 const CHECK_PORT = 'is the port right?';
-const NOT_RENEWED = "the server has not renewed it, unless this machine's clock is ahead";
+const NOT_RENEWED = "the server has not renewed it or its CA has expired, unless this machine's clock is ahead";
 const CLOCKS_DIFFER = "the server's clock is ahead, or this machine's is behind";
 const NO_ROUTE = ['no-route', 'no route to the host'] as const;
 /**

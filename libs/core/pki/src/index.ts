@@ -108,6 +108,13 @@ export type { KeyWithCsr } from './certificates/keys.ts';
 export { createLoopbackCertificate } from './certificates/loopback.ts';
 export { createSelfSignedWebCertificate } from './certificates/self-signed-web.ts';
 export { pemToDer, derToPem } from './certificates/pem.ts';
+export {
+  AFTER_ROOT_EXPIRY,
+  EXPIRED_ROOT_REMEDY,
+  REPLACE_ROOT_FILE,
+  describeExpiredRoot,
+  findExpiredRoot,
+} from './certificates/expired-root.ts';
 export { createRootCa } from './certificates/root.ts';
 export type { RootKey } from './certificates/root.ts';
 export { readUriSans } from './certificates/uris.ts';

@@ -3,6 +3,7 @@ import { escapeUnprintable } from '@xylem/base';
 import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
@@ -226,7 +227,17 @@ export function addCaCommand(program: Command, terminal: Terminal): void {
     .description('advance the CA rotation by one phase; a full rotation has three phases')
     .option('--force', 'advance even if some identities have not renewed their certificates or are offline')
     .option('--new-ssh-keys', "in the last step, also replace the nodes' SSH CA keys and the SSH gateway's host key")
-    .action(async (options: { force?: boolean; newSshKeys?: boolean }, self: Command) => {
+    .addOption(
+      new Option(
+        '--replace-expired',
+        'on the server or a registry, replace a root CA that has expired; every machine must then join again',
+      ).conflicts('newSshKeys'),
+    )
+    .action(async (options: { force?: boolean; newSshKeys?: boolean; replaceExpired?: boolean }, self: Command) => {
+      if (options.replaceExpired === true) {
+        const { replaceExpiredRoot } = await import('./ca-expired.ts');
+        return terminal.out(await replaceExpiredRoot(adminFlags(self)));
+      }
       await printFromRegistry(terminal, self, (registry) => rotateAuthority(registry, 'forward', options));
     });
   withAdminOptions(ca.command('rollback'))

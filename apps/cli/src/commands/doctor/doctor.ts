@@ -5,7 +5,17 @@ import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
 import { describeVulnerableRuntime } from '@xylem/service/runtime';
 import { formatApproximateDuration } from '@xylem/status';
-import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem, isLogin } from '@xylem/pki';
+import {
+  AFTER_ROOT_EXPIRY,
+  KeyFileError,
+  describeExpiredRoot,
+  describeIdentity,
+  fileTlsSource,
+  findExpiredRoot,
+  parseIdentity,
+  readUriSansFromPem,
+  isLogin,
+} from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -110,7 +120,9 @@ function checkIdentity(
     const note = isLogin(identity) ? '' : '; this command needs a user identity';
     found({ state, what: 'identity', text: `${describeIdentity(identity)} in ${config.identityDir}${note}` });
   }
-  found(checkValidity(certificate, now));
+  const expired = findExpiredRoot(tls.current().ca, now);
+  if (expired === undefined) found(checkValidity(certificate, now));
+  else found({ state: 'fail', what: 'validity', text: `${describeExpiredRoot(expired)}; ${AFTER_ROOT_EXPIRY}` });
   return tls;
 }
 

@@ -30,6 +30,8 @@ export type ServerRequest = z.output<typeof requestSchema>;
 
 export const responseSchema = z.object({
   error: z.string().optional(),
+  /** Answers a `check` while the registry has no valid certificate, so that no root proxy can join or renew. */
+  isCaExpired: z.boolean().optional(),
   join: z
     .object({
       cause: z.enum(['new', 'revoked', 'away', 'stranded']),

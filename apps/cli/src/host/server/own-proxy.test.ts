@@ -56,7 +56,7 @@ test('a server recovers from a distrust, a removal and a killed registry', async
     const fingerprint = roots[0]?.fingerprint ?? '';
     await channel.unary(AdminService.distrustAuthority, { fingerprint, force: true }, deadlineMs);
   });
-  await waitForNote(/^root proxy p1 had a certificate from a distrusted root/m);
+  await waitForNote(/^root proxy p1 had a certificate from a distrusted or expired root/m);
   assert.equal(readIdentityDirectory(files.proxyIdentity).material.ca, readIdentityDirectory(files.admin).material.ca);
 
   await administer(({ channel, deadlineMs }) =>

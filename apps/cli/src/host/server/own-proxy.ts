@@ -28,7 +28,7 @@ export interface OwnProxyDeps {
 const OUTCOMES: Readonly<Record<Exclude<JoinCause, 'new'>, string>> = {
   revoked: 'was revoked and has joined again with a new key; the old key stays revoked',
   away: 'was off for too long to renew its certificate, and has joined again with a new key',
-  stranded: 'had a certificate from a distrusted root, and has joined again with a new key',
+  stranded: 'had a certificate from a distrusted or expired root, and has joined again with a new key',
 };
 
 /** Memory reserved for the registry, which shares the machine or container with the root proxy. */
@@ -45,7 +45,8 @@ export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const { config, registry, note } = deps;
   if (config.memoryLimitMb === undefined) setMemoryAside(REGISTRY_MIB);
   const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
-  await registry.supervise(() => enrolIfNeeded(deps, false));
+  // Keep the registry running, because only it can replace an expired CA. It logs the remedy.
+  while ((await registry.supervise(() => enrolIfNeeded(deps, false))) === 'ca-expired') await sleep(POLL_MS);
   let proxy: RunningProxy | undefined = await registry.supervise(start);
 
   const stopping = new AbortController();
@@ -90,9 +91,14 @@ export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   };
 }
 
-async function enrolIfNeeded(deps: OwnProxyDeps, isRegistered: boolean): Promise<JoinCause | undefined> {
+async function enrolIfNeeded(deps: OwnProxyDeps, isRegistered: boolean): Promise<JoinCause | 'ca-expired' | undefined> {
   const { config, files, registry, note } = deps;
-  const { join } = await registry.ask({ kind: 'check', isRegistered, certificate: readCertificate(files) });
+  const { join, isCaExpired } = await registry.ask({
+    kind: 'check',
+    isRegistered,
+    certificate: readCertificate(files),
+  });
+  if (isCaExpired === true) return 'ca-expired';
   if (join === undefined) return undefined;
   const line = parseFullJoinToken(join.token);
   if (line === undefined) throw new Error('the registry returned no valid join token for the built-in root proxy');

@@ -101,6 +101,7 @@ async function respond(request: Exclude<ServerRequest, { kind: 'stop' }>, own: O
   const { settings, files, proxy: name } = own;
   if (request.kind === 'rotate-audit') rotateProxyAudit(files, request.suffix);
   if (request.kind === 'remove-audit') rmSync(`${files.proxyAudit}${request.suffix}`, { force: true });
+  if (request.kind === 'check' && own.registry.authority.isExpired) return { isCaExpired: true };
   const cause = request.kind === 'check' ? await findJoinCause(request, own) : undefined;
   if (cause === undefined) return {};
   const { token } = await withRegistry(serverAdminFlags(settings, files), ({ channel, deadlineMs }) => {

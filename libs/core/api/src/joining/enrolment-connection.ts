@@ -14,9 +14,12 @@ import { EnrolmentError } from './enrolment-error.ts';
 import { sendEnrolmentRequest } from './enrolment-exchange.ts';
 import type { EnrolmentAddress } from '@xylem/pki';
 import {
+  AFTER_ROOT_EXPIRY,
   MAX_CA_HANDOVERS,
   describeIdentity,
+  describeExpiredRoot,
   computeRootPin,
+  findExpiredRoot,
   followHandovers,
   pemToDer,
   readVerifiedCertificate,
@@ -54,10 +57,19 @@ export async function connectVerified(target: EnrolmentAddress, domain: string, 
   try {
     return await connectToRoot(target, domain, ca);
   } catch (error) {
-    if (!(error instanceof EnrolmentError) || error.reason !== 'untrusted-ca') throw error;
-    const successor = await fetchSuccessor(target, domain, pemToDer(ca).map(computeRootPin));
-    if (successor !== undefined) return connectToRoot(target, domain, successor);
+    if (!(error instanceof EnrolmentError)) throw error;
     const { message, stage, reason } = error;
+    const successor =
+      reason === 'untrusted-ca' ? await fetchSuccessor(target, domain, pemToDer(ca).map(computeRootPin)) : undefined;
+    if (successor !== undefined) return connectToRoot(target, domain, successor);
+    // Name an expired root whatever the failure was, because root proxies do not start without a valid one.
+    const expired = findExpiredRoot(ca, Date.now());
+    if (expired !== undefined) {
+      const cause = describeExpiredRoot(expired);
+      const text = stage === 'tls' ? `${formatHostPort(target)}: ${cause}` : `${cause} (${message})`;
+      throw new EnrolmentError(text, { stage, reason, remedy: AFTER_ROOT_EXPIRY, cause: error });
+    }
+    if (reason !== 'untrusted-ca') throw error;
     const remedy =
       'the server offers no hand-over from the CA that this machine trusts; if the CA was rotated, join again with a new token or log in with the new --pin';
     throw new EnrolmentError(message, { stage, reason, remedy, cause: error });
@@ -137,9 +149,12 @@ export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned
 /** Returns the root certificate that a registry presented. Throws an EnrolmentError if it is not acceptable. */
 function readRoot(socket: TLSSocket, domain: string): X509Certificate {
   const presented = socket.getPeerX509Certificate();
+  const root = presented?.issuerCertificate;
+  const expired = findExpiredRoot(root?.toString() ?? '', Date.now());
+  if (expired !== undefined)
+    throw new EnrolmentError(describeExpiredRoot(expired), { stage: 'tls', remedy: AFTER_ROOT_EXPIRY });
   const problem = checkRegistryIdentity(presented?.raw, domain);
   if (problem !== undefined) throw problem;
-  const root = presented?.issuerCertificate;
   if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
   return root;
 }

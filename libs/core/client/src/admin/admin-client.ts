@@ -1,6 +1,7 @@
 import { BUSY_RETRY_MS, reportUnconfirmedChange } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
+import { EXPIRED_ROOT_REMEDY, describeExpiredRoot, findExpiredRoot } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { localRegistryAddress, openAdminRoute } from './admin-route.ts';
@@ -24,7 +25,7 @@ export interface Registry {
   readonly passwordDeadlineMs?: number;
 }
 
-type RouteKind = Pick<AdminRoute, 'adminDir' | 'isThroughRootProxy'>;
+type RouteKind = Pick<AdminRoute, 'adminDir' | 'isThroughRootProxy'> & Partial<Pick<AdminRoute, 'tls'>>;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 
@@ -90,6 +91,11 @@ export function parseTimeout({ timeoutMs }: AdminFlags): number {
 }
 
 export function toAdminError(error: unknown, route: RouteKind): unknown {
+  const expired = error instanceof ConnectError && findExpiredRoot(route.tls?.current().ca ?? '', Date.now());
+  if (expired)
+    return new CommandError(STATUS.unavailable, `${describeExpiredRoot(expired)}; ${EXPIRED_ROOT_REMEDY}`, {
+      cause: error,
+    });
   if (error instanceof ConnectError)
     return new CommandError(STATUS.unavailable, `${error.message}; ${connectRemedy(error, route)}`, { cause: error });
   if (!(error instanceof StatusError)) return error;

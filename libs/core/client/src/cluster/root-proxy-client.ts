@@ -5,7 +5,7 @@ import { clientTransport, ConnectError } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
-import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/pki';
+import { KeyFileError, describeExpiredRoot, fileTlsSource, findExpiredRoot, isFormat1Certificate } from '@xylem/pki';
 import type { FileTlsSource, TlsFiles, TlsMaterial } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -100,7 +100,12 @@ export function assertLoggedIn(tls: FileTlsSource, directory: string): void {
   const { user } = readDelegation(directory) ?? {};
   if (user !== undefined)
     throw new CommandError(STATUS.denied, `this delegated login has expired; ask ${user} for another`);
-  throw new LoginRequiredError(directory, `your login expired ${formatApproximateDuration(overMs)} ago`);
+  const root = findExpiredRoot(material.ca, Date.now());
+  const cause =
+    root === undefined
+      ? ''
+      : `, and ${describeExpiredRoot(root)} (to replace it, run on the server: xylem ca rotate --replace-expired)`;
+  throw new LoginRequiredError(directory, `your login expired ${formatApproximateDuration(overMs)} ago${cause}`);
 }
 
 const LOOPBACK = /^(?:127\.|localhost:|\[::1\])/;

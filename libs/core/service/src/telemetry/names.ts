@@ -351,6 +351,11 @@ export const METRIC = {
     'xylem.certificate.expiry_seconds',
     'Seconds until the service certificate expires.',
   ),
+  caExpirySeconds: metric(
+    'gauge',
+    'xylem.ca.expiry_seconds',
+    'Seconds until the root CA that signs certificates expires.',
+  ),
   tlsReloads: metric(
     'counter',
     'xylem.tls.reloads',
@@ -662,6 +667,8 @@ export const EVENT = {
   revocationsOmitted: 'revocations.omitted',
   /** Periodic CA maintenance failed and will be retried. */
   authorityFailed: 'authority.failed',
+  /** The root CA has expired, so no certificate is accepted. Repeated every minute. */
+  authorityExpired: 'authority.expired',
   /** The registry obtained or renewed the web UI certificate. */
   pageCertificateRenewed: 'page_certificate.renewed',
   /** The web UI certificate could not be obtained, renewed or loaded. */
