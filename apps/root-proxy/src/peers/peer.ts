@@ -76,6 +76,7 @@ export class Peer {
   readonly #waiting = new Set<() => void>();
   #isSilent = false;
   #failures = 0;
+  #outage: { readonly since: number; readonly detail: string } | undefined;
   #roundTripsMs: readonly number[] = [];
   #lostAt = -Infinity;
   /** Aborts the lanes that are being opened when the peer is lost. */
@@ -101,6 +102,11 @@ export class Peer {
   /** The minimum round-trip time of the last four health checks. The minimum filters out event loop delays. */
   get roundTripMs(): number | undefined {
     return this.#roundTripsMs.length === 0 ? undefined : Math.min(...this.#roundTripsMs);
+  }
+
+  /** While there is no connection, the monotonic time of the first failure and the cause of the latest one. */
+  get outage(): { readonly since: number; readonly detail: string } | undefined {
+    return this.#outage;
   }
 
   wasLostWithin(ms: number): boolean {
@@ -248,6 +254,7 @@ export class Peer {
       return this.#failed('its certificate was revoked');
     }
     this.#failures = 0;
+    this.#outage = undefined;
     this.#isSilent = false;
     this.#channel = channel;
     this.#deps.recorder.peerConnected(this.at.proxy);
@@ -301,6 +308,7 @@ export class Peer {
   #failed(detail: string): void {
     if (this.#closed) return;
     if (this.#failures === 0) this.#deps.recorder.peerLost(this.at.proxy, detail);
+    this.#outage = { since: this.#outage?.since ?? performance.now(), detail };
     const ceilingMs = backoffMs(this.#failures, BACKOFF);
     this.#failures += 1;
     this.#retry = setTimeout(() => this.#connect(), Math.random() * ceilingMs);

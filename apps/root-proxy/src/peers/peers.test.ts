@@ -82,6 +82,19 @@ test('connects to every member except itself and opens lanes to them', async () 
   assert.deepEqual(told, ['connected p2']);
 });
 
+test('warns of a member that has been unreachable for ten seconds, until it is reached', async () => {
+  const warningsAfter = (ms: number) => peers.listWarnings(performance.now() + ms).map(({ detail }) => detail);
+  await server.close();
+  const before = performance.now();
+  peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
+  await eventually(() => told.includes('lost p2'));
+  assert.deepEqual(peers.listWarnings(before + 9_999), []);
+  assert.match(warningsAfter(10_000).join(), /^p1 cannot reach p2 \(.*refused.*firewall from p1 to 127\.0\.0\.1:\d+$/);
+  await startServer(port);
+  await eventually(() => told.includes('connected p2'));
+  assert.deepEqual(warningsAfter(10_000), []);
+});
+
 test('open lanes survive when their peer leaves the membership, but no new ones are opened', async () => {
   peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
   const lane = await peers.get('p2')?.takeLane(LANE_MS);

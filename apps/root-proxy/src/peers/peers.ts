@@ -1,7 +1,11 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { Lane, StreamPeer } from '@xylem/connection';
+import type { access } from '@xylem/wire/access';
 import { Peer } from './peer.ts';
 import type { PeerAddress, PeerDeps } from './peer.ts';
+
+/** By this time, a dead peer has lost its default lease, and a restarted one has been reached again. */
+const OUTAGE_WARNING_MS = 10_000;
 
 /** Maintains one connection to every other live root proxy. */
 export class PeerPool {
@@ -69,6 +73,16 @@ export class PeerPool {
   /** Returns the sorted names of all other live members. */
   names(): readonly string[] {
     return [...this.#peers.keys()].toSorted();
+  }
+
+  /** Describes the members that this root proxy cannot reach. No other root proxy can see a cut in this direction. */
+  listWarnings(now: number = performance.now()): access.HealthProblem[] {
+    const { self } = this.#deps;
+    return [...this.#peers.values()].flatMap(({ at: { proxy, address }, outage }) => {
+      if (outage === undefined || now - outage.since < OUTAGE_WARNING_MS) return [];
+      const remedy = `check that ${proxy} is running, its peer.advertise, and the firewall from ${self} to ${address}`;
+      return { component: 'membership', detail: `${self} cannot reach ${proxy} (${outage.detail}); ${remedy}` };
+    });
   }
 
   close(): void {

@@ -110,9 +110,13 @@ export class DeploymentOverview {
   }
 
   #warnings(): access.Warnings | undefined {
-    const { recorder, registryMonitor, lanePool } = this.#deps;
-    const lanes = lanePool.listFailures().map((detail) => ({ component: 'capacity', detail }));
-    const entries = [...recorder.overloads.describe(), ...registryMonitor.listWarnings(), ...lanes];
+    const { recorder, registryMonitor, peers, lanePool } = this.#deps;
+    const entries = [
+      ...recorder.overloads.describe(),
+      ...registryMonitor.listWarnings(),
+      ...peers.listWarnings(),
+      ...lanePool.listFailures().map((detail) => ({ component: 'capacity', detail })),
+    ];
     const audit = this.#deps.audit.warning;
     const runtime = describeVulnerableRuntime();
     return entries.length === 0 && audit === undefined && runtime === undefined
