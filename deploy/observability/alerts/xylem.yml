@@ -11,10 +11,8 @@ groups:
 
       # Root proxies that shut down gracefully are not counted as lost.
       - alert: XylemRootProxyLost
-        expr: |-
-          max(increase(xylem_root_proxies_lost_total[1h])) > 0 and max(xylem_root_proxies) < max(max_over_time(xylem_root_proxies[1h]))
-            or
-          max(xylem_root_proxy_missing and xylem_root_proxy_missing offset 1m) > 0
+        expr: max(xylem_root_proxy_missing) > 0
+        for: 1m
         labels: { severity: critical }
         annotations:
           summary: A root proxy disconnected without a graceful shutdown and has not returned.
