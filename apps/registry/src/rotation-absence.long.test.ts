@@ -302,3 +302,23 @@ test('after a rotation, an agent renews by itself after 2 hours, and needs appro
   }
   assert.deepEqual(answers, ['ok', 'approval-pending', 'approval-pending']);
 });
+
+test('a root proxy stops blocking a rotation once its certificate expires, unless it could not follow', async (t) => {
+  const world = await startWorld(t);
+  const joinProxy = async (name: string) =>
+    enrol(t, world.registry, await makeToken(world.registry, { role: 'proxy', leaf: '', name }), {
+      role: 'proxy',
+      name,
+    });
+  const away = await joinProxy('away');
+  await joinProxy('old');
+  await world.markAsOldRelease('proxy/old');
+  await world.step(FORWARD, false);
+  assert.deepEqual((await world.status()).behind, ['proxy/away', 'proxy/old']);
+  for (const name of ['away', 'old']) await world.backdate(`proxy/${name}`, DAY_MS);
+  await assert.rejects(world.step(FORWARD, false), /1 identity .* proxy\/old .*xylem identities rm IDENTITY/);
+  await world.channel().unary(AdminService.revoke, { identity: 'proxy/old', reason: '', unlist: true }, WAIT_MS);
+  await world.step(FORWARD, false);
+  assert.equal((await world.step(FORWARD, false)).phase, 'steady');
+  assert.equal((await world.renew(away)).material.ca, world.root().pem);
+});

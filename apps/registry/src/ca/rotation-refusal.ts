@@ -48,7 +48,7 @@ export function leftBehindError({ services, users, usersUntilMs }: LeftBehind): 
   return new RegistryRequestError(
     'behind',
     users.length === 0 ? detail : `${detail}; ${countUsers(users)} also logged in before this phase`,
-    `try again in a minute, because running services renew by themselves; start those that are stopped, revoke those that are gone, or use --force, which ${cost}`,
+    `try again in a minute, because running services renew by themselves; start those that are stopped, remove those that are gone (xylem identities rm IDENTITY), or use --force, which ${cost}`,
   );
 }
 

@@ -228,7 +228,11 @@ export class CaRotation {
     const holders = [...records, ...(await new LoginStore(store).all())];
     const { members, ...users } = findRotationBlockers(trust, holders, direction, now());
     const names = new Set(members);
-    const behind = records.filter(({ identity }) => names.has(identity));
+    const predict = this.#predict(after);
+    // A root proxy with an expired certificate is not serving, and most were scaled away. One that returns can follow.
+    const isDispensable = (record: IdentityRecord): boolean =>
+      record.identity.startsWith('proxy/') && record.notAfterMs < now() && predict(record) === 'follows';
+    const behind = records.filter((record) => names.has(record.identity) && !isDispensable(record));
     return { ...users, services: this.#describeServices(behind, after) };
   }
 
