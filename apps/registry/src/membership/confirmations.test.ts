@@ -43,3 +43,22 @@ test('a root proxy that is lost before its first answer is named', (t) => {
   confirmations.detach(session, false);
   assert.match(confirmations.listWarnings()[0].detail, /^root proxy p2 has no connection to a registry/);
 });
+
+for (const [ageMs, behindMs, isAdvised] of [
+  [10_000, 0, false],
+  [840_000, 0, false],
+  [960_000, 5_000, false],
+  [960_000, 0, true],
+] as const) {
+  test(`revocation is advised: ${isAdvised}, after ${ageMs} ms with a store ${behindMs} ms behind`, (t) => {
+    const under = () => [JSON.stringify({ proxy: 'p2', atMs: Date.now() - ageMs })];
+    const confirmations = new ChangeConfirmations({
+      store: { mirror: { onKeysChanged: () => undefined, get: () => undefined, under, behindMs } },
+      replica: { members: () => [], rollbackError: '' },
+      metrics: { observe: () => undefined },
+      flush: () => 0n,
+    });
+    t.after(() => confirmations.close());
+    assert.equal(confirmations.listWarnings()[0].detail.includes('identities revoke'), isAdvised);
+  });
+}

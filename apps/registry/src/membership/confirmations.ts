@@ -50,6 +50,8 @@ const FORGET_AFTER_MS = 30 * 86_400_000;
  */
 const CLONE_MEMORY_MS = 60_000;
 const REFRESH_MS = 600_000;
+/** A running root proxy's record is rewritten at every registration, and every `REFRESH_MS`. */
+const GONE_AFTER_MS = REFRESH_MS + 300_000;
 
 const CAUSES = {
   silent: 'has not confirmed the latest change',
@@ -136,11 +138,16 @@ export class ChangeConfirmations {
   /** Describes the root proxies that did not confirm a change in time, or that are lost or cloned. */
   listWarnings(): access.HealthProblem[] {
     const overdue = this.#listOverdue();
-    // A root proxy that is still a member holds a lease, so it is running.
-    const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string =>
-      cause === 'lost'
+    const records = this.#readRecords();
+    const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string => {
+      // A root proxy that is still a member holds a lease, so it is running.
+      if (cause !== 'lost') return 'it is still registered, so check its load and the latency of the store';
+      // A slow store also ends the leases of healthy root proxies, which then register again.
+      const isStale = Date.now() - (records.get(proxy)?.atMs ?? 0) > GONE_AFTER_MS;
+      return isStale && this.#deps.store.mirror.behindMs === 0
         ? `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`
-        : 'it is still registered, so check its load and the latency of the store';
+        : 'check that it is running, and the latency of the store';
+    };
     const lost = this.listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
     return [
       ...overdue.map(({ proxy, cause }) => ({

@@ -48,13 +48,14 @@ export class ClusterRoster {
         deadlineMs,
       );
       const present = [proxy, ...peers.names()];
-      const describe = (names: readonly string[], state: string): string[] =>
-        names
-          .filter((name) => !present.includes(name))
-          .map((name) => `root proxy ${name} ${state} (if it is gone for good: xylem identities revoke proxy/${name})`);
+      const isAbsent = (name: string): boolean => !present.includes(name);
       // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files.
-      const lost = describe(runningProxies, 'has no connection to a registry');
-      const stopped = hasBucket ? [] : describe(stoppedProxies, 'is stopped');
+      const lost = runningProxies
+        .filter(isAbsent)
+        .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
+      const stopped = (hasBucket ? [] : stoppedProxies.filter(isAbsent)).map(
+        (name) => `root proxy ${name} is stopped (if that is for good: xylem identities revoke proxy/${name})`,
+      );
       return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
     } catch (error) {
       // Registries up to 0.7 keep no list.
