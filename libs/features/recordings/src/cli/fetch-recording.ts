@@ -43,7 +43,9 @@ export async function fetchRecording(text: string, options: KeyOptions, self: Co
   const keys = await readKeys(options);
   return RecordingsClient.connect(connectionFlags(self), async (client) => {
     const id = ID_PREFIX.test(text) ? await expandRecordingId(client, text) : text;
+    let omission: string | undefined;
     for await (const page of client.pages({ id })) {
+      omission ??= page.omission;
       // The root proxy is not trusted to have applied the filter.
       const listed = page.recordings.find((each) => each.id === id);
       if (listed !== undefined) return client.open(listed, page, keys);
@@ -54,6 +56,8 @@ export async function fetchRecording(text: string, options: KeyOptions, self: Co
       const loss = explainLoss(recordings.flatMap(({ files }) => files));
       if (loss !== undefined) throw new CommandError(STATUS.noHost, `recording ${id} ${escapeUnprintable(loss)}`);
     }
+    if (omission !== undefined)
+      throw new CommandError(STATUS.noHost, `recording ${id} was not found, but ${escapeUnprintable(omission)}`);
     const causes =
       'it may have been deleted or lost with a disk, or it may belong to another user or be on a root proxy that is down';
     const unstarted =
