@@ -1,22 +1,32 @@
 /** Builds the deployment from the examples in docs/operate/high-availability.md, with a network namespace per machine. */
 import { execFileSync, spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
-import { openSync, readFileSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { appendFileSync, openSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
-import { REPOSITORY, xylemCommand } from '@xylem/harness';
+import type { Command } from '@xylem/harness';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { Computer } from '../lifecycle-model/computer.ts';
+import { installSshd, sshDirectory, startServices } from '../lifecycle-model/services.ts';
 
 /** The test's own address, where the user and the node are. */
-export const OWN_ADDRESS = '10.0.0.1';
+const OWN_ADDRESS = '10.0.0.1';
 export const PORTS = { node: 7, forward: 8_007, published: 20_000 } as const;
 /** Low enough that a crowd fills it. */
 const AGENT_MEMORY_MB = 256;
 /** Short enough that every service renews several times during a run. */
 const CERTIFICATE_TTL_MS = 600_000;
-const MANUAL = readFileSync(join(REPOSITORY, 'docs', 'operate', 'high-availability.md'), 'utf8');
+
+export interface Recipe {
+  readonly program: Command;
+  /** The text of high-availability.md and backup-and-restore.md. */
+  readonly manual: string;
+  /** HAProxy's balancing algorithm. */
+  readonly balance: 'roundrobin' | 'source';
+}
 
 function shell(script: string): string {
   return execFileSync('sh', ['-ec', script], { encoding: 'utf8', stdio: 'pipe', timeout: WAIT_MS });
@@ -27,15 +37,32 @@ export class Host extends Computer {
   readonly address: string;
   /** etcd or HAProxy. */
   daemon: ChildProcess | undefined;
+  hasVanished = false;
+  readonly #manual: string;
 
-  constructor(name: string, address: string) {
-    super(join(process.cwd(), name), ['nsenter', `--net=/run/netns/${name}`, ...xylemCommand()], 0);
+  constructor(name: string, address: string, { program, manual }: Recipe) {
+    super(join(process.cwd(), name), program, 0);
+    this.#manual = manual;
     this.name = name;
     this.address = address;
+    this.program = this.inNamespace(program);
     shell(`ip netns add ${name}; ip link add ${name} master lan up type veth peer name eth0 netns ${name}
       ip -n ${name} address add ${address}/24 dev eth0; ip -n ${name} link set eth0 up; ip -n ${name} link set lo up`);
     this.#nft('add table ip chaos; add set ip chaos lost { type ipv4_addr; }');
     this.#nft('add chain ip chaos in { type filter hook input priority 0; }; add rule ip chaos in ip saddr @lost drop');
+  }
+
+  inNamespace(program: Command): Command {
+    return ['nsenter', `--net=/run/netns/${this.name}`, ...program];
+  }
+
+  /** Runs a command with this registry's administrator credentials, until it succeeds. */
+  administer(...args: readonly string[]): Promise<string> {
+    return succeed(this, [...args, '--admin-dir', join(this.dir, 'admin')]);
+  }
+
+  startService(name: string, directory = this.home): void {
+    this.start([name, '--config', join(directory, `${name}.yaml`)]);
   }
 
   /** Drops the packets that arrive from another host, or accepts them again. */
@@ -43,22 +70,25 @@ export class Host extends Computer {
     this.#nft(`${isDropping ? 'add' : 'delete'} element ip chaos lost { ${sender.address} }`);
   }
 
-  /** Disconnects the machine from the network without closing any of its connections, or connects it again. */
-  setVanished(isVanished: boolean): void {
-    shell(`ip link set ${this.name} ${isVanished ? 'nomaster' : 'master lan'}`);
+  /** Disconnects the machine from the network for good, without closing any of its connections. */
+  async vanish(): Promise<void> {
+    shell(`ip link set ${this.name} nomaster`);
+    this.hasVanished = true;
+    this.daemon?.kill('SIGKILL');
+    await this.stop();
   }
 
   /** Runs the manual's `etcdctl` command that starts with these words, and returns its output. */
   runDocumentedEtcdctl(words: string): string {
-    const lines = MANUAL.split('\n').filter(
-      (line) => line.startsWith('export ETCDCTL_') || line.startsWith(`etcdctl ${words}`),
-    );
+    const lines = this.#manual
+      .split('\n')
+      .filter((line) => line.startsWith('export ETCDCTL_') || line.startsWith(`etcdctl ${words}`));
     return shell(lines.join('\n').replaceAll('/etc/etcd', this.home));
   }
 
   /** Writes the manual's file with this name into the home directory, and returns its path. */
   writeDocumentedFile(name: string): string {
-    const text = new RegExp(`cat > \\S*${name} <<END\\n(.*?)\\nEND`, 's').exec(MANUAL)?.[1];
+    const text = new RegExp(`cat > \\S*${name} <<END\\n(.*?)\\nEND`, 's').exec(this.#manual)?.[1];
     if (text === undefined) throw new Error(`the manual has no file named ${name}`);
     const adapted = text
       .replaceAll('$NAME', this.name)
@@ -80,6 +110,15 @@ export class Host extends Computer {
     });
   }
 
+  /** @param variables Assignments to add to the manual's. */
+  startEtcd(variables = ''): void {
+    this.startDaemon(`. ${this.writeDocumentedFile('etcd')}; ${variables} exec etcd`);
+  }
+
+  async killDaemon(): Promise<void> {
+    if (this.daemon?.kill('SIGKILL') === true) await once(this.daemon, 'exit');
+  }
+
   #nft(command: string): void {
     shell(`nsenter --net=/run/netns/${this.name} nft '${command}'`);
   }
@@ -90,63 +129,85 @@ export class Deployment {
   readonly registries: readonly [Host, Host, Host];
   readonly proxies: readonly Host[];
   readonly agents: readonly Host[];
-  readonly laptop = new Computer(join(process.cwd(), 'laptop'), xylemCommand(), 0);
+  readonly laptop: Computer;
+  readonly recipe: Recipe;
 
-  constructor() {
+  constructor(recipe: Recipe) {
+    this.recipe = recipe;
     shell(`mount -t tmpfs tmpfs /run; ip link add lan up type bridge; ip address add ${OWN_ADDRESS}/24 dev lan`);
-    shell(/```sh\n(umask 077\nkey=.*?)```/s.exec(MANUAL)?.[1] ?? 'false');
-    this.balancer = new Host('lb', '10.0.0.10');
-    this.registries = [new Host('r1', '10.0.0.11'), new Host('r2', '10.0.0.12'), new Host('r3', '10.0.0.13')];
-    this.proxies = [new Host('p1', '10.0.0.21'), new Host('p2', '10.0.0.22')];
-    this.agents = [new Host('a1', '10.0.0.31'), new Host('a2', '10.0.0.32')];
+    shell(/```sh\n(umask 077\nkey=.*?)```/s.exec(recipe.manual)?.[1] ?? 'false');
+    const host = (name: string, number: number): Host => new Host(name, `10.0.0.${number}`, recipe);
+    this.balancer = host('lb', 10);
+    this.registries = [host('r1', 11), host('r2', 12), host('r3', 13)];
+    this.proxies = [host('p1', 21), host('p2', 22)];
+    // `balance source` sends every odd address to p2, as it would send a whole site behind NAT to one root proxy.
+    this.agents = [host('a1', 31), host('a2', 33)];
+    this.laptop = new Computer(join(process.cwd(), 'laptop'), recipe.program, 0);
   }
 
-  /** @param balance HAProxy's balancing algorithm. */
-  async install(balance = 'roundrobin'): Promise<void> {
+  async install(): Promise<void> {
     for (const host of this.registries) {
-      host.startDaemon(`. ${host.writeDocumentedFile('etcd')}; exec etcd`);
-      const file = host.writeDocumentedFile('registry.yaml');
-      setConfigKeys(file, { authority: { certificateTtlMs: CERTIFICATE_TTL_MS } });
-      host.start(['registry', '--config', file]);
+      host.startEtcd();
+      setConfigKeys(host.writeDocumentedFile('registry.yaml'), { authority: { certificateTtlMs: CERTIFICATE_TTL_MS } });
+      host.startService('registry');
     }
+    const hardware = { options: { directory: process.cwd() }, elapsedHours: 0 };
+    installSshd(hardware, OWN_ADDRESS);
+    startServices(hardware);
+    const echo = createServer({ allowHalfOpen: true }, (socket) => socket.on('error', () => undefined).pipe(socket));
+    echo.listen(PORTS.node, OWN_ADDRESS);
     for (const host of this.proxies) {
       writeFileSync(join(host.home, 'token'), await this.#addToken(host, '--role', 'proxy'), { mode: 0o600 });
       host.start(['root-proxy', '--config', host.writeDocumentedFile('root-proxy.yaml')]);
     }
     const config = this.balancer.writeDocumentedFile('haproxy.cfg');
-    this.balancer.startDaemon(`sed -i s/roundrobin/${balance}/ ${config}; exec haproxy -db -f ${config}`);
+    this.balancer.startDaemon(`sed -i s/roundrobin/${this.recipe.balance}/ ${config}; exec haproxy -db -f ${config}`);
+    // A connection to `via-p1` stands out in the audit log.
+    const echoes = ['echo', 'via-p1', 'via-p2'].map((name) => `--node=${name}=${OWN_ADDRESS}:${PORTS.node}`);
+    const nodes = [...echoes, `--node=shell=${OWN_ADDRESS}:22`];
     for (const host of this.agents) {
-      const node = `echo=${OWN_ADDRESS}:${PORTS.node}`;
       const token = await this.#addToken(host, '--site', 'berlin');
-      await succeed(host, ['join', '--name', host.name, '--node', node, '--dir', host.dir, '--no-start'], token);
+      await succeed(host, ['join', '--name', host.name, ...nodes, '--dir', host.dir, '--no-start'], token);
       setConfigKeys(join(host.dir, 'leaf-agent.yaml'), { memoryLimitMb: AGENT_MEMORY_MB });
-      host.start(['leaf-agent', '--config', join(host.dir, 'leaf-agent.yaml')]);
+      host.startService('leaf-agent', host.dir);
     }
     await this.#addUser();
+    const ssh = sshDirectory(hardware, OWN_ADDRESS);
+    writeFileSync(
+      join(ssh, 'xylem_authority'),
+      (await succeed(this.laptop, ['ssh-authority', 'shell.berlin'])).slice(2),
+    );
+    appendFileSync(join(ssh, 'sshd_config'), 'TrustedUserCAKeys /etc/ssh/xylem_authority\n');
     await succeed(this.laptop, ['publish', `${PORTS.published}:echo.berlin:${PORTS.node}`]);
     this.laptop.start(['forward', `${PORTS.forward}:echo.berlin:${PORTS.node}`]);
   }
 
   async #addUser(): Promise<void> {
     const policy = this.registries[0].writeDocumentedFile('policy.yaml');
-    setConfigKeys(policy, { admins: ['user:alice'] });
+    const recorded = [
+      '  - { name: root, allow: [alice], sites: [berlin], nodes: [shell], logins: [root] }',
+      '  - { name: recorded, record: [everyone], sites: [berlin], nodes: [shell] }',
+    ];
+    appendFileSync(policy, `${recorded.join('\n')}\nadmins: [user:alice]\n`);
     const password = ['--password-file', join(process.cwd(), 'password')];
     writeFileSync('password', 'a long enough password', { mode: 0o600 });
-    const added = await this.#administer('users', 'add', 'alice', '--group', 'team', ...password);
-    await this.#administer('policy', 'set', policy);
+    const added = await this.registries[0].administer('users', 'add', 'alice', '--group', 'team', ...password);
+    await this.registries[0].administer('policy', 'set', policy);
     await succeed(this.laptop, [...(/login --root .*/.exec(added)?.[0].split(' ') ?? []), ...password]);
   }
 
   async #addToken({ name }: Host, ...flags: readonly string[]): Promise<string> {
-    return /xylem-join\S+/.exec(await this.#administer('tokens', 'add', '--name', name, ...flags))?.[0] ?? '';
-  }
-
-  #administer(...args: readonly string[]): Promise<string> {
-    return succeed(this.registries[0], [...args, '--admin-dir', join(this.registries[0].dir, 'admin')]);
+    return (
+      /xylem-join\S+/.exec(await this.registries[0].administer('tokens', 'add', '--name', name, ...flags))?.[0] ?? ''
+    );
   }
 }
 
+export function living(hosts: readonly Host[]): readonly Host[] {
+  return hosts.filter(({ hasVanished }) => !hasVanished);
+}
+
 /** Repeats a command while the services that it needs are starting. */
-async function succeed(computer: Computer, args: readonly string[], input?: string): Promise<string> {
+export async function succeed(computer: Computer, args: readonly string[], input?: string): Promise<string> {
   return (await eventually(() => computer.run(args, input), /^0 /, { ...LONG_WAIT, intervalMs: 1_000 })).input;
 }

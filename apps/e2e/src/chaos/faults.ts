@@ -3,19 +3,52 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { limitCpu } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { PORTS } from './deployment.ts';
 import type { Deployment, Host } from './deployment.ts';
 
 export interface Fault {
   readonly name: string;
-  readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors';
+  readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors' | 'operator';
+  /** How long dials may fail after the fault begins or ends, if not as long as `ALLOWANCE_MS` says for its tier. */
+  readonly allowanceMs?: number;
+  /** Set if the fault never ends. */
+  readonly isFinal?: boolean;
+  /** Set if the manual says that open connections are lost. */
+  readonly endsConnections?: boolean;
   /** What a warning or failure of `xylem doctor` must say, if the fault is one that it can detect. */
   readonly diagnosis?: RegExp;
   /** Set if only a connection through the load balancer can show this fault. */
   readonly isInBalancer?: boolean;
   /** A root proxy that cannot answer clients during this fault. */
   readonly silences?: Host;
-  set(isActive: boolean): void;
+  /** Replaces the usual check of `xylem status` and `xylem doctor`. */
+  checkReports?(): Promise<void>;
+  set(isActive: boolean): unknown;
+}
+
+/** How long the manual lets dials fail. The paths are under docs/. */
+const ALLOWANCE_MS = {
+  /** L4 and L5 in internals/guarantees.md, and "One of several registries" in internals/decisions/failures.md. */
+  registry: 0,
+  /** "When a member freezes" in reference/connectivity.md: the liveness timeout or the lease, and a new tunnel. */
+  proxy: 13_000,
+  /** The same section, if a sticky load balancer's root proxy relays the tunnels of an agent without connections. */
+  idleRelay: 33_000,
+  /** L13, and "an agent's lane" in internals/decisions/deadlines.md. */
+  agent: 1_400,
+  /** "Clock skew" in troubleshooting.md names no time beyond its limits, so this is the longest failover. */
+  wrongClock: 33_000,
+  visitors: 0,
+  /** "Separate registries" in operate/backup-and-restore.md, and operate/upgrade.md. */
+  operator: 0,
+} as const;
+
+export function findAllowanceMs({ recipe }: Deployment, faults: readonly Fault[]): number {
+  const has = (wanted: Fault['tier']): boolean => faults.some(({ tier }) => tier === wanted);
+  // The spare agent has no connections.
+  if (recipe.balance === 'source' && has('proxy') && has('agent')) return ALLOWANCE_MS.idleRelay;
+  return Math.max(...faults.map(({ tier, allowanceMs }) => allowanceMs ?? ALLOWANCE_MS[tier]));
 }
 
 const CROWD = { size: 1_300, intervalMs: 15 } as const;
@@ -23,7 +56,8 @@ const THROTTLED_CORES = 0.1;
 /** Minutes. The first two are within the tolerance of every signature, and the others are not. */
 const CLOCK_ERRORS = [0.5, -0.5, 30, -30];
 
-export function listFaults({ balancer, registries, proxies, agents }: Deployment): readonly Fault[] {
+export function listFaults(deployment: Deployment): readonly Fault[] {
+  const { balancer, registries, proxies, agents } = deployment;
   const others = (hosts: readonly Host[], host: Host): readonly Host[] => hosts.filter((each) => each !== host);
   return [
     ...registries.flatMap((host): Fault[] => {
@@ -32,16 +66,19 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       const pauseEtcd = (isActive: boolean): void => void host.daemon?.kill(isActive ? 'SIGSTOP' : 'SIGCONT');
       return [
         { tier, diagnosis, ...pause(host) },
+        { tier, diagnosis, ...vanish(host) },
         { tier, ...throttle(host) },
         { tier, diagnosis: etcd, name: `pause etcd on ${host.name}`, set: pauseEtcd },
         ...partitions(host, others(registries, host)).map((each) => ({ tier, diagnosis: etcd, ...each })),
         ...CLOCK_ERRORS.slice(0, 2).map((minutes) => ({ tier, diagnosis, ...skew(host, minutes) })),
       ];
     }),
+    loseQuorum(deployment),
     ...proxies.flatMap((host): Fault[] => {
       const [tier, diagnosis] = ['proxy', new RegExp(`\\b${host.name}\\b`)] as const;
       return [
         { tier, diagnosis, silences: host, ...pause(host) },
+        { tier, diagnosis, ...vanish(host) },
         { tier, ...throttle(host) },
         ...partitions(host, registries).map((each) => ({ tier, diagnosis, ...each })),
         ...partitions(host, others(proxies, host))
@@ -57,16 +94,40 @@ export function listFaults({ balancer, registries, proxies, agents }: Deployment
       ];
     }),
     ...agents.flatMap((host) =>
-      [pause(host), ...partitions(host, [balancer]), ...CLOCK_ERRORS.map((minutes) => skew(host, minutes))].map(
-        (each): Fault => ({ tier: 'agent', diagnosis: new RegExp(`berlin/${host.name}`), ...each }),
-      ),
+      [
+        pause(host),
+        { endsConnections: true, ...vanish(host) },
+        ...partitions(host, [balancer]),
+        ...CLOCK_ERRORS.map((minutes) => skew(host, minutes)),
+      ].map((each): Fault => ({ tier: 'agent', diagnosis: new RegExp(`berlin/${host.name}`), ...each })),
     ),
     ...agents.map((host): Fault => ({ tier: 'agent', ...throttle(host) })),
     { tier: 'visitors', diagnosis: /capacity/, ...crowd(balancer) },
   ];
 }
 
-type Effect = Pick<Fault, 'name' | 'set'>;
+type Effect = Pick<Fault, 'name' | 'set' | 'allowanceMs' | 'isFinal'>;
+
+function vanish(host: Host): Effect {
+  return { name: `vanish ${host.name}`, isFinal: true, set: (isActive) => isActive && host.vanish() };
+}
+
+function loseQuorum({ laptop, registries: [r1, ...lost] }: Deployment): Fault {
+  return {
+    name: 'lose the quorum',
+    tier: 'registry',
+    set: (isActive) => Promise.all(lost.map(async (host) => (isActive ? host.killDaemon() : host.startEtcd()))),
+    async checkReports() {
+      const blames = /12:2379 does not.*13:2379 does not/s;
+      const { input } = await eventually(() => laptop.run(['doctor']), blames, LONG_WAIT);
+      assert.doesNotMatch(input, /11:2379 does not|the registry at|remove it|revoke/);
+      assert.match(await laptop.run(['status']), /status from p\d: (?:store unreachable|no registry)/);
+      const script = "fetch('http://127.0.0.1:9100/metrics').then((response) => response.text()).then(console.log)";
+      const metrics = await r1.run(['-e', script], '', r1.inNamespace([process.execPath]));
+      assert.match(metrics, /^xylem_store_member_down\{address="10.0.0.12:2379"\} 1$/m);
+    },
+  };
+}
 
 function pause(host: Host): Effect {
   return { name: `pause ${host.name}`, set: (isActive) => host.service?.signal(isActive ? 'SIGSTOP' : 'SIGCONT') };
@@ -86,6 +147,7 @@ function throttle(host: Host): Effect {
 function skew(host: Host, minutes: number): Effect {
   return {
     name: `clock of ${host.name} off by ${minutes} min`,
+    allowanceMs: Math.abs(minutes) > 1 ? ALLOWANCE_MS.wrongClock : 0,
     set: (isActive) => host.setClock(isActive ? minutes / 60 : 0),
   };
 }

@@ -5,18 +5,20 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { StatusMatrix } from '@xylem/status';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
-import { PORTS } from './deployment.ts';
+import { living, PORTS } from './deployment.ts';
 import type { Deployment, Host } from './deployment.ts';
 import type { Fault } from './faults.ts';
 
-/** How long dials may fail after a fault begins or ends. It covers the liveness timeouts. */
-const FAILOVER_MS = 30_000;
-/** How long every dial must then succeed. */
-const STEADY_MS = 10_000;
+/** Added to every allowance above zero, because all machines share this computer's cores. */
+const SLACK_MS = WAIT_MS / 30;
+/** How long dials are watched after an allowance. */
+const STEADY_MS = 5_000;
 const DIAL_INTERVAL_MS = 500;
+const CLIENT_TIMEOUT_MS = 10_000;
 const DIAL_TIMEOUT_MS = 15_000;
-const PATIENTLY = { timeoutMs: 45_000, intervalMs: 3_000, retryErrors: true };
+export const PATIENTLY = { timeoutMs: 45_000, intervalMs: 3_000, retryErrors: true };
 
 /** A connection to the echo node that keeps sending random bytes. */
 export class Transfer {
@@ -61,32 +63,61 @@ export function dial(): Promise<number> {
   return new Transfer().finish(DIAL_TIMEOUT_MS);
 }
 
-/** Dials through a running client until that works steadily, and then through a new one. Returns a summary. */
-export async function checkDials({ laptop }: Deployment, isLasting: boolean): Promise<string> {
-  const startedAt = performance.now();
-  const elapsedMs = (): number => performance.now() - startedAt;
-  let [count, failures, lastFailureMs] = [0, 0, 0];
-  for (; elapsedMs() < Math.max(isLasting ? FAILOVER_MS : 0, lastFailureMs) + STEADY_MS; count += 1) {
-    const dialledMs = elapsedMs();
+/** Dials through a running client twice a second, without waiting for earlier dials. */
+export class Load {
+  readonly #dials: Promise<void>[] = [];
+  readonly #timer = setInterval(() => this.#dials.push(this.#dial()), DIAL_INTERVAL_MS);
+  readonly #violations: string[] = [];
+  #changedAt = performance.now();
+  #allowanceMs = 0;
+  #succeededAt = performance.now();
+  #longestGapMs = 0;
+  #failures = 0;
+
+  /** Lets the dials that start within this time from now fail or wait. */
+  forgive(allowanceMs: number): void {
+    [this.#changedAt, this.#allowanceMs] = [performance.now(), allowanceMs && allowanceMs + SLACK_MS];
+  }
+
+  /** Stops dialling once the allowance is over. Resolves with a summary if every failure is forgiven. */
+  async finish(): Promise<string> {
+    await delay(Math.max(0, this.#changedAt + this.#allowanceMs + STEADY_MS - performance.now()));
+    clearInterval(this.#timer);
+    await Promise.all(this.#dials);
+    const summary = `${this.#failures} of ${this.#dials.length} dials failed, and the longest gap was ${seconds(this.#longestGapMs)}`;
+    assert.ok(this.#violations.length === 0, [summary, ...this.#violations].join('\n'));
+    return summary;
+  }
+
+  async #dial(): Promise<void> {
+    const [startedMs, allowanceMs] = [performance.now() - this.#changedAt, this.#allowanceMs];
+    const changedAt = this.#changedAt;
     try {
       await dial();
-    } catch (cause) {
-      if (dialledMs > FAILOVER_MS) throw new Error(`dials fail despite a healthy path:\n${laptop.logTail}`, { cause });
-      [failures, lastFailureMs] = [failures + 1, elapsedMs()];
+      const gapMs = performance.now() - this.#succeededAt;
+      [this.#succeededAt, this.#longestGapMs] = [performance.now(), Math.max(this.#longestGapMs, gapMs)];
+      // A dial can outwait an outage, up to its own timeout.
+      if (gapMs > Math.max(this.#allowanceMs, CLIENT_TIMEOUT_MS))
+        this.#violations.push(`no dial for ${seconds(gapMs)}`);
+    } catch {
+      this.#failures += 1;
+      const isForgiven = startedMs < allowanceMs || (this.#changedAt !== changedAt && this.#allowanceMs > 0);
+      if (!isForgiven) this.#violations.push(`a dial failed that started ${seconds(startedMs)} after the change`);
     }
-    await delay(DIAL_INTERVAL_MS);
   }
-  assert.equal(await laptop.run(['connect', `echo.berlin:${PORTS.node}`], 'hello'), '0 hello');
-  return `${failures} of ${count} dials failed${failures === 0 ? '' : ` in the first ${Math.ceil(lastFailureMs / 1_000)} s`}`;
 }
 
-function listAnsweringProxies({ proxies }: Deployment, faults: readonly Fault[]): readonly Host[] {
-  return proxies.filter((host) => !faults.some(({ silences }) => silences === host));
+function seconds(ms: number): string {
+  return `${(ms / 1_000).toFixed(1)} s`;
 }
 
-/** Dials through each root proxy that can answer, including any that the load balancer has removed. */
+export function listAnsweringProxies({ proxies }: Deployment, faults: readonly Fault[]): readonly Host[] {
+  return living(proxies).filter((host) => !faults.some(({ silences }) => silences === host));
+}
+
+/** Dials with a new client, through the load balancer and through each root proxy that can answer. */
 export async function checkDirectDials(deployment: Deployment, faults: readonly Fault[]): Promise<void> {
-  for (const { name, address } of listAnsweringProxies(deployment, faults)) {
+  for (const { name, address } of [deployment.balancer, ...listAnsweringProxies(deployment, faults)]) {
     const args = ['connect', `echo.berlin:${PORTS.node}`, '--root', `${address}:7200`];
     const result = await deployment.laptop.run(args, 'hello');
     assert.equal(result, '0 hello', `a dial through ${name} ended with: ${result}`);
@@ -95,6 +126,8 @@ export async function checkDirectDials(deployment: Deployment, faults: readonly 
 
 /** Asks each root proxy that can answer. No root proxy may have two claims, and `doctor` must name every fault. */
 export async function checkReports(deployment: Deployment, faults: readonly Fault[]): Promise<void> {
+  const special = faults.find((fault) => fault.checkReports !== undefined);
+  if (special !== undefined) return special.checkReports?.();
   for (const proxy of listAnsweringProxies(deployment, faults)) {
     const claimed = await listClaimedProxies(deployment, proxy);
     assert.equal(new Set(claimed).size, claimed.length, `${proxy.name} reports claims on ${claimed.join(', ')}`);
@@ -103,6 +136,7 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
       const problems = report.match(/^(?:warn|fail) .*/gim)?.join('\n') ?? '';
       // Without a registry, a root proxy can report only that.
       if (problems.includes(`no registry has responded to ${proxy.name}`)) return true;
+      assert.doesNotMatch(problems, /audit log/);
       assert.match(report, /^ok +store/m, `${proxy.name} uses a registry without a store: ${report}`);
       for (const { name, diagnosis } of faults.filter(({ isInBalancer }) => isInBalancer !== true))
         assert.ok(diagnosis?.test(problems) ?? true, `${name} is missing in: ${report}`);
@@ -118,16 +152,19 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
     );
 }
 
-/** Waits until both root proxies and both agents agree that each root proxy has exactly one claim. */
+/** Waits until the root proxies and the agents agree that each root proxy has exactly one claim. */
 export async function checkRecovery(deployment: Deployment): Promise<void> {
+  const proxies = living(deployment.proxies);
+  const names = proxies.map(({ name }) => name);
+  const connected = new RegExp(`connected to ${names.length} of ${names.length} .*\\((\\d) active`);
   const agree = async (): Promise<true> => {
-    for (const proxy of deployment.proxies) assert.deepEqual(await listClaimedProxies(deployment, proxy), ['p1', 'p2']);
+    for (const proxy of proxies) assert.deepEqual(await listClaimedProxies(deployment, proxy), names);
     let claims = 0;
-    for (const agent of deployment.agents) {
+    for (const agent of living(deployment.agents)) {
       const status = await agent.run(['status', '--dir', agent.dir]);
-      claims += Number(/connected to 2 of 2 .*\((\d) active/.exec(status)?.[1] ?? assert.fail(status));
+      claims += Number(connected.exec(status)?.[1] ?? assert.fail(status));
     }
-    assert.equal(claims, deployment.proxies.length);
+    assert.equal(claims, names.length);
     return true;
   };
   await eventually('each root proxy has exactly one claim', agree, { ...PATIENTLY, timeoutMs: 120_000 });
