@@ -19,7 +19,9 @@ the kernel's socket table, which slows dials while the table holds thousands of 
 was active during the benchmark, so the results do not include the cost of this check.
 
 The outage benchmark runs the whole fleet on one machine, so 10,000 agents need fast cores. On two 2 GHz Xeon cores, the
-four processes that run them stall for longer than a root proxy waits for a PONG, and the agents lose their tunnels.`;
+four processes that run them stall for longer than a root proxy waits for a PONG, and the agents lose their tunnels. Even
+on faster cores, the shared CPU sets the time of the recovery, and the agents use more of it than the root proxies. For a
+root proxy whose agents have CPUs of their own, see the reconnect storm.`;
 
 /** The page shows the tables of these benchmarks, and lists the remaining ones by name. */
 const SHOWN = new Set([
