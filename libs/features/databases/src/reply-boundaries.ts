@@ -3,7 +3,7 @@
  * root proxy itself cannot write to a sealed lane.
  */
 import { encodeMysqlError } from './mysql/error-packet.ts';
-import { encodePostgresRefusal } from './postgres/refusal.ts';
+import { encodePostgresRefusal, SESSION_SQL_STATES } from './postgres/refusal.ts';
 import type { DatabaseError, DatabaseProtocol } from './types.ts';
 
 const HEADER_BYTES = { postgres: 5, mysql: 4 } as const;
@@ -46,6 +46,6 @@ export class ReplyBoundaries {
     // In MySQL, sequence number 1 answers the command that is running, or else the next one.
     return this.#protocol === 'mysql'
       ? encodeMysqlError(reason, `xylem: ${message}`, 1)
-      : encodePostgresRefusal(reason, message);
+      : encodePostgresRefusal(reason, message, SESSION_SQL_STATES[reason]);
   }
 }

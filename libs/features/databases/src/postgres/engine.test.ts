@@ -31,8 +31,8 @@ test('answers a malformed startup packet in the protocol', async () => {
     await assert.rejects(down.logIn({}, packet), { code: '08P01', message: /^xylem: invalid startup packet/ });
 });
 
-test('reports a server that is down', async () => {
-  await assert.rejects(down.logIn(), { code: '08006', message: /connection refused/ });
+test('reports a server that is down, with the only code that makes pg_isready fail', async () => {
+  await assert.rejects(down.logIn(), { code: '57P03', message: /connection refused/ });
 });
 
 test('gives up on a silent client', async (context) => {

@@ -24,7 +24,7 @@ import type { Backend, Login } from './connector.ts';
 import { toDatabaseError, runStep } from './deadline.ts';
 import { describeAccounts, findCreatingRoles } from './inventory.ts';
 import { ServerError } from './messages.ts';
-import { encodePostgresRefusal } from './refusal.ts';
+import { encodePostgresRefusal, SESSION_SQL_STATES } from './refusal.ts';
 import { Relay } from './relay.ts';
 import { readStartup } from './startup.ts';
 import type { StartupRequest } from './startup.ts';
@@ -146,7 +146,7 @@ export class PostgresEngine implements DatabaseEngine {
     const relay = new Relay(client, socket, admitted.statements);
     const failure = await relay.run(signal);
     this.#owners.delete(id);
-    hangUp(client, relay.canSendError ? failure : undefined);
+    hangUp(client, relay.canSendError ? failure : undefined, failure && SESSION_SQL_STATES[failure.reason]);
     try {
       if (relay.mayBeRunning && cancelKey !== undefined)
         await this.#stopStatement(isFixedAccount ? undefined : admitted.account.name, cancelKey);
@@ -235,10 +235,10 @@ function explainRefusedPassword(error: unknown): never {
   );
 }
 
-function hangUp(client: Duplex, failure: DatabaseError | undefined): void {
+function hangUp(client: Duplex, failure: DatabaseError | undefined, sqlState?: string): void {
   if (failure !== undefined && client.writable)
     client.write(
-      encodePostgresRefusal(failure.reason, failure.message, failure instanceof ServerError ? failure.code : undefined),
+      encodePostgresRefusal(failure.reason, failure.message, failure instanceof ServerError ? failure.code : sqlState),
     );
   client.end().resume();
 }

@@ -102,7 +102,7 @@ function testLogins(): void {
     await assert.rejects(open().logIn({ user: 'banned' }), { code: '28000', message: /pg_hba.conf rejects/ });
     for (const isFixedAccount of [true, false])
       await assert.rejects(open({ ...fixed(server.user), isFixedAccount }).logIn(), {
-        code: '08006',
+        code: '57P03',
         message: /refused the agent's/,
       });
     await server.sql('CREATE DATABASE crowded CONNECTION LIMIT 0');
