@@ -106,6 +106,13 @@ describe('SSH with a login and no keys', { skip: withoutPrograms('ssh', 'sshd') 
     );
   });
 
+  test('xylem ssh answers -V and -Q as ssh does', async () => {
+    const [version, ciphers] = await Promise.all([xylem('ssh', '-V'), xylem('ssh', '-Q', 'cipher')]);
+    assert.deepEqual([version.status, ciphers.status], [0, 0]);
+    assert.match(version.err, /^OpenSSH_[^\n]+\n$/);
+    assert.match(ciphers.out, /^aes256-ctr$/m);
+  });
+
   test('xylem ssh explains a refused login but not a normal end of session', async () => {
     const cut = await xylem('ssh', 'web.berlin', 'kill -9 $PPID');
     assert.equal(cut.status, 255);

@@ -87,7 +87,7 @@ export function writeQueryConfiguration(): string {
   );
 }
 
-/** Returns what the arguments and the user's own configuration set, or ssh's exit status if it rejects them. */
+/** Returns what the arguments and the user's own configuration set, or ssh's exit status if it would not connect. */
 export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'ignore'): SshSettings | number {
   const program = findSshProgram('ssh');
   const file = writeQueryConfiguration();
@@ -114,7 +114,11 @@ export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'i
     if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
     return asked.status ?? SSH_FAILED;
   }
-  return parseSshSettings(asked.stdout);
+  const settings = parseSshSettings(asked.stdout);
+  if (settings('hostname') !== undefined) return settings;
+  // With an option such as -V or -Q, ssh has answered and exited before it looked for a destination.
+  if (stderr === 'inherit') process.stdout.write(asked.stdout);
+  return 0;
 }
 
 /** Parses the output of `ssh -G`. */
