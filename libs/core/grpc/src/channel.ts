@@ -72,7 +72,7 @@ export class GrpcChannel {
       throw new ConnectError('tls', peer.address, 'the server does not support gRPC');
     const late = setTimeout(
       () => socket.destroy(connectTimeoutError(peer.address, 'http2')),
-      deadline - performance.now(),
+      Math.max(0, deadline - performance.now()),
     );
     const session = await startSession(client);
     clearTimeout(late);

@@ -70,6 +70,6 @@ export interface UserPrincipal extends AuthenticatedUser {
  * timer.
  */
 export function scheduleLoginExpiry(notAfterMs: number, end: () => void): () => void {
-  const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS));
+  const timer = setTimeout(end, Math.min(Math.max(0, notAfterMs + GRACE_MS - Date.now()), MAX_TIMER_MS));
   return () => clearTimeout(timer);
 }
