@@ -58,6 +58,9 @@ const PER_LEAF = { dialsPerSecond: 3_000, dialBurst: 12_000, connections: 10_000
 /** Lowest configurable bandwidth limit. At lower rates, a single read would pause a connection for many seconds. */
 const MIN_BYTES_PER_SECOND = 65_536;
 
+/** Below the 5 s after which ssh-keyscan gives up, and the public port closes a silent connection. */
+const MAX_GREETING_DELAY_MS = 4_500;
+
 const RECORDINGS_BYTES = 1_073_741_824;
 const MIN_RECORDINGS_BYTES = 1_048_576;
 
@@ -167,6 +170,11 @@ const keys = z.strictObject({
         ),
     })
     .prefault({}),
+  sshGreetingDelayMs: durationMs({ min: 0, max: MAX_GREETING_DELAY_MS })
+    .default(3_000)
+    .describe(
+      'how long a client of the public port may be silent before it is taken for ssh-keyscan, after which it cannot start TLS; 0 never greets first',
+    ),
   peer: peerPort.prefault({}),
   web: web.prefault({}),
   downloads: z

@@ -14,5 +14,5 @@ type Features = {
 
 export function startFeatures(host: FeatureHost, config: ProxyConfig): Features {
   const recordings = startRecordings(host, config);
-  return { recordings, ssh: startSsh(host, recordings.intake) };
+  return { recordings, ssh: startSsh(host, recordings.intake, config.sshGreetingDelayMs) };
 }

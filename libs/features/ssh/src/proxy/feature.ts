@@ -17,7 +17,11 @@ interface SshFeature extends ProxyFeature {
   readonly files: FilesApi;
 }
 
-export function startSsh(host: FeatureHost, recordings: NodeSshClientDeps['recordings']): SshFeature {
+export function startSsh(
+  host: FeatureHost,
+  recordings: NodeSshClientDeps['recordings'],
+  greetingDelayMs: number,
+): SshFeature {
   const { proxy, domain, tls, link, audit, authorizer, telemetry } = host;
   const logins = new SshCredentialProvider({
     domain,
@@ -28,7 +32,7 @@ export function startSsh(host: FeatureHost, recordings: NodeSshClientDeps['recor
     telemetry.log.warn(EVENT.relayRefused, fields);
   const nodes = new NodeSshClient({ ...host, logins, gate: authorizer, recordings, onRelayRefused });
   return {
-    gateway: new SshGateway({ ...host, nodes, onRelayRefused }),
+    gateway: new SshGateway({ ...host, nodes, onRelayRefused, greetingDelayMs }),
     terminals: new Terminals(proxy, nodes, authorizer),
     files: new FilesApi({ logins: new SftpSessionPool(nodes, authorizer), audit }),
   };

@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net';
 import { formatLocalAddress } from '@xylem/net';
 import { sshString } from '@xylem/pki';
 import { errorMessage, PreAuthLimiter } from '@xylem/base';
@@ -16,6 +17,7 @@ export interface SshGatewayDeps
     Pick<SshClientConnectionDeps, 'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'>,
     Pick<FeatureHost, 'proxy' | 'clientTimeoutMs' | 'refused'> {
   readonly onRelayRefused: NodeSshClientDeps['onRelayRefused'];
+  readonly greetingDelayMs: number;
 }
 
 /**
@@ -52,7 +54,6 @@ const MIN_KEEPALIVES = 4;
 export class SshGateway implements Gateway {
   /** The start of a client's identification string (RFC 4253, 4.2). */
   readonly prefix = Buffer.from('SSH-');
-  readonly greet = greetSilentClient;
   readonly #deps: SshGatewayDeps;
   readonly #clients = new Set<SshClientConnection>();
   /** Limits the number of authenticated clients. */
@@ -60,6 +61,10 @@ export class SshGateway implements Gateway {
 
   constructor(deps: SshGatewayDeps) {
     this.#deps = deps;
+  }
+
+  greet(socket: Socket): () => void {
+    return greetSilentClient(socket, this.#deps.greetingDelayMs);
   }
 
   /** Serves one SSH connection. Never rejects. */

@@ -13,20 +13,18 @@ export const SSH_IDENTIFICATION = `SSH-2.0-${SSH_SOFTWARE_VERSION}\r\n`;
  * 4.2).
  */
 const HTTP_TIMEOUT = 'HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
-/**
- * How long to wait for the client's first bytes. This allows several ClientHello retransmissions, and is below the
- * default 5 s timeout of ssh-keyscan.
- */
-const SILENCE_MS = 3_000;
 
-/** Sends the identification string unless the client sends something in time. Returns a function that cancels this. */
-export function greetSilentClient(socket: Socket): () => void {
+/**
+ * Sends the identification string unless the client sends something within `delayMs`, where 0 means never. Returns a
+ * function that cancels this.
+ */
+export function greetSilentClient(socket: Socket, delayMs: number): () => void {
   let isCancelled = false;
   const greet = (): void => {
     if (!isCancelled && socket.writable) socket.write(HTTP_TIMEOUT + SSH_IDENTIFICATION);
   };
   // setImmediate lets pending input be read first, because after a stall of the event loop, timers fire before I/O.
-  const timer = setTimeout(() => setImmediate(greet), SILENCE_MS);
+  const timer = delayMs === 0 ? undefined : setTimeout(() => setImmediate(greet), delayMs);
   return () => {
     isCancelled = true;
     clearTimeout(timer);
