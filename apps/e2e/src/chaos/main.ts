@@ -69,11 +69,8 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
   const load = new Load();
   const change = async (changed: readonly Fault[], isActive: boolean): Promise<void> => {
     if (changed.length > 0) load.forgive(findAllowanceMs(deployment, changed));
-    for (const fault of changed)
-      await check(
-        fault.name,
-        Promise.try(() => fault.set(isActive)),
-      );
+    const set = async (fault: Fault): Promise<unknown> => fault.set(isActive);
+    for (const fault of changed) await check(fault.name, set(fault));
   };
   await change(faults, true);
   if (faults.some(({ tier }) => tier !== 'operator')) await delay(FAULT_MS);

@@ -85,7 +85,7 @@ export class Load {
     clearInterval(this.#timer);
     await Promise.all(this.#dials);
     const summary = `${this.#failures} of ${this.#dials.length} dials failed, and the longest gap was ${seconds(this.#longestGapMs)}`;
-    assert.ok(this.#violations.length === 0, [summary, ...this.#violations].join('\n'));
+    assert.ok(this.#violations.length === 0, [summary, ...this.#violations.slice(0, 10)].join('\n'));
     return summary;
   }
 
