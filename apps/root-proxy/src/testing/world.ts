@@ -194,6 +194,7 @@ export class World {
       registries: [`127.0.0.1:${changes.registryPort ?? this.registryPort}`],
       listen: `127.0.0.1:${changes.ports?.public ?? 0}`,
       extraListen: [],
+      sshGreetingDelayMs: 3_000,
       http: changes.http ?? { balancers: [] },
       balancers: changes.balancers ?? [],
       ...(changes.auditFile !== undefined && { audit: { file: changes.auditFile, required: true } }),
