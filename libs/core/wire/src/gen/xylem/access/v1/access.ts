@@ -350,7 +350,11 @@ export interface ControlPlane {
    */
   reason: string;
   /** What the registry has noticed about root proxies. Release 0.5 would count these as failures in `problems`. */
-  warnings?: Warnings | undefined;
+  warnings?:
+    | Warnings
+    | undefined;
+  /** The configured registries that have no `audit.file`. Only administrators and auditors receive it. */
+  registriesWithoutAuditFile: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3602,6 +3606,7 @@ function createBaseControlPlane(): ControlPlane {
     webCertificate: undefined,
     reason: "",
     warnings: undefined,
+    registriesWithoutAuditFile: [],
     _unknownFields: {},
   };
 }
@@ -3649,6 +3654,9 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     }
     if (message.warnings !== undefined) {
       Warnings.encode(message.warnings, writer.uint32(82).fork()).join();
+    }
+    for (const v of message.registriesWithoutAuditFile) {
+      writer.uint32(90).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3754,6 +3762,14 @@ export const ControlPlane: MessageFns<ControlPlane> = {
             message.warnings = Warnings.decode(reader, reader.uint32());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.registriesWithoutAuditFile.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3801,6 +3817,7 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     message.warnings = (object.warnings !== undefined && object.warnings !== null)
       ? Warnings.fromPartial(object.warnings)
       : undefined;
+    message.registriesWithoutAuditFile = object.registriesWithoutAuditFile?.map((e) => e) || [];
     return message;
   },
 };

@@ -750,6 +750,8 @@ export interface DescribeResponse {
 }
 
 export interface ListServicesRequest {
+  /** Leaves out the stopped root proxies whose certificates had all expired before this Unix time in milliseconds. */
+  sinceMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7045,11 +7047,14 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
 };
 
 function createBaseListServicesRequest(): ListServicesRequest {
-  return { _unknownFields: {} };
+  return { sinceMs: 0, _unknownFields: {} };
 }
 
 export const ListServicesRequest: MessageFns<ListServicesRequest> = {
   encode(message: ListServicesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sinceMs !== 0) {
+      writer.uint32(9).double(message.sinceMs);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7074,6 +7079,14 @@ export const ListServicesRequest: MessageFns<ListServicesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.sinceMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7097,8 +7110,9 @@ export const ListServicesRequest: MessageFns<ListServicesRequest> = {
   create<I extends Exact<DeepPartial<ListServicesRequest>, I>>(base?: I): ListServicesRequest {
     return ListServicesRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListServicesRequest>, I>>(_: I): ListServicesRequest {
+  fromPartial<I extends Exact<DeepPartial<ListServicesRequest>, I>>(object: I): ListServicesRequest {
     const message = createBaseListServicesRequest();
+    message.sinceMs = object.sinceMs ?? 0;
     return message;
   },
 };
