@@ -49,7 +49,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.listServices, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: (_request, { roster }) => roster.list(),
+    handle: (request, { roster }) => roster.list(request),
   }),
   operation(AdminService.removeRegistry, {
     route: 'DELETE /v1/registries/{name}',

@@ -9,7 +9,7 @@ import type { AuditLog } from '@xylem/audit';
 import { parseJson } from '@xylem/base';
 import type { RegistryRunner } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
-import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import { IDENTITIES_PREFIX, decodeIdentity, getLatestExpiry } from '@xylem/pki';
 import { reachableHost } from '@xylem/service';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
@@ -78,11 +78,12 @@ export class ServiceRoster {
     });
   }
 
-  list(): wire.ListServicesResponse {
+  list({ sinceMs }: wire.ListServicesRequest): wire.ListServicesResponse {
     const { settings, store, replica, confirmations } = this.#deps;
     const running = [...replica.members().map((member) => member.record.id), ...confirmations.listLost()];
     const identities = store.mirror.under(`${IDENTITIES_PREFIX}proxy/`).flatMap((text) => decodeIdentity(text) ?? []);
-    const joined = identities.flatMap(({ identity, revoked }) => (revoked ? [] : identity.slice('proxy/'.length)));
+    const valid = identities.filter((each) => !each.revoked && getLatestExpiry(each) >= sinceMs);
+    const joined = valid.map(({ identity }) => identity.slice('proxy/'.length));
     const registries = store.mirror.under(REGISTRIES_PREFIX).flatMap((text) => decodeRecord(text) ?? []);
     return {
       otherRegistries: registries.filter(({ id }) => id !== settings.id),
