@@ -9,6 +9,5 @@ test("another registry's own problems are reported, and those of the shared stor
   assert.deepEqual(list({ problems }), ['registry r2 reports: backup failed']);
   assert.deepEqual(list({ warnings: { audit: 'the disk is nearly full', lacksAuditFile: true } }), [
     'registry r2 reports: the disk is nearly full',
-    'registry r2 reports: it has no audit file; set audit.file in its configuration',
   ]);
 });

@@ -73,6 +73,13 @@ export class RegistryMonitor {
     return [...failed, ...skewed, ...others];
   }
 
+  /** These are not among the warnings, because running without an audit file may be deliberate. */
+  listWithoutAuditFile(): string[] {
+    return [...this.#reports.values()].flatMap(({ registry, warnings }) =>
+      warnings?.lacksAuditFile === true ? registry : [],
+    );
+  }
+
   close(): void {
     clearInterval(this.#timer);
     this.#members.close();
@@ -133,7 +140,7 @@ export class RegistryMonitor {
   }
 }
 
-/** Returns the problems of one registry's own disk and configuration, such as failing backups. */
+/** Returns the problems of one registry's own disk, such as failing backups. */
 export function listOwnProblems({
   registry,
   problems,
@@ -142,7 +149,6 @@ export function listOwnProblems({
   return [
     ...problems.flatMap(({ component, detail }) => (SHARED_COMPONENTS.includes(component) ? [] : detail)),
     ...(warnings?.audit === undefined ? [] : [warnings.audit]),
-    ...(warnings?.lacksAuditFile === true ? ['it has no audit file; set audit.file in its configuration'] : []),
   ].map((detail) => ({ component: 'membership', detail: `registry ${registry} reports: ${detail}` }));
 }
 

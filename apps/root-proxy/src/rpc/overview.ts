@@ -175,7 +175,7 @@ export class DeploymentOverview {
   }
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
-    const { link, tunnelServer } = this.#deps;
+    const { link, tunnelServer, registryMonitor } = this.#deps;
     const { silentMs, why, reason = '' } = link.silence();
     return {
       registry: answer?.registry ?? '',
@@ -185,6 +185,7 @@ export class DeploymentOverview {
       storeSilentMs: answer?.storeSilentMs ?? 0n,
       problems: answer?.problems ?? [],
       warnings: answer?.warnings,
+      registriesWithoutAuditFile: registryMonitor.listWithoutAuditFile(),
       webCertificate: answer?.webCertificate,
       dialsForMs: BigInt(Math.round(tunnelServer.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),

@@ -45,7 +45,12 @@ export class VisibleNodes {
     const web = whole.control?.webCertificate;
     const webCertificate = web && { ...web, failures: [] };
     const entries = whole.control?.warnings?.entries.filter(({ component }) => component !== 'notifications');
-    const control = whole.control && { ...whole.control, webCertificate, warnings: entries && { entries } };
+    const control = whole.control && {
+      ...whole.control,
+      webCertificate,
+      warnings: entries && { entries },
+      registriesWithoutAuditFile: [],
+    };
     return { ...whole, proxies, control, absent: this.#visible(whole.absent) };
   }
 

@@ -81,10 +81,10 @@ export function checkRuntimes(
   );
 }
 
-/** Returns a finding for the registry and for each root proxy that has no audit file, with what that will cost. */
+/** Returns a finding for each registry and root proxy that has no audit file, with what that will cost. */
 export function checkAuditFiles(
   { registry, warnings }: Pick<access.ControlPlane, 'registry' | 'warnings'>,
-  proxies: readonly access.ProxyStatus[],
+  status: access.GetStatusResponse | undefined,
 ): readonly Finding[] {
   const report = (name: string, cost: string): Finding =>
     found('audit-file-missing', {
@@ -93,9 +93,13 @@ export function checkAuditFiles(
       subjects: [name],
     });
   const restoreCost = 'a restore ends every login, and brings back any access that was revoked after the backup';
+  const registries = new Set(status?.control?.registriesWithoutAuditFile);
+  // A root proxy's list is up to one check old.
+  if (warnings?.lacksAuditFile === true) registries.add(registry);
+  else registries.delete(registry);
   return [
-    ...(warnings?.lacksAuditFile === true ? [report(`registry ${registry}`, restoreCost)] : []),
-    ...proxies
+    ...[...registries].toSorted().map((name) => report(`registry ${name}`, restoreCost)),
+    ...(status?.proxies ?? [])
       .filter(({ retention }) => retention?.hasAuditFile === false)
       .map(({ proxy }) => report(`root proxy ${proxy?.id}`, 'xylem audit cannot show who connected through it')),
   ];

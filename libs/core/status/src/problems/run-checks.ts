@@ -24,7 +24,7 @@ const CHECKS: Readonly<Record<CheckName, (sources: Sources, surface: Surface) =>
     const health = status?.control ?? (await registry?.(AdminService.getHealth, {}));
     const proxies = status?.proxies ?? [];
     return (
-      health && [...checkRegistryHealth(health), ...checkRuntimes(health, proxies), ...checkAuditFiles(health, proxies)]
+      health && [...checkRegistryHealth(health), ...checkRuntimes(health, proxies), ...checkAuditFiles(health, status)]
     );
   },
   authority: checkAuthority,

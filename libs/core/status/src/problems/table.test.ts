@@ -58,6 +58,7 @@ const DEPLOYMENTS = [
         storeSilentMs: 1n,
         problems: reports('audit', 'backup', 'confirmation', 'membership', 'notifications'),
         warnings: { runtime: 'cause; remedy', lacksAuditFile: true },
+        registriesWithoutAuditFile: ['r2', 'r1'],
         webCertificate: { notAfterMs: inDays(3), failures: [{ name: 'a.example' }] },
       },
       proxies: [
@@ -172,6 +173,6 @@ test('a missing audit file is a warning that names each service and the cost', a
   const findings = (await findAll('doctor')).filter(({ problem }) => problem === 'audit-file-missing');
   assert.match(
     findings.map(({ state, text }) => `${state} ${text}`).join('\n'),
-    /^warn registry r1 has no audit file, so a restore .*; set audit.file.*\nwarn root proxy p1 has no audit file, so xylem audit .*$/,
+    /^warn registry r1 has no audit file, so a restore .*; set audit.file.*\nwarn registry r2 has no audit file, so a restore .*\nwarn root proxy p1 has no audit file, so xylem audit .*$/,
   );
 });
