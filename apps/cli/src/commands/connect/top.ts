@@ -52,8 +52,11 @@ async function endConnection(channel: GrpcChannel, deadlineMs: number, start: st
   const { connections, omission } = await channel.unary(AccessService.listConnections, {}, deadlineMs);
   const [found, ...others] = connections.filter(({ id }) => id.startsWith(start));
   const quoted = JSON.stringify(start);
-  if (found === undefined && omission !== undefined)
-    throw new CommandError(STATUS.unavailable, `cannot find ${quoted}: ${escapeUnprintable(omission)}; try again`);
+  if (found === undefined && omission !== undefined) {
+    // The root proxy knows whether trying again can help, and fails with UNAVAILABLE or NOT_FOUND accordingly.
+    await channel.unary(AccessService.endConnection, { id: start }, deadlineMs);
+    return `closed the connection ${quoted}\n`;
+  }
   if (found === undefined)
     throw new CommandError(STATUS.noHost, `you have no open connection whose ID starts with ${quoted}; see: xylem top`);
   if (others.length > 0)
