@@ -34,7 +34,7 @@ export function ConnectionsScreen() {
       problem.value = '';
     };
   });
-  const all = response.value?.connections;
+  const { connections: all, omission } = response.value ?? {};
   const found = all?.filter((connection) => keywordsOf(connection).includes(search.value.toLowerCase().trim()));
   const note = response.value && formatTotal(response.value);
   return (
@@ -44,7 +44,11 @@ export function ConnectionsScreen() {
           {problem.value}
         </p>
       )}
-      {response.value?.omission !== undefined && <p class="remark bad">Incomplete: {response.value.omission}.</p>}
+      {omission !== undefined && (
+        <p class="remark">
+          Incomplete: {mayAudit() ? omission : 'a server is unreachable, so some connections may be missing'}.
+        </p>
+      )}
       {found === undefined && <LoadingIndicator what="connections" />}
       {found?.length === 0 &&
         (all?.length === 0 ? <NoConnections /> : <Empty title={`No connections match “${search.value}”`}> </Empty>)}

@@ -38,10 +38,10 @@ export function RecordingsScreen() {
   const [id = '', seconds = '0'] = RECORDING_ID.test(segments[0] ?? '') ? segments : segments.slice(1);
   if (all !== undefined && RECORDING_ID.test(id))
     return <Player key={id} id={id} listed={all.find((each) => each.id === id)} from={Number(seconds) || 0} />;
-  const problem = recordingArchive.value?.problem;
+  const gaps = listGaps();
   return (
     <Screen title="Recordings" note={<Note />} tools={<Search label="Search names and output" text={recordingQuery} />}>
-      {problem && <p class="remark">Recordings may be missing: {problem}.</p>}
+      {gaps.length > 0 && <p class="remark">Recordings may be missing: {gaps.join('; ')}.</p>}
       {all === undefined ? <LoadingIndicator what="recordings" /> : <List all={all} />}
     </Screen>
   );
@@ -108,13 +108,18 @@ function searchableNames({ user, login, address }: ListedRecording): string {
   return `${user} ${login}@${address} ${describeRecording({ login, address }, databaseNodes.value).title}`.toLowerCase();
 }
 
+/** Returns the reasons why recordings may be missing. Only administrators and auditors see the names of root proxies. */
+function listGaps(): readonly string[] {
+  const { problem, omission } = recordingArchive.value ?? {};
+  const silent = new Set([...unresponsiveProxies.value, ...unreachableProxies.value]);
+  const proxies = [...[...silent].map((name) => `root proxy ${name} did not respond`), ...(omission ? [omission] : [])];
+  return [
+    ...(proxies.length === 0 || mayAudit() ? proxies : ['a server is unreachable']),
+    ...(problem ? [problem] : []),
+  ];
+}
+
 function Note() {
-  const silent = unresponsiveProxies.value;
-  const missing = [...new Set([...silent, ...unreachableProxies.value])];
-  const omission = recordingArchive.value?.omission;
-  const cause =
-    missing.length > 0 ? `Unreachable root proxies: ${missing.join(', ')}` : omission && `Cause: ${omission}.`;
-  if (cause) return <>Recordings may be missing. {mayAudit() ? cause : 'A server is unreachable.'}</>;
   if (recordingSearchState.value === 'busy') return <span role="status">Searching…</span>;
   if (recordingSearchState.value === 'partial')
     return <span role="status">Some recordings were not searched. Try again, or narrow your search.</span>;
