@@ -11,11 +11,11 @@ groups:
 
       # Root proxies that shut down gracefully are not counted as lost.
       - alert: XylemRootProxyLost
-        expr: max(xylem_root_proxy_missing) > 0
+        expr: max by (proxy) (xylem_root_proxy_missing) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: A root proxy disconnected without a graceful shutdown and has not returned.
+          summary: Root proxy {{ $labels.proxy }} disconnected without a graceful shutdown and has not returned.
 
       # This counts only infrastructure failures, not user errors or connections that a node refused.
       # Agents also count dials, so xylem_registry_connected is used to select root proxies.

@@ -94,3 +94,12 @@ for (const [name, inputs, firing] of CASES) {
     });
   });
 }
+
+test('the alert for a lost root proxy names it', (t) => {
+  const summary = 'Root proxy p2 disconnected without a graceful shutdown and has not returned.';
+  check(t, {
+    interval: '1m',
+    input_series: [{ series: MISSING, values: '1x10' }],
+    alert_rule_test: [expectAlert('XylemRootProxyLost', { proxy: 'p2', severity: 'critical' }, summary)],
+  });
+});
