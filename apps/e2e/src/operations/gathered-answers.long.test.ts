@@ -64,6 +64,11 @@ test('three registries, of which the root proxies know only the first', async (t
     await eventually(search, /^69 .*root proxy p3 is stopped/s, LONG_WAIT);
     assert.match(await ask('recordings', 'ls'), /^0 .*recordings may be missing: root proxy p3 is stopped/s);
     assert.doesNotMatch(await ask('top', '--json'), /p3/);
+    // Its certificate lasts an hour, so it can have no files of a later period.
+    const since = (minutes: number) => ['--since', new Date(Date.now() + minutes * 60_000).toISOString()];
+    assert.match(await ask('audit', '--require-complete', ...since(30)), /^69 /);
+    assert.match(await ask('audit', '--require-complete', ...since(90)), /^0 /);
+    assert.doesNotMatch(await ask('recordings', 'ls', ...since(90)), /p3/);
     await administer('identities', 'revoke', 'proxy/p3');
     assert.match(await search(), /^0 /);
   });
@@ -77,6 +82,8 @@ test('three registries, of which the root proxies know only the first', async (t
       ['top', '--json'],
     ])
       assert.match(await ask(...command), new RegExp(`^0 .*${lost}`, 's'));
+    // Trying again would not help, so the status stays that of an unknown connection.
+    assert.match(await ask('kill', 'ffff'), new RegExp(`^68 .*${lost}`));
     await administer('identities', 'revoke', 'proxy/p2');
     assert.equal(await found(), '0 made-at-r1 made-at-r2');
   });

@@ -10,12 +10,18 @@ const failWith = (code) => () => Promise.reject(new StatusError(code, 'failed'))
 for (const [name, unary, hasBucket, connections, files] of [
   ['without a bucket, a stopped root proxy has files', async () => listing, false, ['lost'], ['lost', 'stopped']],
   ['with a bucket, only a lost root proxy is missing', async () => listing, true, ['lost'], ['lost']],
-  ['without a registry, nothing is known to be complete', failWith(status.UNAVAILABLE), true, ['said'], ['said']],
+  [
+    'without a registry, nothing is known to be complete',
+    failWith(status.UNAVAILABLE),
+    true,
+    ['responded'],
+    ['responded'],
+  ],
   ['a registry of release 0.7 knows of no other service', failWith(status.UNIMPLEMENTED), false, [], []],
 ])
   test(name, async () => {
     const roster = new ClusterRoster({ proxy: 'p1', hasBucket, link: { unary }, peers: { names: () => ['peer'] } });
-    const { connectionGaps, fileGaps } = await roster.listAbsent();
+    const { connectionGaps, fileGaps } = await roster.listAbsent(0);
     const subjects = (gaps) => gaps.map((gap) => gap.split(' ')[2]);
     assert.deepEqual([subjects(connectionGaps), subjects(fileGaps)], [connections, files]);
   });

@@ -38,13 +38,17 @@ export class ClusterRoster {
     this.#deps = deps;
   }
 
-  /** Never rejects. */
-  async listAbsent(deadlineMs: number = LIST_MS): Promise<Absent> {
+  /**
+   * Never rejects.
+   *
+   * @param sinceMs The start of the period of interest. A root proxy that had been retired by then is not missing.
+   */
+  async listAbsent(sinceMs: number, deadlineMs: number = LIST_MS): Promise<Absent> {
     const { proxy, link, peers, hasBucket } = this.#deps;
     try {
       const { otherRegistries, runningProxies, stoppedProxies } = await link.unary(
         RegistryService.listServices,
-        {},
+        { sinceMs },
         deadlineMs,
       );
       const present = [proxy, ...peers.names()];
@@ -60,7 +64,7 @@ export class ClusterRoster {
     } catch (error) {
       // Registries up to 0.7 keep no list.
       const isOld = error instanceof StatusError && error.code === status.UNIMPLEMENTED;
-      const gaps = isOld ? [] : ['no registry said which other services exist'];
+      const gaps = isOld ? [] : ['no registry responded with the list of services'];
       return { registries: [], connectionGaps: gaps, fileGaps: gaps };
     }
   }

@@ -54,7 +54,7 @@ export class ClusterAuditSearch {
       throw new StatusError(status.INVALID_ARGUMENT, errorMessage(error));
     }
     const { peers, bucket, roster } = this.#deps;
-    const { registries, fileGaps } = await roster.listAbsent();
+    const { registries, fileGaps } = await roster.listAbsent(Number(searchRequest.afterMs));
     const sources = this.#listOwnSources(searchRequest);
     for (const registry of concernsRegistries(searchRequest) ? registries : []) {
       const ask = (): Promise<Answer> =>

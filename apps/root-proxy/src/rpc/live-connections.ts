@@ -41,7 +41,7 @@ export class LiveConnections {
   async list(user: string): Promise<access.ListConnectionsResponse> {
     const [others, { connectionGaps }] = await Promise.all([
       callPeers(this.#deps.peers, PeerService.listConnections, { user }, LIST_MS),
-      this.#deps.roster.listAbsent(LIST_MS),
+      this.#deps.roster.listAbsent(Date.now(), LIST_MS),
     ]);
     const answers = [this.own(user), ...others.answers];
     const leftOut = answers.reduce((total, answer) => total + answer.leftOut, 0);
@@ -69,7 +69,7 @@ export class LiveConnections {
       throw new StatusError(Status.UNAVAILABLE, detail);
     }
     const remedy = request.any ? 'see: xylem top' : "only administrators can end other users' connections";
-    const { connectionGaps } = await this.#deps.roster.listAbsent(LIST_MS);
+    const { connectionGaps } = await this.#deps.roster.listAbsent(Date.now(), LIST_MS);
     const problem = [`you have no open connection with ID ${request.id}`, ...connectionGaps].join(', but ');
     throw new StatusError(Status.NOT_FOUND, `${problem}; ${remedy}`);
   }

@@ -39,7 +39,7 @@ export interface FeatureHost {
   readonly link: UnaryClient;
   readonly peers: { names(): readonly string[]; get(proxy: string): UnaryClient | undefined };
   /** `fileGaps` describes each root proxy that is neither a peer nor has left its files in the bucket. */
-  readonly roster: { listAbsent(): Promise<{ readonly fileGaps: readonly string[] }> };
+  readonly roster: { listAbsent(sinceMs: number): Promise<{ readonly fileGaps: readonly string[] }> };
   readonly sessions: { enter(token: string): Promise<AuthenticatedUser | TokenAuthFailure> };
   readonly signIn: {
     /** Redeems a one-time code that the web UI has shown to a user. */

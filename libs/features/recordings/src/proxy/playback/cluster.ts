@@ -56,7 +56,11 @@ export class ClusterRecordings {
       }
     });
     const inBucket = local.listBucket(viewer, filter);
-    const [omission, archived, ...pages] = await Promise.all([this.describeOmission(), inBucket, ...onDisks]);
+    const [omission, archived, ...pages] = await Promise.all([
+      this.describeOmission(filter.sinceMs),
+      inBucket,
+      ...onDisks,
+    ]);
     if (archived.problem !== '') silent.push({ name: BUCKET, detail: archived.problem });
     const merged = mergePages([archived, ...pages]);
     const files = groupRecordingFiles(merged.files).flatMap((recording) => recording.files);
@@ -65,8 +69,8 @@ export class ClusterRecordings {
   }
 
   /** Names the root proxies that `list` cannot ask, if there are any. */
-  async describeOmission(): Promise<{ readonly omission?: string }> {
-    const { fileGaps } = await this.#deps.roster.listAbsent();
+  async describeOmission(sinceMs = 0): Promise<{ readonly omission?: string }> {
+    const { fileGaps } = await this.#deps.roster.listAbsent(sinceMs);
     return fileGaps.length === 0 ? {} : { omission: fileGaps.join('; ') };
   }
 
