@@ -54,7 +54,7 @@ test('A10: a flood of resets ends its session (rapid reset)', async (t) => {
       for (const each of calls) each.close(constants.NGHTTP2_CANCEL);
       resets += calls.length;
       // Cap the count so that the flood does not overwhelm a slow test machine.
-      if (usable() && resets < 4_000) flood();
+      if (usable() && resets < 20_000) flood();
     }, 2);
   };
   flood();
@@ -71,6 +71,28 @@ test('ordinary call cancellations do not end the session', async (t) => {
   await within(Promise.all(calls.map((each) => each.closed)), 'the cancels');
   assert.equal((await channel.unary(Echo.unary, Buffer.from('alive'), 2_000)).toString(), 'alive');
 });
+
+for (const count of [40, 100]) {
+  test(`${count} calls that time out and are repeated, round after round, do not end the session`, async (t) => {
+    let onStarted = (): void => undefined;
+    const stuck = handleUnary(Echo.unary, () => {
+      onStarted();
+      return new Promise<Buffer>(() => undefined);
+    });
+    const { address, faults } = await startServer(t, { tls: world.serverTls, services: [stuck] });
+    const session = await rawSession(t, address);
+    for (let cancelled = 0; cancelled < 900; cancelled += count) {
+      const settled = Promise.withResolvers<void>();
+      let waiting = count;
+      const settle = (): void => ((waiting -= 1) === 0 ? settled.resolve() : undefined);
+      onStarted = settle;
+      const calls = Array.from({ length: count }, () => call(session).once('close', settle).end(Buffer.alloc(5)));
+      await within(settled.promise, 'the start or refusal of the calls');
+      assert.deepEqual([session.destroyed, faults], [false, []]);
+      for (const each of calls) each.close(constants.NGHTTP2_CANCEL);
+    }
+  });
+}
 
 test('A9: a request with too many headers is rejected', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });

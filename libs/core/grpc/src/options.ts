@@ -103,8 +103,10 @@ export const serverHttp2Options = ({ takesPayload = false }: GrpcServerOptions):
   maxSettings: 32,
   maxOutstandingPings: 10,
   maxSessionInvalidFrames: 100,
-  maxSessionRejectedStreams: 50,
-  // Rate limit on stream resets by the peer (burst, then per second).
-  streamResetBurst: 200,
-  streamResetRate: 50,
+  // Node counts a cancelled call as open until the next turn of the event loop, and may reject all that replace them.
+  maxSessionRejectedStreams: 3 * DEFAULTS.maxConcurrentStreams,
+  // Rate limit on stream resets by the peer (burst, then per second). A channel cannot move to a new connection, so
+  // the limit is well above what timeouts cause: every one of the concurrent calls, once a second.
+  streamResetBurst: 10 * DEFAULTS.maxConcurrentStreams,
+  streamResetRate: 5 * DEFAULTS.maxConcurrentStreams,
 });
