@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect } from 'node:http2';
+import { connect, constants } from 'node:http2';
 import { connect as connectTcp, createServer } from 'node:net';
 import { Duplex, PassThrough } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
@@ -60,4 +60,67 @@ test('uploads that wait unread do not hold up another upload on their connection
   const fillWindow = () => new Promise((resolve) => client.request({ ':method': 'PUT' }).write(window, resolve));
   await Promise.all(Array.from({ length: maxConcurrentStreams - 1 }, fillWindow));
   assert.equal(await readText(client.request({ ':method': 'POST' }).end(Buffer.alloc(4_000_000))), '4000000');
+});
+
+/** Serves a download that lasts until the test ends it, small pictures, and large pictures that never end. */
+async function openGallery(t) {
+  const file = new PassThrough();
+  const endless = async function* (signal) {
+    yield Buffer.alloc(60_000);
+    if (!signal.aborted) await once(signal, 'abort');
+  };
+  const port = await listen(t, (exchange) => {
+    if (exchange.target === '/small') return exchange.fail({ status: 200, text: 'picture', headers: [] });
+    const chunks = exchange.target === '/download' ? file : endless(exchange.signal);
+    void exchange.respond({ status: 200, headers: [] }, { chunks, trailers: () => [] });
+  });
+  const socket = connectTcp(port, '127.0.0.1').setNoDelay();
+  const output = new PassThrough();
+  output.pipe(socket);
+  const link = Duplex.from({ readable: socket, writable: output });
+  const client = connect('http://127.0.0.1', { createConnection: () => link }).on('error', () => undefined);
+  t.after(() => [client.destroy(), socket.destroy()]);
+  const goaways = [];
+  client.on('goaway', (code) => goaways.push(code));
+  const download = client.request({ ':path': '/download' });
+  const received = readText(download).catch(String);
+  await once(download, 'response');
+  /** Resolves once each picture has begun or was refused. */
+  const request = (path, count) =>
+    Promise.all(
+      Array.from({ length: count }, () => {
+        const stream = client.request({ ':path': path }).on('error', () => undefined);
+        return new Promise((resolve) =>
+          stream.once('response', () => resolve(stream)).once('close', () => resolve(stream)),
+        );
+      }),
+    );
+  const finish = () => {
+    file.end('the whole file');
+    return received;
+  };
+  return { client, output, goaways, request, finish };
+}
+
+for (const count of [40, 127]) {
+  test(`a client that keeps replacing ${count} pictures is asked to reconnect, and its download ends whole`, async (t) => {
+    const { client, goaways, request, finish } = await openGallery(t);
+    let cancelled = 0;
+    for (; !client.closed && !client.destroyed && cancelled < 10_000; cancelled += count)
+      for (const picture of await request('/large', count)) picture.close(constants.NGHTTP2_CANCEL);
+    assert.deepEqual([goaways[0], await finish()], [constants.NGHTTP2_NO_ERROR, 'the whole file']);
+    assert.ok(cancelled > 1_000, `retired after ${cancelled} cancellations`);
+  });
+}
+
+test('cancellations that arrive after their responses were sent do not end the connection', async (t) => {
+  const { output, goaways, request, finish } = await openGallery(t);
+  for (let round = 0; round < 50; round += 1) {
+    const pictures = await request('/small', 40);
+    // On a distant link, a browser sends this RST_STREAM frame while the response is on its way.
+    const resets = pictures.map(({ id }) => `0000040300${id.toString(16).padStart(8, '0')}00000008`);
+    await Promise.all(pictures.map((picture) => picture.destroyed || once(picture.resume(), 'close')));
+    output.write(Buffer.from(resets.join(''), 'hex'));
+  }
+  assert.deepEqual([await finish(), goaways], ['the whole file', []]);
 });

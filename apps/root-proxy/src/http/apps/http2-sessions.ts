@@ -1,6 +1,7 @@
 import { performServerHandshake } from 'node:http2';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
+import { RateQuota } from '@xylem/base';
 import { exceedsHeadLimit, Http2Exchange, HTTP2_SERVER_OPTIONS, MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
 import { SESSION_WINDOW_BYTES } from './stream-window.ts';
@@ -10,6 +11,11 @@ import { UploadWindows } from './upload-windows.ts';
 const IDLE_MS = 180_000;
 /** Time allowed for the client to close the connection after GOAWAY. */
 const CLOSE_MS = 5_000;
+/**
+ * A session that cancels more requests than this gets GOAWAY. Its other requests finish, and further ones need a new
+ * connection, so the limit on handshakes bounds a reset flood.
+ */
+const CANCELLATIONS = { burst: 1_000, perSecond: 33 } as const;
 const HEAD_TOO_LONG = { status: 431, text: `The request head is longer than ${MAX_HEAD_BYTES} bytes.\n`, headers: [] };
 
 /** Manages the HTTP/2 connections that browsers and gRPC clients open to reach web apps. */
@@ -24,6 +30,10 @@ export class AppHttp2Sessions {
     const maxSessionMemory = HTTP2_SERVER_OPTIONS.maxSessionMemory + Math.ceil(this.#uploads.limitBytes() / 1e6);
     const session = performServerHandshake(socket, { ...HTTP2_SERVER_OPTIONS, maxSessionMemory });
     this.#sessions.add(session);
+    const cancellations = new RateQuota(CANCELLATIONS, 1);
+    const onCancelled = (): void => {
+      if (cancellations.take('', performance.now()).kind === 'refused') session.close();
+    };
     let requests = 0;
     const idle = setTimeout(() => {
       if (requests > 0) return;
@@ -37,6 +47,7 @@ export class AppHttp2Sessions {
         idle.refresh();
       });
       const exchange = new Http2Exchange(stream, headers, raw);
+      exchange.signal.addEventListener('abort', onCancelled);
       if (exceedsHeadLimit(raw)) return exchange.refuse(HEAD_TOO_LONG);
       this.#uploads.add(session, { stream, exchange });
       serve(exchange, session);

@@ -12,6 +12,13 @@ export const HTTP2_SERVER_OPTIONS = {
   ...HTTP2_SESSION_OPTIONS,
   // In megabytes. Node refuses new streams above this, so it must hold two writes for every stream of a slow reader.
   maxSessionMemory: 32,
+  // Above this rate nghttp2 ends the session with an error. It also counts resets of finished streams, which waste no
+  // work and which Node does not report, so this is only a backstop. The session's owner limits cancellations.
+  streamResetBurst: 10_000,
+  streamResetRate: 1_000,
+  // Node counts a cancelled stream as open until the next turn of the event loop, so it may reject all the streams that
+  // replace cancelled ones. This many rejections in a row end the session.
+  maxSessionRejectedStreams: 1_000,
   settings: { ...HTTP2_SESSION_OPTIONS.settings, maxConcurrentStreams: 128 },
 };
 
