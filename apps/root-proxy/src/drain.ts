@@ -6,6 +6,7 @@ import { waitForSocketDelivery } from '@xylem/connection';
 import type { ProxyConfig } from './config.ts';
 import type { RegistryUpdateHandler } from './registry-updates.ts';
 import { isAgent } from '@xylem/proxy/operations/callers';
+import { ActivityWatch } from './routing/activity-watch.ts';
 import type { TunnelCore } from './components/tunnel-core.ts';
 import type { Listeners } from './components/listeners.ts';
 
@@ -17,6 +18,10 @@ const PEER_POLL_MS = 200;
  * other lanes.
  */
 const RELAY_DRAIN_MS = 3_000;
+/** With no other root proxy ready, the time allowed for requests. Only running transfers get longer. */
+const REQUESTS_MS = 10_000;
+/** The part of that time in which the last root proxy no longer accepts requests. */
+const CLOSED_MS = 1_000;
 
 /**
  * Shuts down gracefully:
@@ -26,6 +31,9 @@ const RELAY_DRAIN_MS = 3_000;
  * 3. Announce the drain to the registry and to agents, which then move to other root proxies.
  * 4. Wait, until the deadline, for connections that terminate here.
  * 5. Send GOODBYE and remove this proxy's records from the registry.
+ *
+ * The last root proxy has nobody to hand over to. It does its waiting before step 1, while it still serves, and it does
+ * not wait for idle connections.
  */
 export async function drainAndStop(
   components: TunnelCore & Listeners & { readonly registryUpdates: RegistryUpdateHandler },
@@ -39,37 +47,41 @@ export async function drainAndStop(
     attributes: { [ATTRIBUTE.openConnections]: openConnections },
   });
   telemetry.log.info(EVENT.drainStarted, { ...drain, tunnels: tunnelServer.size, openConnections });
+  const deadline = performance.now() + drain.deadlineMs;
+  const stopped = new AbortController();
+  const activity = new ActivityWatch(() => dials.listActivity());
+  const isLast = !isPeerReady(id, link);
+  if (isLast)
+    await activity.quiet(REQUESTS_MS - CLOSED_MS, AbortSignal.timeout(Math.max(0, drain.deadlineMs - CLOSED_MS)));
   ports.public.close();
   published.close();
   frontDoor.close();
   servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is draining; connect to another one');
   lanes.leave();
-  const deadline = performance.now() + drain.deadlineMs;
-  const stopped = new AbortController();
-  const left = Promise.race([
-    tunnelServer.drain(drain.spreadMs, drain.deadlineMs),
-    waitUntilNoPeerIsReady(id, link, stopped.signal),
-  ]);
-  const relayed = withDeadline(relays.idle(), Math.min(RELAY_DRAIN_MS, drain.deadlineMs)).then(() => relays.abortAll());
-  const delivered = dials.idle().then(() => waitForSocketDelivery(deadline - performance.now()));
-  await withDeadline(Promise.all([left, delivered, relayed]), drain.deadlineMs);
+  const leftMs = (): number => Math.max(0, Math.round(deadline - performance.now()));
+  const alone = waitUntilNoPeerIsReady(id, link, stopped.signal);
+  // Agents that have nowhere to move need not be waited for.
+  const left = Promise.race([tunnelServer.drain(drain.spreadMs, leftMs()), alone]);
+  const relayed = withDeadline(relays.idle(), Math.min(RELAY_DRAIN_MS, leftMs())).then(() => relays.abortAll());
+  const quiet = alone.then(() => activity.quiet(isLast ? CLOSED_MS : REQUESTS_MS, stopped.signal));
+  const delivered = Promise.race([dials.idle(), quiet]).then(() => waitForSocketDelivery(leftMs()));
+  await withDeadline(Promise.all([left, delivered, relayed]), leftMs());
   stopped.abort();
   const cut = dials.openConnections;
-  dials.abortAll('drain-deadline', 'the root proxy is shutting down and its drain deadline has passed');
+  dials.abortAll('drain-deadline', 'the root proxy is shutting down and has stopped waiting for open connections');
   tunnelServer.stop();
   await withDeadline(Promise.all([dials.idle(), registryUpdates.leave(LEAVE_MS)]), LEAVE_MS);
   telemetry.log.info(EVENT.drainFinished, { cutConnections: cut });
   span.end();
 }
 
-/**
- * Resolves when no other root proxy is ready. Agents then have nowhere to move, so the drain need not wait for them.
- */
+/** Without a view of the members, assumes that another root proxy is ready. */
+function isPeerReady(self: string, link: TunnelCore['link']): boolean {
+  const members = link.view()?.members();
+  return members?.some(({ record }) => record.id !== self && record.state === 'ready') !== false;
+}
+
 async function waitUntilNoPeerIsReady(self: string, link: TunnelCore['link'], signal: AbortSignal): Promise<void> {
-  const others = (): boolean =>
-    link
-      .view()
-      ?.members()
-      .some(({ record }) => record.id !== self && record.state === 'ready') !== false;
-  while (!signal.aborted && others()) await delay(PEER_POLL_MS, undefined, { signal }).catch(() => undefined);
+  while (!signal.aborted && isPeerReady(self, link))
+    await delay(PEER_POLL_MS, undefined, { signal }).catch(() => undefined);
 }

@@ -24,6 +24,7 @@ import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { Activity } from './activity-watch.ts';
 import type { SealedRoute } from './sealed-route.ts';
 import type { GrantedSealedDial } from './sealed-routes.ts';
 import type { LaneRoute } from './select-route.ts';
@@ -159,6 +160,14 @@ export class OpenConnection {
   redirectOrReset(reason: ResetReason, detail: string): void {
     if (this.#isUsersEnd) this.#carried?.abort(reason, detail);
     else this.lane.fail('tunnel-lost', detail);
+  }
+
+  /** Returns undefined for a connection that its client can resume. */
+  activity(): Activity | undefined {
+    if (!this.#isUsersEnd || this.#carried === undefined) return undefined;
+    const { upBytes, downBytes, isBlocked, awaitsAnswer } = this.#carried;
+    const state = isBlocked ? 'blocked' : awaitsAnswer ? 'waiting' : 'open';
+    return { id: this.dial.id, bytes: upBytes + downBytes, state };
   }
 
   /** The agent's grant. For a sealed lane, this is the grant of the lane's current connection. */

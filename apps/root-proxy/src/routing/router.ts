@@ -19,6 +19,7 @@ import type { peer } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { Activity } from './activity-watch.ts';
 import { findCloseCause } from './close-cause.ts';
 import { recoverRoutedDial } from './early-data.ts';
 import { OpenConnection } from './open-connection.ts';
@@ -204,6 +205,15 @@ export class DialRouter implements ConnectionOwner {
   /** Returns the open connections, newest first. */
   live(): readonly TrackedConnection[] {
     return [...this.#open.values()].flatMap((open) => open.snapshot() ?? []).toReversed();
+  }
+
+  /** Lists the pending dials, and the connections that terminate here and are not idle in a pool. */
+  listActivity(): readonly Activity[] {
+    const dials = [...this.#pending.values()].filter(({ request }) => request.resume === undefined);
+    return [
+      ...dials.map(({ id }) => ({ id, bytes: 0, state: 'waiting' }) as const),
+      ...[...this.#open.values()].flatMap((open) => (this.#pooled.has(open) ? [] : (open.activity() ?? []))),
+    ];
   }
 
   /** Resets one open connection at both ends. */

@@ -49,6 +49,7 @@ export class Connection {
   #visitor: Share | undefined;
   #flushing: NodeJS.Timeout | undefined;
   #finished = false;
+  #awaitsAnswer = false;
 
   /** @param createThrottle Throttles reads in both directions. By default, only backpressure limits them. */
   constructor(user: Endpoint, node: Endpoint, createThrottle?: ReadThrottleFactory) {
@@ -74,6 +75,16 @@ export class Connection {
     return this.#node.bytes;
   }
 
+  /** Whether the user has sent data since the node last did. */
+  get awaitsAnswer(): boolean {
+    return this.#awaitsAnswer;
+  }
+
+  /** Whether data waits for a slow reader or a throttle. */
+  get isBlocked(): boolean {
+    return this.#user.isBlocked || this.#node.isBlocked;
+  }
+
   get isVisitor(): boolean {
     return this.#visitor !== undefined;
   }
@@ -86,6 +97,12 @@ export class Connection {
     if (!isAnonymous || this.#finished) return;
     this.#visitor = share;
     this.#memory.set(QUIET_VISITOR_BYTES);
+  }
+
+  /** Called before a direction counts a write. */
+  forwarding(from: Direction): void {
+    // The user's first bytes may have travelled with the dial, so their answer can pass here ahead of them.
+    this.#awaitsAnswer = from === this.#user && (from.bytes > 0 || this.#node.bytes === 0);
   }
 
   /** Called for a write that is large enough to make TLS buffers grow. */
@@ -193,6 +210,10 @@ class Direction {
     });
   }
 
+  get isBlocked(): boolean {
+    return this.#full || this.#throttled;
+  }
+
   /** Pauses the endpoint if its throttle blocks the first read. */
   started(): void {
     if (this.#closed || this.ended || this.#throttle?.opens?.() !== false) return;
@@ -252,6 +273,7 @@ class Direction {
   #write(batch: PooledBuffer): void {
     const bytes = batch.length;
     this.#lastBatchBytes = Math.min(bytes, maxPooledBytes());
+    this.#connection.forwarding(this);
     this.bytes += bytes;
     // Shrink the buffer, because limits count only payload bytes and would miss a large buffer that holds little data.
     batch.shrink();
