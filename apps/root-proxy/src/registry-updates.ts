@@ -165,6 +165,7 @@ export class RegistryUpdateHandler implements SessionHost {
       dials.sealed.retireDenied();
     }
     tls.trustChanged(Number(update.trustGeneration));
+    this.#deps.security.firstUpdate.resolve();
   }
 
   /** Handles a label change like a policy change, but only for the leaf clusters whose rules are affected. */

@@ -28,6 +28,8 @@ export class ProxyAuthState {
   readonly certificate: WebCertificateSource;
   /** Whether this is a restored copy that must refuse connections from the original's agents and clients. */
   isOnHold = false;
+  /** Resolved once the first update from a registry has been applied. */
+  readonly firstUpdate = Promise.withResolvers<void>();
 
   constructor({ config, link, tls, audit, log }: ProxyAuthStateDeps) {
     const { id: proxy, domain, web } = config;
@@ -38,7 +40,7 @@ export class ProxyAuthState {
       proxy,
       domain,
       trust,
-      fetchStatement: (request, deadlineMs) => link.unary(RegistryService.getSession, request, deadlineMs),
+      fetchStatement: (request, deadlineMs) => link.repeatable(RegistryService.getSession, request, deadlineMs),
       refusal: (identity, issuedAtMs) => this.revoked.refusalOf(identity, issuedAtMs),
       authorizer: this.authorizer,
     });

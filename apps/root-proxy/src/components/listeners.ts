@@ -137,6 +137,7 @@ function makePorts(
     domain: config.domain,
     isMember: (peer) => link.view()?.member(peer) !== undefined,
     isOnHold: () => security.isOnHold,
+    firstUpdate: security.firstUpdate.promise,
     refused,
   });
   const peer = new TcpListener({

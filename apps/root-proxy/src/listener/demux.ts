@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
 import { LANE_PROTOCOL, findTicket } from '@xylem/connection';
 import { routeByServerName } from '@xylem/discovery';
 import type { HandshakeClass } from '@xylem/discovery';
@@ -45,6 +46,8 @@ export interface PublicPortDemuxDeps {
   readonly isMember: (proxy: ProxyId) => boolean;
   /** Whether this is a restored copy that must not take the agents and clients of its running original. */
   readonly isOnHold: () => boolean;
+  /** Resolves once a registry has sent the policy, the apps and their certificates. */
+  readonly firstUpdate: Promise<void>;
   readonly refused: (source: string, cause: ConnectionRejectionCause, detail: string) => void;
 }
 
@@ -54,6 +57,8 @@ const ACME_PROTOCOL = 'acme-tls/1';
 const HELLO_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_CLIENT_HELLO_BYTES } as const;
 /** First byte of a TLS record that carries a handshake (RFC 8446, 5.1). No HTTP method starts with it. */
 const TLS_HANDSHAKE = 0x16;
+/** For this long after the start, connections wait for `firstUpdate`, without which they would be refused. */
+const STARTING_MS = 3_000;
 const NOT_FOR_WEBSOCKETS = 'the WebSocket transport carries only the TLS connections of agents and the CLI';
 
 /** A TCP connection, or the stream inside a WebSocket. */
@@ -74,9 +79,11 @@ type FirstBytes =
 export class PublicPortDemux {
   readonly #deps: PublicPortDemuxDeps;
   readonly #ports: TcpListener[] = [];
+  readonly #started: Promise<void>;
 
   constructor(deps: PublicPortDemuxDeps) {
     this.#deps = deps;
+    this.#started = Promise.race([deps.firstUpdate, delay(STARTING_MS, undefined, { ref: false })]);
     deps.http.onTransport = (stream, source) => void this.#acceptWebSocket(stream, source);
   }
 
@@ -107,7 +114,7 @@ export class PublicPortDemux {
       balancers,
       refused,
       clientTimeoutMs,
-      onArrival,
+      onArrival: (incoming) => void this.#started.then(() => incoming.socket.destroyed || onArrival(incoming)),
       turnAway: (socket) => void turnAway(socket),
     });
     this.#ports.push(port);

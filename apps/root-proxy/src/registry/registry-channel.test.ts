@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { status as Status } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
 import { RegistryService } from '@xylem/wire/registry';
 import { RegistryChannel } from './registry-channel.ts';
 
@@ -19,7 +20,7 @@ function connect(registries: readonly string[]) {
     channel.markReachable();
   };
   const call = (deadlineMs?: number) => channel.unary(RegistryService.getSshGateway, {}, deadlineMs);
-  return { open, lose, call };
+  return { channel, open, lose, call };
 }
 
 for (const [name, registries] of Object.entries(DEPLOYMENTS)) {
@@ -48,5 +49,23 @@ for (const [name, registries] of Object.entries(DEPLOYMENTS)) {
     await yieldToEventLoop();
     open('second');
     assert.equal(await answer, expected);
+  });
+}
+
+for (const [name, code, silentMs, expected] of [
+  ['is repeated in the next session if it is lost', Status.UNAVAILABLE, 0, 'second'],
+  ['is not repeated if it is refused', Status.PERMISSION_DENIED, 0, Status.PERMISSION_DENIED],
+  ['is not repeated in a long outage', Status.UNAVAILABLE, 5_000, Status.UNAVAILABLE],
+] as const) {
+  test(`a repeatable call ${name}`, async (t) => {
+    const { channel, open, lose } = connect(['r1:1']);
+    open('first');
+    t.mock.method(channel, 'silence', () => ({ silentMs }));
+    t.mock.method(channel.session as never, 'unary', async () => {
+      lose();
+      setImmediate(() => open('second'));
+      throw new StatusError(code, '');
+    });
+    assert.equal(await channel.repeatable(RegistryService.getSshGateway, {}, 20).catch(({ code }) => code), expected);
   });
 }

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/discovery';
@@ -16,7 +17,9 @@ const SILENT_MS = 1_000;
  */
 const MOVE_INTERVAL_MS = 30_000;
 /** For this long after a session is lost, calls wait for a new session. */
-const FAILOVER_MS = 3_000;
+const FAILOVER_MS = 5_000;
+/** A call can fail this much earlier than its session is known to be lost. */
+const NOTICE_MS = 200;
 
 /** Why there is no registry session. */
 export type SilenceReason = RegistryRefusal | 'unreachable';
@@ -87,12 +90,33 @@ export class RegistryChannel {
   ): Promise<Response> {
     const startedAt = now();
     if (this.#registries.length > 1) await withDeadline(this.#abortIfSilent(), deadlineMs);
-    const waitMs = Math.min(FAILOVER_MS - this.silence().silentMs, deadlineMs - (now() - startedAt));
-    if (this.#connected() === undefined && waitMs > 0) await withDeadline(this.#nextSession.promise, waitMs);
+    await this.#awaitFailover(deadlineMs - (now() - startedAt));
     const session = this.#connected();
     const leftMs = Math.round(deadlineMs - (now() - startedAt));
     if (session !== undefined && leftMs > 0) return session.unary(method, request, leftMs);
     throw new StatusError(Status.UNAVAILABLE, 'there is no session with a registry');
+  }
+
+  /**
+   * Like `unary`, for a request that is safe to send twice. It outlasts a restart of the registry: the wait for a session
+   * does not count towards the deadline, and a call that is lost with its session is repeated.
+   */
+  async repeatable<Request, Response>(
+    method: MethodDefinition<Request, Response>,
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Response> {
+    const call = (): Promise<Response> => this.#awaitFailover().then(() => this.unary(method, request, deadlineMs));
+    return call().catch((error: unknown) => {
+      const isLost = error instanceof StatusError && [Status.UNAVAILABLE, Status.CANCELLED].includes(error.code);
+      if (!isLost || this.silence().silentMs >= FAILOVER_MS) throw error;
+      return delay(NOTICE_MS).then(call);
+    });
+  }
+
+  async #awaitFailover(limitMs = FAILOVER_MS): Promise<void> {
+    const waitMs = Math.min(FAILOVER_MS - this.silence().silentMs, limitMs);
+    if (this.#connected() === undefined && waitMs > 0) await withDeadline(this.#nextSession.promise, waitMs);
   }
 
   #connected(): RegistrySession | undefined {

@@ -78,3 +78,48 @@ for (const [name, { kinds, holders, selected = [], resume, timeoutMs = 600_000 }
     assert.equal(`${outcome} ${pending.route.proxy ?? ''}`.trim(), expected);
   });
 }
+
+const DEPARTED = { hello: { leaf: 'berlin', nodes: [{ name: 'web', ports: [80] }] } };
+
+for (const [name, { ageMs = 60_000, leftMs, node = 'web', absent, isKnown = true, answer, resume }, waits] of [
+  ['an agent that has just left', { leftMs: 4_999 }, true],
+  ['an agent that left a while ago', { leftMs: 5_000 }, false],
+  ['a node that the agent did not offer', { leftMs: 0, node: 'db' }, false],
+  ['an agent that has just left, if it is a resume', { leftMs: 0, resume: { agent: 'a1' } }, false],
+  ['an agent that has just left a peer', { answer: { isExpected: true } }, true],
+  ['a site that no peer expects', { answer: {} }, false],
+  ['an agent that was connected before the start', { ageMs: 0, isKnown: false, absent: { hasLeft: false } }, true],
+  ['an agent that left before the start', { ageMs: 0, absent: { hasLeft: true } }, false],
+  ['an agent that has not come since the start', { ageMs: 10_000, absent: { hasLeft: false } }, false],
+  ['a known site just after the start', { ageMs: 0 }, true],
+  ['an unknown site just after the start', { ageMs: 0, isKnown: false }, false],
+]) {
+  test(`a dial ${waits ? 'waits' : 'does not wait'} for ${name}`, async (t) => {
+    let [clockMs, searches] = [0, 0];
+    t.mock.method(performance, 'now', () => clockMs);
+    const unary = async () => {
+      // The second search ends the dial's time.
+      if ((searches += 1) === 2) clockMs += 60_000;
+      return { isKnown, ...answer };
+    };
+    const peer = { isSilent: false, wasLostWithin: () => false, unary };
+    const deps = {
+      tunnels: new Map(),
+      runner: { link: { view: () => undefined } },
+      peers: { get: () => peer, names: () => ['p0'] },
+      findOffline: async () => absent,
+    };
+    const finder = new RouteFinder('self', deps, {});
+    clockMs = ageMs;
+    if (leftMs !== undefined) {
+      t.mock.timers.enable({ apis: ['setTimeout'] });
+      finder.expectBack(DEPARTED);
+      t.mock.timers.tick(leftMs);
+      t.mock.timers.reset();
+    }
+    const alive = setInterval(() => undefined, 1_000);
+    t.after(() => clearInterval(alive));
+    await finder.route({ request: { leaf: 'berlin', node, port: 80, hops: 0, user: 'ada', resume } }, 600_000);
+    assert.equal(searches, waits ? 2 : 1);
+  });
+}

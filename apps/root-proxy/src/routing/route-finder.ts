@@ -1,10 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Target } from '@xylem/base';
 import type { ClaimingProxy } from '@xylem/discovery';
 import type { peer } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
-import { selectRoute, noRoute } from './select-route.ts';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import { selectRoute, noRoute, resolvePort } from './select-route.ts';
 import type { LaneRoute, RouteAttempts } from './select-route.ts';
-import { describeLocalRoute, SiteLocator } from './site-locator.ts';
+import { describeLocalRoute, RECONNECT_MS, SiteLocator } from './site-locator.ts';
 import { SlowPeers } from './slow-peers.ts';
 import { CANCELLED } from './pending-dial.ts';
 import type { AttemptResult, PendingDial } from './pending-dial.ts';
@@ -16,10 +18,7 @@ const MAX_KNOWN_LEAVES = 10_000;
 /** Peer outcomes that guarantee that the node was not dialled, so that it is safe to try another peer. */
 const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
 
-/**
- * How long a new dial waits for an agent to reconnect after the agent's root proxy has failed, and the polling
- * interval.
- */
+/** How long a new dial waits for an agent that is expected to reconnect, and the polling interval. */
 const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
 /** A dial with less time left than this stops waiting for slow peers. */
 const MIN_ATTEMPT_MS = 1_000;
@@ -34,6 +33,9 @@ export class RouteFinder {
   readonly #locator: SiteLocator;
   /** Leaf clusters seen so far, least recently seen first. */
   readonly #knownLeaves = new Set<string>();
+  /** The tunnels whose agents have left within `MOVING.waitMs`, by leaf cluster. */
+  readonly #departed = new Map<string, Set<Tunnel>>();
+  readonly #startedAt = now();
 
   constructor(self: string, deps: DialRouterDeps, nextHop: NextHopDialler) {
     this.#self = self;
@@ -57,9 +59,21 @@ export class RouteFinder {
     }
   }
 
+  /** Makes dials to the nodes of a closed tunnel wait for a moment, because its agent may be restarting. */
+  expectBack(tunnel: Tunnel): void {
+    const { leaf } = tunnel.hello;
+    const departed = this.#departed.get(leaf) ?? new Set();
+    this.#departed.set(leaf, departed.add(tunnel));
+    setTimeout(() => {
+      departed.delete(tunnel);
+      if (departed.size === 0) this.#departed.delete(leaf);
+    }, MOVING.waitMs).unref();
+  }
+
   locate(request: peer.LocateRequest): peer.LocateResponse {
     const leaf = request.target?.leaf ?? '';
-    return describeLocalRoute(request, [...(this.#deps.tunnels.get(leaf) ?? [])], this.#knownLeaves.has(leaf));
+    const route = describeLocalRoute(request, [...(this.#deps.tunnels.get(leaf) ?? [])], this.#knownLeaves.has(leaf));
+    return { ...route, isExpected: request.target && this.#hasJustLeft(request.target) };
   }
 
   /** Tries the known routes. If none reaches the target, queries all peers and tries the routes that they report. */
@@ -73,6 +87,7 @@ export class RouteFinder {
     let tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
     let result = await this.#tryRoutes(pending, tried, slowPeers);
     while (request.hops === 0 && pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome)) {
+      const searchedAt = now();
       const found = await this.#locator.search(request, request.user);
       if (found === undefined)
         return noRoute(
@@ -88,8 +103,8 @@ export class RouteFinder {
         if (slowPeers.awaited.length > 0) continue;
       }
       // A resume does not wait here, because the user's endpoint retries it.
-      const mayWait = this.#mayBeOffline(request.leaf, result) && request.resume === undefined && now() < waitUntil;
-      if (!mayWait || !this.#locator.areAgentsMoving) break;
+      const mayWait = NOT_DIALLED.has(result.outcome) && request.resume === undefined && now() < waitUntil;
+      if (!mayWait || !(await this.#isAgentExpected(request, result, searchedAt))) break;
       await delay(MOVING.intervalMs, undefined, { ref: false });
     }
     const isUnknown = result.outcome === 'no-such-node' || result.outcome === 'no-such-leaf';
@@ -100,6 +115,20 @@ export class RouteFinder {
     if (offline.hasLeft || this.#deps.peers.names().length === 0) return noRoute('leaf-offline', detail);
     // The agent may be connected to a peer that has not yet reported the agent's new node list.
     return noRoute('no-such-node', `${detail}, or no longer offers it`);
+  }
+
+  /** Whether a target without a route may be about to get one, because its agent or a root proxy is restarting. */
+  async #isAgentExpected(request: PendingDial['request'], result: AttemptResult, searchedAt: number): Promise<boolean> {
+    if (this.#hasJustLeft(request) || this.#locator.isExpected(request, searchedAt)) return true;
+    if (this.#locator.areAgentsMoving && this.#mayBeOffline(request.leaf, result)) return true;
+    if (now() - this.#startedAt >= RECONNECT_MS) return false;
+    // This root proxy has just started. Only an agent that the registry has not seen leave is on its way here.
+    const absent = await this.#deps.findOffline?.(request);
+    return absent === undefined ? result.outcome === 'leaf-offline' : !absent.hasLeft;
+  }
+
+  #hasJustLeft({ leaf, node, port }: Target): boolean {
+    return [...(this.#departed.get(leaf) ?? [])].some((tunnel) => resolvePort(tunnel, node, port) !== undefined);
   }
 
   /**

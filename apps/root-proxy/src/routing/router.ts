@@ -129,6 +129,7 @@ export class DialRouter implements ConnectionOwner {
 
   /** Fails the pending dials and open lanes of a tunnel that has closed. */
   tunnelClosed(tunnel: Tunnel, { cause, graceful, detail: closeDetail }: TunnelEnd): void {
+    if (cause === 'goodbye' || cause === 'lost') this.#finder.expectBack(tunnel);
     const detail = `the tunnel to site ${tunnel.hello.leaf} was lost while connecting`;
     for (const { route, end } of this.#pending.values()) {
       if (route.kind === 'tunnel' && route.tunnel === tunnel) end({ outcome: 'tunnel-lost', detail });

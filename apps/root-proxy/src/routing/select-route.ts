@@ -144,7 +144,7 @@ function networkPorts({ hello: { networks = [] } }: Tunnel, host: string): reado
 }
 
 /** Returns the port to dial, or undefined if the node does not offer it or port 0 is ambiguous. */
-function resolvePort(tunnel: Tunnel, node: string, port: number): number | undefined {
+export function resolvePort(tunnel: Tunnel, node: string, port: number): number | undefined {
   const ports = offeredPorts(tunnel, node);
   if (ports === undefined)
     return networkPorts(tunnel, node).some(({ from, to }) => from <= port && port <= to) ? port : undefined;

@@ -28,8 +28,8 @@ const RESERVED_SEARCHES = 8;
  * unsuccessful search, the interval applies to the whole site.
  */
 const PAUSE_MS_PER_PEER = 5;
-/** For this long after a peer is lost, agents that depended on it may still be reconnecting. */
-const RECONNECT_MS = 10_000;
+/** For this long after a root proxy is lost or has started, agents may still be reconnecting. */
+export const RECONNECT_MS = 10_000;
 /** Minimum interval between the pings that Locate calls trigger on a tunnel whose round-trip time is not known yet. */
 const MEASURE_MS = 1_000;
 
@@ -47,6 +47,8 @@ interface Location {
   refreshedAt: number;
   searchedAt: number;
   isKnown: boolean;
+  /** When a peer last reported that the target's agent may be restarting. */
+  expectedAt: number;
 }
 
 /**
@@ -157,6 +159,11 @@ export class SiteLocator {
     return this.#peers.names().some((proxy) => this.#peers.get(proxy)?.wasLostWithin(RECONNECT_MS));
   }
 
+  /** Whether a peer has reported, since the given time, that the target's agent may be restarting. */
+  isExpected(query: RouteQuery, since: number): boolean {
+    return this.#locationOf(query).expectedAt >= since;
+  }
+
   #hasRoomFor(user: string): boolean {
     const { size } = this.#siteSearches;
     if (size < MAX_SEARCHES) return true;
@@ -217,6 +224,7 @@ export class SiteLocator {
       refreshedAt: -Infinity,
       searchedAt: -Infinity,
       isKnown: false,
+      expectedAt: -Infinity,
     };
     this.#locations.set(key, location);
     return location;
@@ -227,6 +235,7 @@ function recordAnswer(location: Location, proxy: string, answer: wire.LocateResp
   if (answer === undefined) location.unanswered.add(proxy);
   else location.unanswered.delete(proxy);
   location.isKnown ||= answer?.isKnown === true;
+  if (answer?.isExpected === true) location.expectedAt = now();
   if (answer?.isConnected === true) location.answers.set(proxy, answer);
   else location.answers.delete(proxy);
 }

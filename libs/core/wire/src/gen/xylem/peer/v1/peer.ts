@@ -40,7 +40,11 @@ export interface LocateResponse {
   /** The tunnel is neither draining nor unresponsive. */
   isReady: boolean;
   /** Absent before the first measurement. */
-  roundTripMs?: number | undefined;
+  roundTripMs?:
+    | number
+    | undefined;
+  /** An agent that offered the target has just disconnected, and may be restarting. */
+  isExpected?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -168,6 +172,7 @@ function createBaseLocateResponse(): LocateResponse {
     isOffered: false,
     isReady: false,
     roundTripMs: undefined,
+    isExpected: undefined,
     _unknownFields: {},
   };
 }
@@ -188,6 +193,9 @@ export const LocateResponse: MessageFns<LocateResponse> = {
     }
     if (message.roundTripMs !== undefined) {
       writer.uint32(41).double(message.roundTripMs);
+    }
+    if (message.isExpected !== undefined) {
+      writer.uint32(48).bool(message.isExpected);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -253,6 +261,14 @@ export const LocateResponse: MessageFns<LocateResponse> = {
             message.roundTripMs = reader.double();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isExpected = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -283,6 +299,7 @@ export const LocateResponse: MessageFns<LocateResponse> = {
     message.isOffered = object.isOffered ?? false;
     message.isReady = object.isReady ?? false;
     message.roundTripMs = object.roundTripMs ?? undefined;
+    message.isExpected = object.isExpected ?? undefined;
     return message;
   },
 };
