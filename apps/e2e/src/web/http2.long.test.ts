@@ -36,13 +36,16 @@ const CHALLENGE = Buffer.from(
   `4e544c4d53535000020000000000000030000000018208000123456789abcdef${'0'.repeat(32)}`,
   'hex',
 );
-let deployment, sshd, browser, vault, port;
+let deployment, sshd, browser, vault, port, download;
 
 /** The type of the last NTLM message on each connection. As in IIS, a login must start and end on one connection. */
 const logins = new WeakMap();
 async function answer(request, response) {
   const { socket, headers, url: path } = request;
   const body = await text(request);
+  // Pictures never end, and the test ends the download.
+  if (path.startsWith('/picture')) return void response.write(Buffer.alloc(20_000));
+  if (path === '/download') return void (download = response).write('the whole ');
   const type = Buffer.from(headers.authorization?.slice('NTLM '.length) ?? '', 'base64')[8];
   if (type === 1 || (type === 3 && logins.get(socket) === 1)) logins.set(socket, type);
   if (path === '/ntlm' && logins.get(socket) !== 3)
@@ -160,6 +163,29 @@ test('curl and Chromium complete an NTLM login over HTTP/1.1', async (t) => {
   const response = await page.goto(url('alice:secret@ntlm-browser', '/ntlm'));
   assert.equal(await response.text(), 'app /ntlm');
 });
+
+for (const count of [40, 300]) {
+  test(`Chromium replaces ${count} pictures at a time, cancels 1,800, and loses no other request`, async (t) => {
+    const page = await enter(t, 'photos');
+    assert.equal(await visit(page, 'photos'), 'h2');
+    const failures = await page.evaluate(async (count) => {
+      globalThis.downloaded = (await fetch('/download')).text().catch(String);
+      let failed = 0;
+      for (let at = 0; at < 1_800; at += count) {
+        const scrolled = new AbortController();
+        const load = (_, index) =>
+          fetch(`/picture${at + index}`, { signal: scrolled.signal }).catch(
+            ({ name }) => (failed += name !== 'AbortError'),
+          );
+        await Promise.race(Array.from({ length: count }, load));
+        scrolled.abort();
+      }
+      return failed;
+    }, count);
+    download.end('file');
+    assert.deepEqual([await page.evaluate(() => globalThis.downloaded), failures], ['the whole file', 0]);
+  });
+}
 
 test('turning HTTP/2 off also moves a browser that is connected, and loses no request', async (t) => {
   const page = await enter(t, 'wiki');

@@ -55,10 +55,10 @@ test('uploads that wait unread do not hold up another upload on their connection
   });
   const client = connect(`http://127.0.0.1:${port}`, { maxSessionMemory: 100 });
   t.after(() => client.destroy());
-  const [{ initialWindowSize, maxConcurrentStreams }] = await once(client, 'remoteSettings');
+  const [{ initialWindowSize }] = await once(client, 'remoteSettings');
   const window = Buffer.alloc(initialWindowSize);
   const fillWindow = () => new Promise((resolve) => client.request({ ':method': 'PUT' }).write(window, resolve));
-  await Promise.all(Array.from({ length: maxConcurrentStreams - 1 }, fillWindow));
+  await Promise.all(Array.from({ length: 255 }, fillWindow));
   assert.equal(await readText(client.request({ ':method': 'POST' }).end(Buffer.alloc(4_000_000))), '4000000');
 });
 
@@ -102,7 +102,7 @@ async function openGallery(t) {
   return { client, output, goaways, request, finish };
 }
 
-for (const count of [40, 127]) {
+for (const count of [40, 511]) {
   test(`a client that keeps replacing ${count} pictures is asked to reconnect, and its download ends whole`, async (t) => {
     const { client, goaways, request, finish } = await openGallery(t);
     let cancelled = 0;

@@ -10,7 +10,7 @@ import type { ErrorReply, HttpBody, HttpExchange, ResponseHead } from '../types.
 
 export const HTTP2_SERVER_OPTIONS = {
   ...HTTP2_SESSION_OPTIONS,
-  // In megabytes. Node refuses new streams above this, so it must hold two writes for every stream of a slow reader.
+  // In megabytes. Node refuses new streams above this. The session's owner adds the memory that requests may hold.
   maxSessionMemory: 32,
   // Above this rate nghttp2 ends the session with an error. It also counts resets of finished streams, which waste no
   // work and which Node does not report, so this is only a backstop. The session's owner limits cancellations.
@@ -19,7 +19,9 @@ export const HTTP2_SERVER_OPTIONS = {
   // Node counts a cancelled stream as open until the next turn of the event loop, so it may reject all the streams that
   // replace cancelled ones. This many rejections in a row end the session.
   maxSessionRejectedStreams: 1_000,
-  settings: { ...HTTP2_SESSION_OPTIONS.settings, maxConcurrentStreams: 128 },
+  // Twice the most that Chromium uses. Its new requests can overtake the cancellations that made room for them, and
+  // nghttp2 ends a session that exceeds the limit.
+  settings: { ...HTTP2_SESSION_OPTIONS.settings, maxConcurrentStreams: 512 },
 };
 
 const MAX_WRITE_BYTES = 65_536;
