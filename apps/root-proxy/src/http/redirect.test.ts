@@ -23,7 +23,7 @@ test('redirects to the same host and path on the public port, and answers pendin
   for (const [address, target, host, expected] of cases) {
     root = address;
     const socket = connect(server.address().port, '127.0.0.1');
-    socket.write(`GET ${target} HTTP/1.1\r\nHost: ${host}\r\n\r\n`);
+    socket.write(`GET ${target} HTTP/1.1\r\nHost: ${host}\r\nCookie: a=${'b'.repeat(60_000)}\r\n\r\n`);
     const response = await text(socket);
     const detail = /(?<=^Location: )\S+|token\.print/m.exec(response)?.[0] ?? '';
     assert.equal(`${response.split(' ')[1]} ${detail}`, expected);

@@ -2,6 +2,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import { parseHostPort } from '@xylem/net';
 import { findAcmeAnswer } from './acme-challenge.ts';
 
@@ -13,11 +14,13 @@ export interface RedirectDeps {
 
 /** A connection carries one request, and is closed after this time whatever its state. */
 const CONNECTION_MS = 10_000;
+/** A browser sends an app's cookies here too. */
+const OPTIONS = { maxHeaderSize: MAX_HEAD_BYTES };
 const HOST = /^([\w.-]{1,253}|\[[\da-f:.]{2,45}\])(?::\d{1,5})?$/i;
 
 /** Returns a function that takes ownership of an unread connection. */
 export function createRedirector({ publicAddress, keyAuthorizations }: RedirectDeps): (socket: Socket) => void {
-  const server = createServer(({ method, url = '', headers }: IncomingMessage, response: ServerResponse) => {
+  const server = createServer(OPTIONS, ({ method, url = '', headers }: IncomingMessage, response: ServerResponse) => {
     response.setHeader('Connection', 'close').setHeader('Content-Type', 'text/plain');
     const answer = findAcmeAnswer(method, url, keyAuthorizations());
     if (answer !== undefined) return void response.end(answer);

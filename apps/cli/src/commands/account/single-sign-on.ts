@@ -31,7 +31,8 @@ export function browserSignOn({ provider, note, browser, reauthenticate }: SignO
   return {
     kind: 'singleSignOn',
     async run(request, registry) {
-      const server = createServer({ requestTimeout: 5_000 });
+      // Cookies ignore ports, so the browser sends those of every program that it has used on this address.
+      const server = createServer({ requestTimeout: 5_000, maxHeaderSize: 262_144 });
       try {
         const callback = createCliCallback(
           await bindServer(server, '127.0.0.1:0', 'single sign-on', (detail) => note(`${detail}\n`)),
