@@ -117,7 +117,8 @@ export class DialRequests {
     // This signed request only selects the agent. It omits the connection ID, so that a root proxy cannot use the
     // request to hijack the connection.
     const route = { connection: Buffer.alloc(16), agent, attempt: 0, receivedBytes: 0n };
-    const exchange = await this.#openSealed(dial, route);
+    const setUp = (): Promise<Lane | Exchange> => this.#openSealed(dial, route);
+    const exchange = await this.#lanes.paceSealed(dial.target, setUp, (result) => result instanceof Lane);
     if (exchange instanceof Lane) return this.#sendSealed(exchange, dial);
     const outcome = exchange.answer?.$case === 'outcome' ? outcomeFromWire(exchange.answer.value.code) : undefined;
     if (outcome !== 'refused' && outcome !== 'connected') return exchange;

@@ -4,11 +4,6 @@ import type { Instant, Random } from '@xylem/base';
 const INITIAL_WINDOW = 4;
 /** Limit on concurrent attempts. It equals the most lanes that an agent opens at a time. */
 const MAX_WINDOW = 64;
-/**
- * The window grows if an attempt takes at most this much longer than the fastest attempt, and shrinks if the extra time
- * exceeds twice this value.
- */
-const QUEUEING_MS = 500;
 const INITIAL_BACKOFF_MS = 50;
 /** For this long after a route fails, probes use a shorter backoff, because a restart takes only a few seconds. */
 const SHORT_OUTAGE_MS = 5_000;
@@ -17,7 +12,8 @@ const MAX_BACKOFF_MS = 1_500;
 
 /**
  * Limits the concurrent resume attempts on one route. While the route is down, it allows a single probe with
- * exponential backoff. Once attempts succeed, it raises the limit until their latency starts to grow.
+ * exponential backoff. Each success allows one more attempt, and a failure among successes halves the limit. Latency is
+ * left to the `HandshakeWindow`, through which the attempts' handshakes pass like any others.
  */
 export class ResumePacer {
   running = 0;
@@ -26,7 +22,6 @@ export class ResumePacer {
   notBefore: Instant = -Infinity;
   readonly #random: Random;
   #window = INITIAL_WINDOW;
-  #fastestMs = Infinity;
   #backoffMs = 0;
   #downSince: Instant = 0;
   #slowedAt: Instant = -Infinity;
@@ -39,10 +34,8 @@ export class ResumePacer {
     return this.running < this.#window;
   }
 
-  succeeded(startedAt: Instant, now: Instant): void {
-    const queuedMs = now - startedAt - (this.#fastestMs = Math.min(this.#fastestMs, now - startedAt));
-    if (queuedMs <= QUEUEING_MS) this.#window = Math.min(MAX_WINDOW, this.#window + 1);
-    else if (queuedMs > 2 * QUEUEING_MS) this.#window = Math.max(1, this.#window - 1);
+  succeeded(now: Instant): void {
+    this.#window = Math.min(MAX_WINDOW, this.#window + 1);
     this.succeededAt = now;
     this.notBefore = -Infinity;
     this.#backoffMs = 0;

@@ -130,7 +130,7 @@ export class ResumeScheduler {
         other.expire(other === group ? group.succeededAt : pacer.succeededAt, failure);
     } else {
       // A final refusal also shows that the route works.
-      pacer.succeeded(startedAt, now);
+      pacer.succeeded(now);
       group.succeededAt = now;
       route.standbyNotBefore = now + Math.max(STANDBY_PAUSE_MS, STANDBY_PAUSE_FACTOR * (now - startedAt));
     }
