@@ -25,11 +25,11 @@ export class StreamWindow {
 
   /**
    * Moves towards a window for which half of an upload's free memory is enough. The window shrinks only once it no longer
-   * fits. Call it repeatedly while the session has uploads.
+   * fits. Call it repeatedly while the session has uploads. Returns whether the window fits.
    */
-  fit(freeBytes: number, mayGrow: boolean): void {
+  fit(freeBytes: number, mayGrow: boolean): boolean {
     const session = this.#session;
-    if (session.destroyed || session.pendingSettingsAck) return;
+    if (session.destroyed || session.pendingSettingsAck) return this.bytes <= freeBytes;
     const fitting = Math.min(MAX_WINDOW_BYTES, 2 ** Math.floor(Math.log2(Math.max(MIN_WINDOW_BYTES, freeBytes / 2))));
     const isTooLarge = this.bytes > Math.max(freeBytes, MIN_WINDOW_BYTES);
     if (!this.#isWithholding) {
@@ -43,6 +43,7 @@ export class StreamWindow {
       this.#sessionBytes += 1;
       session.setLocalWindowSize(this.#sessionBytes);
     }
+    return this.bytes <= freeBytes;
   }
 
   #announce(bytes: number): void {

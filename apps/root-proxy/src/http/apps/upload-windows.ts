@@ -18,8 +18,9 @@ const FIELD_BYTES = 256;
 const FORWARDING_BYTES = 262_144;
 /** Unread data consists of slices, which keep the whole of each read in memory. */
 const RESIDENT_FACTOR = 2;
-const CHECK_MS = 25;
-const CHECK_WITHOUT_UPLOADS_MS = 250;
+const CHECK_MS = 250;
+/** The time until the next check after an upload has begun, and while the windows promise more memory than is free. */
+const URGENT_CHECK_MS = 25;
 
 const OVERLOADED: ErrorReply = {
   status: 503,
@@ -32,7 +33,7 @@ interface Request {
     Http2Stream,
     'readableLength' | 'readableDidRead' | 'readableEnded' | 'writableLength' | 'once'
   >;
-  readonly exchange: Pick<Http2Exchange, 'owner' | 'refuse' | 'fields' | 'body'>;
+  readonly exchange: Pick<Http2Exchange, 'owner' | 'refuse' | 'fields' | 'headers' | 'body'>;
 }
 
 interface HeldRequest extends Request {
@@ -40,23 +41,15 @@ interface HeldRequest extends Request {
   readonly session: Http2Session;
 }
 
-interface SessionState {
-  readonly uploads: Set<Request>;
-  readonly firstByte: number;
-  readonly window: StreamWindow;
-}
-
 export class UploadWindows {
   /** The memory that the requests of all sessions may hold. */
   readonly limitBytes: () => number;
   readonly #requests = new Set<HeldRequest>();
-  /** The sessions with uploads. */
-  readonly #sessions = new Map<Http2Session, SessionState>();
   readonly #windows = new WeakMap<Http2Session, StreamWindow>();
   readonly #memory = new MemoryCharge();
   /** The size that the requests added since the last check can reach. */
   #uncheckedBytes = 0;
-  #nextCheck: NodeJS.Timeout | undefined;
+  #nextCheck: { readonly delayMs: number; readonly timer: NodeJS.Timeout } | undefined;
 
   constructor(limitBytes = (): number => MEMORY_SHARE * availableMemoryBytes()) {
     this.limitBytes = limitBytes;
@@ -67,37 +60,27 @@ export class UploadWindows {
     const request = { stream, exchange, session, headBytes };
     this.#requests.add(request);
     stream.once('close', () => this.#requests.delete(request));
-    this.#uncheckedBytes += sizeOf([request]);
-    if (exchange.body !== undefined) this.#addUpload(request);
-    // Thousands of requests can arrive before any timer runs.
-    if (this.#uncheckedBytes > this.limitBytes() / 4) this.#check();
-    else if (this.#nextCheck === undefined) this.#schedule();
+    this.#uncheckedBytes += sizeOf([request]) + (isUpload(request) ? this.#windowOf(session).bytes : 0);
+    // Thousands of requests can arrive before any timer runs. More may follow, so no window grows yet.
+    if (this.#uncheckedBytes > this.limitBytes() / 4) this.#check(false);
+    else this.#schedule(isUpload(request) ? URGENT_CHECK_MS : CHECK_MS);
   }
 
-  #addUpload(upload: HeldRequest): void {
-    const { session, stream } = upload;
-    const state = this.#sessions.get(session) ?? {
-      uploads: new Set(),
-      firstByte: session.socket.bytesRead,
-      window: this.#windows.get(session) ?? new StreamWindow(session),
-    };
-    this.#windows.set(session, state.window);
-    const isFirst = this.#sessions.size === 0;
-    this.#sessions.set(session, state);
-    state.uploads.add(upload);
-    stream.once('end', () => state.uploads.delete(upload)).once('close', () => state.uploads.delete(upload));
-    this.#uncheckedBytes += state.window.bytes;
-    if (isFirst) this.#schedule();
+  #windowOf(session: Http2Session): StreamWindow {
+    const window = this.#windows.get(session) ?? new StreamWindow(session);
+    this.#windows.set(session, window);
+    return window;
   }
 
-  #schedule(): void {
-    clearTimeout(this.#nextCheck);
-    const isIdle = this.#sessions.size + this.#requests.size === 0;
-    const delayMs = this.#sessions.size > 0 ? CHECK_MS : CHECK_WITHOUT_UPLOADS_MS;
-    this.#nextCheck = isIdle ? undefined : setTimeout(() => this.#check(), delayMs).unref();
+  #schedule(delayMs: number): void {
+    if (this.#nextCheck !== undefined && this.#nextCheck.delayMs <= delayMs) return;
+    clearTimeout(this.#nextCheck?.timer);
+    this.#nextCheck = { delayMs, timer: setTimeout(() => this.#check(true), delayMs).unref() };
   }
 
-  #check(): void {
+  #check(mayGrow: boolean): void {
+    clearTimeout(this.#nextCheck?.timer);
+    this.#nextCheck = undefined;
     const limitBytes = this.limitBytes();
     const usedBytes = this.#shed(limitBytes);
     this.#uncheckedBytes = 0;
@@ -105,12 +88,13 @@ export class UploadWindows {
       ({ stream }) => stream.writableLength > 0 || (stream.readableDidRead && !stream.readableEnded),
     );
     this.#memory.set(RESIDENT_FACTOR * usedBytes + FORWARDING_BYTES * forwarding.length);
-    const freeBytes = (limitBytes - usedBytes) / this.#sessions.size;
-    for (const [session, { uploads, window, firstByte }] of this.#sessions) {
-      if (session.destroyed || uploads.size === 0) this.#sessions.delete(session);
-      else window.fit(freeBytes / uploads.size, session.socket.bytesRead - firstByte >= MIN_WINDOW_BYTES);
+    const sessions = Map.groupBy([...this.#requests].filter(isUpload), ({ session }) => session);
+    for (const [session, uploads] of sessions) {
+      const isSmall = uploads.every(({ exchange }) => Number(exchange.headers['content-length']) < MIN_WINDOW_BYTES);
+      const freeBytes = (limitBytes - usedBytes) / sessions.size / uploads.length;
+      if (!this.#windowOf(session).fit(freeBytes, mayGrow && !isSmall) || !mayGrow) this.#schedule(URGENT_CHECK_MS);
     }
-    this.#schedule();
+    if (this.#requests.size > 0) this.#schedule(CHECK_MS);
   }
 
   /** Fails the largest requests of whoever holds the most, until the rest fit. Returns the size of the rest. */
@@ -135,6 +119,10 @@ export class UploadWindows {
     }
     return usedBytes;
   }
+}
+
+function isUpload({ stream, exchange }: Request): boolean {
+  return exchange.body !== undefined && !stream.readableEnded;
 }
 
 /** Returns the first request of each session, then the second of each, and so on. */
