@@ -25,11 +25,11 @@ export class StreamWindow {
 
   /**
    * Moves towards a window for which half of an upload's free memory is enough. The window shrinks only once it no longer
-   * fits. Call it repeatedly while the session has uploads. Returns whether the window fits.
+   * fits. Call it repeatedly while the session has uploads. Returns whether the window has settled.
    */
   fit(freeBytes: number, mayGrow: boolean): boolean {
     const session = this.#session;
-    if (session.destroyed || session.pendingSettingsAck) return this.bytes <= freeBytes;
+    if (session.destroyed || session.pendingSettingsAck) return false;
     const fitting = Math.min(MAX_WINDOW_BYTES, 2 ** Math.floor(Math.log2(Math.max(MIN_WINDOW_BYTES, freeBytes / 2))));
     const isTooLarge = this.bytes > Math.max(freeBytes, MIN_WINDOW_BYTES);
     if (!this.#isWithholding) {
