@@ -144,9 +144,8 @@ test('requests wait for the policy and the agents of a root proxy that has just 
   );
   await proxy.stop();
   const gate = Promise.withResolvers();
-  const relay = createTcpServer(async (socket) => {
-    await gate.promise;
-    await pipeline(socket, connect(world.registryPort, '127.0.0.1'), socket).catch(() => undefined);
+  const relay = createTcpServer((socket) => {
+    gate.promise.then(() => pipeline(socket, connect(world.registryPort, '127.0.0.1'), socket)).catch(() => undefined);
   });
   await once(relay.listen(0, '127.0.0.1'), 'listening');
   t.after(() => relay.close());

@@ -168,16 +168,16 @@ for (const count of [40, 300]) {
   test(`Chromium replaces ${count} pictures at a time, cancels 1,800, and loses no other request`, async (t) => {
     const page = await enter(t, 'photos');
     assert.equal(await visit(page, 'photos'), 'h2');
-    const failures = await page.evaluate(async (count) => {
+    const failures = await page.evaluate(async (length) => {
       globalThis.downloaded = (await fetch('/download')).text().catch(String);
       let failed = 0;
-      for (let at = 0; at < 1_800; at += count) {
+      for (let at = 0; at < 1_800; at += length) {
         const scrolled = new AbortController();
         const load = (_, index) =>
           fetch(`/picture${at + index}`, { signal: scrolled.signal }).catch(
             ({ name }) => (failed += name !== 'AbortError'),
           );
-        await Promise.race(Array.from({ length: count }, load));
+        await Promise.race(Array.from({ length }, load));
         scrolled.abort();
       }
       return failed;

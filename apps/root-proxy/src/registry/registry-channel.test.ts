@@ -66,6 +66,9 @@ for (const [name, code, silentMs, expected] of [
       setImmediate(() => open('second'));
       throw new StatusError(code, '');
     });
-    assert.equal(await channel.repeatable(RegistryService.getSshGateway, {}, 20).catch(({ code }) => code), expected);
+    assert.equal(
+      await channel.repeatable(RegistryService.getSshGateway, {}, 20).catch((error) => error.code),
+      expected,
+    );
   });
 }

@@ -15,7 +15,7 @@ for (const [name, connectionsAt, expectedMs] of [
   ['a download whose reader is slow for 20 s', (ms) => one(ms <= 20_000 ? 'blocked' : 'open'), 23_000],
   ['a download that begins later', (ms) => (ms === 0 ? one('open') : one('open', 100 * ms, 'b')), PATIENCE_MS],
   ['a reused connection', (ms) => (ms === 250 ? [] : one('open', 100 * ms)), PATIENCE_MS],
-]) {
+] as const) {
   test(`with ${name}, the root proxy is quiet after ${expectedMs} ms`, () => {
     let ms = 0;
     const watch = new ActivityWatch(() => connectionsAt(ms));

@@ -20,7 +20,7 @@ const TRANSFER = { bytes: 1_024, pauseMs: 3_000 } as const;
 export class ActivityWatch {
   readonly #list: () => readonly Activity[];
   /** The connections that may carry a transfer that began before the watch did. */
-  #earlier: Set<string>;
+  readonly #earlier: Set<string>;
   #bytes = new Map<string, number>();
   #activeUntil = 0;
   #transferUntil = 0;
@@ -51,7 +51,7 @@ export class ActivityWatch {
     }
     this.#bytes = new Map(connections.map(({ id, bytes }) => [id, bytes]));
     // A connection that comes back from the pool carries a new request.
-    this.#earlier = this.#earlier.intersection(this.#bytes);
+    for (const id of this.#earlier) if (!this.#bytes.has(id)) this.#earlier.delete(id);
     return at >= Math.max(this.#transferUntil, Math.min(this.#activeUntil, patientUntil));
   }
 }

@@ -93,7 +93,7 @@ for (const [name, { ageMs = 60_000, leftMs, node = 'web', absent, isKnown = true
   ['an agent that has not come since the start', { ageMs: 10_000, absent: { hasLeft: false } }, false],
   ['a known site just after the start', { ageMs: 0 }, true],
   ['an unknown site just after the start', { ageMs: 0, isKnown: false }, false],
-]) {
+] as const) {
   test(`a dial ${waits ? 'waits' : 'does not wait'} for ${name}`, async (t) => {
     let [clockMs, searches] = [0, 0];
     t.mock.method(performance, 'now', () => clockMs);
