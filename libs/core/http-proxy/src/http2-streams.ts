@@ -1,5 +1,5 @@
 import { constants } from 'node:http2';
-import type { Http2Stream } from 'node:http2';
+import type { Http2Session, Http2Stream } from 'node:http2';
 import { fromRawHeaders, MAX_HEAD_BYTES, toHeaderObject } from './headers.ts';
 import type { HeaderList } from './headers.ts';
 import { readChunks } from './streams.ts';
@@ -19,6 +19,15 @@ export function exceedsHeadLimit(raw: readonly string[]): boolean {
   return raw.reduce((bytes, text) => bytes + text.length, 0) > MAX_HEAD_BYTES;
 }
 
+/** The streams that had arrived whole when their connection ended. Destroyed, they yield their data but never end. */
+const whole = new WeakSet<Http2Stream>();
+
+/** Destroys a session whose connection has ended, without cutting off the bodies that only remain to be read. */
+export function endHttp2Session(session: Http2Session, streams: Iterable<Http2Stream>): void {
+  for (const stream of streams) if (stream.closed && !stream.destroyed) whole.add(stream);
+  session.destroy();
+}
+
 /**
  * Exposes the data and trailers of a stream. Node signals the end of a reset stream and of a complete stream in the
  * same way, so the returned body checks for a reset explicitly.
@@ -34,7 +43,7 @@ export function readHttp2Body(stream: Http2Stream, cutOff: () => Error, isAborte
   });
   const assertComplete = (): void => {
     const isReset = stream.closed && stream.rstCode !== constants.NGHTTP2_NO_ERROR;
-    if (isReset || isAborted() || !stream.readableEnded) throw cutOff();
+    if (isReset || isAborted() || !(stream.readableEnded || whole.has(stream))) throw cutOff();
   };
   return { chunks: readChunks(stream, assertComplete), trailers: () => trailers };
 }

@@ -3,7 +3,7 @@ import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from 
 import type { Duplex } from 'node:stream';
 import { ForwardingError } from '../forwarding-error.ts';
 import { fromRawHeaders, headerValues, toHeaderObject, withoutHeaders } from '../headers.ts';
-import { HTTP2_SESSION_OPTIONS, readHttp2Body, sendHttp2Trailers } from '../http2-streams.ts';
+import { HTTP2_SESSION_OPTIONS, endHttp2Session, readHttp2Body, sendHttp2Trailers } from '../http2-streams.ts';
 import { firstEvent, ignoreError, writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
 import { connectUpstream, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
@@ -16,17 +16,23 @@ const SESSION_WINDOW_BYTES = 1_048_576;
 const MAX_REQUESTS = 1_024;
 /** A queued request can meet several GOAWAYs if the server allows few requests per connection. */
 const MAX_ATTEMPTS = 12;
+/** In megabytes. Node refuses further responses above this, so it must hold the windows of 128 paused downloads. */
+const SESSION_MEMORY_MB = 48;
 
-/** The connection of each session, which Node no longer exposes once the session is destroyed. */
-const transports = new WeakMap<ClientHttp2Session, Duplex>();
-/** The last stream that the server may have processed, for each session that has received GOAWAY. */
-const lastStreams = new WeakMap<ClientHttp2Session, number>();
+interface Connection {
+  readonly session: ClientHttp2Session;
+  /** Node no longer exposes this once the session is destroyed. */
+  readonly transport: Duplex;
+  readonly streams: Set<ClientHttp2Stream>;
+  /** The last stream that the server may have processed, which a GOAWAY tells. */
+  lastStream: number;
+}
 
 /** The failure of a request that the server has certainly not processed (RFC 9113, 8.7). */
 class UnprocessedError extends ForwardingError {}
 
 interface SharedSession {
-  readonly ready: Promise<ClientHttp2Session>;
+  readonly ready: Promise<Connection>;
   requests: number;
   /** Whether the server has answered a request on this session. */
   isAnswered?: boolean;
@@ -73,8 +79,9 @@ export class Http2UpstreamClient {
     };
     let session: ClientHttp2Session | undefined;
     try {
-      session = await shared.ready;
-      const response = await exchange(session, route, request);
+      const connection = await shared.ready;
+      session = connection.session;
+      const response = await exchange(connection, route, request);
       return { ...response, release: () => response.release().finally(leave) };
     } catch (error) {
       if (session?.closed === true || session?.destroyed === true) this.#forget(route.poolKey, shared);
@@ -92,7 +99,7 @@ export class Http2UpstreamClient {
   #open(route: UpstreamRoute): SharedSession {
     const shared: SharedSession = { ready: openSession(route), requests: 0 };
     const forget = (): void => this.#forget(route.poolKey, shared);
-    shared.ready.then((session) => session.once('goaway', forget).once('close', forget), forget);
+    shared.ready.then(({ session }) => session.once('goaway', forget).once('close', forget), forget);
     this.#sessions.set(route.poolKey, shared);
     return shared;
   }
@@ -103,19 +110,21 @@ export class Http2UpstreamClient {
 
   #retire(key: string, shared: SharedSession): void {
     this.#forget(key, shared);
-    shared.ready.then((session) => session.destroy(), ignoreError);
+    shared.ready.then(({ session }) => session.destroy(), ignoreError);
   }
 }
 
-async function openSession(route: UpstreamRoute): Promise<ClientHttp2Session> {
+async function openSession(route: UpstreamRoute): Promise<Connection> {
   const { stream } = await connectUpstream(route, 'h2');
   const settings = { ...HTTP2_SESSION_OPTIONS.settings, enablePush: false };
+  const options = { ...HTTP2_SESSION_OPTIONS, settings, maxSessionMemory: SESSION_MEMORY_MB };
   // The URL is a placeholder: the connection is already open, and each request sets its own `:authority`.
-  const session = connect('http://upstream', { ...HTTP2_SESSION_OPTIONS, settings, createConnection: () => stream });
-  transports.set(session, stream);
-  session.on('goaway', (_code: number, lastStream: number) => lastStreams.set(session, lastStream));
+  const session = connect('http://upstream', { ...options, createConnection: () => stream });
+  const connection: Connection = { session, transport: stream, streams: new Set(), lastStream: Infinity };
+  session.on('goaway', (_code: number, lastStream: number) => (connection.lastStream = lastStream));
   session.on('error', ignoreError).once('close', () => stream.destroy());
-  stream.once('end', () => session.destroy()).once('close', () => session.destroy());
+  const end = (): void => endHttp2Session(session, connection.streams);
+  stream.once('end', end).once('close', end);
   const timer = setTimeout(() => {
     const message = `the server did not complete the HTTP/2 handshake within ${UPSTREAM_HANDSHAKE_MS / 1_000} s`;
     stream.destroy(new ForwardingError('handshake-timeout', message));
@@ -129,17 +138,18 @@ async function openSession(route: UpstreamRoute): Promise<ClientHttp2Session> {
     throw new ForwardingError('http2-unsupported', message);
   }
   session.setLocalWindowSize(SESSION_WINDOW_BYTES);
-  return session;
+  return connection;
 }
 
 async function exchange(
-  session: ClientHttp2Session,
+  connection: Connection,
   { tls }: UpstreamRoute,
   request: UpstreamRequest,
 ): Promise<UpstreamResponse> {
   const { method, target, headers, body, acceptsTrailers } = request;
+  const { session, streams } = connection;
   request.signal.throwIfAborted();
-  if (session.destroyed || session.closed) throw unprocessed(connectionLost(session));
+  if (session.destroyed || session.closed) throw unprocessed(connectionLost(connection));
   const cancel = new AbortController();
   const abort = (): void => cancel.abort();
   const fields = {
@@ -154,6 +164,7 @@ async function exchange(
   const stream = session.request(fields, { endStream: !hasBody, waitForTrailers: hasBody, signal: cancel.signal });
   request.signal.addEventListener('abort', abort);
   stream.on('error', ignoreError).once('close', () => request.signal.removeEventListener('abort', abort));
+  streams.add(stream.once('close', () => streams.delete(stream)));
   let interimError: Error | undefined;
   stream.on('headers', (...event: HeadersEvent) => {
     try {
@@ -165,11 +176,10 @@ async function exchange(
   });
   const failure = (): ForwardingError =>
     session.destroyed
-      ? connectionLost(session)
+      ? connectionLost(connection)
       : new ForwardingError('http2-reset', `the server reset the HTTP/2 stream with error code ${stream.rstCode}`);
   const { id = 0 } = stream;
-  const isRefused = (): boolean =>
-    stream.rstCode === constants.NGHTTP2_REFUSED_STREAM || id > (lastStreams.get(session) ?? Infinity);
+  const isRefused = (): boolean => stream.rstCode === constants.NGHTTP2_REFUSED_STREAM || id > connection.lastStream;
   const responseBody = readHttp2Body(stream, failure);
   if (body !== undefined) sendBody(stream, body).catch(abort);
   const event = await new Promise<HeadersEvent>((resolve, reject) => {
@@ -201,8 +211,7 @@ function unprocessed({ failure, message }: ForwardingError): UnprocessedError {
   return new UnprocessedError(failure, message);
 }
 
-function connectionLost(session: ClientHttp2Session): ForwardingError {
-  const cause = transports.get(session)?.errored;
-  if (cause instanceof ForwardingError) return cause;
+function connectionLost({ transport: { errored } }: Connection): ForwardingError {
+  if (errored instanceof ForwardingError) return errored;
   return new ForwardingError('reset', 'the HTTP/2 connection to the server was lost');
 }

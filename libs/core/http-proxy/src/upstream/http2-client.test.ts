@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http2';
+import { connect } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { Http2UpstreamClient } from './http2-client.ts';
+
+const BODY = Buffer.alloc(200_000);
+
+/** Starts a server that sends BODY and then calls `finish`. Returns a function that requests it, and the connections. */
+async function start(t, finish) {
+  const sockets = { client: [], server: [] };
+  const server = createServer({ maxSessionMemory: 1_000 }).on('connection', (socket) => sockets.server.push(socket));
+  server.on('stream', (stream) => {
+    stream.on('error', () => undefined).respond();
+    stream.write(BODY, () => finish(stream, sockets.server.at(-1)));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => {
+    for (const socket of sockets.client) socket.destroy();
+    server.close();
+  });
+  const dial = async () => {
+    sockets.client.push(connect(server.address().port, '127.0.0.1'));
+    return { stream: sockets.client.at(-1) };
+  };
+  const client = new Http2UpstreamClient();
+  const request = { method: 'GET', target: '/', headers: [['Host', 'app']], signal: new AbortController().signal };
+  return { send: () => client.send({ poolKey: 'alice', dial }, request), sockets };
+}
+
+for (const [ending, saysGoaway, isWhole] of [
+  ['after GOAWAY', true, true],
+  ['without GOAWAY', false, true],
+  ['early, after GOAWAY', true, false],
+  ['early', false, false],
+]) {
+  test(`an unread response is ${isWhole ? 'whole' : 'cut off'} if the server closes ${ending}`, async (t) => {
+    const { send, sockets } = await start(t, (stream, socket) => {
+      const { session } = stream;
+      if (saysGoaway) session.goaway();
+      const close = () => setImmediate(() => socket.end());
+      if (isWhole) stream.end().once('close', close);
+      else close();
+    });
+    const { body } = await send();
+    if (!sockets.client[0].closed) await once(sockets.client[0], 'close');
+    const received = await buffer(body.chunks).then(
+      ({ length }) => length,
+      ({ failure }) => failure,
+    );
+    assert.equal(received, isWhole ? BODY.length : 'reset');
+  });
+}
