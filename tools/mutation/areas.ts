@@ -27,6 +27,10 @@ export const AREAS: Readonly<Record<string, Area>> = {
   keys: {
     sources: ['apps/root-proxy/src/{http/apps,published}/key*', 'apps/registry/src/users/{publication,keyed}-*'],
   },
+  'app-pool': {
+    sources: ['libs/core/http-proxy/src/upstream/*pool*'],
+    tests: ['libs/core/http-proxy/src/upstream/http1-*'],
+  },
   proofs: { sources: ['libs/core/agent/src/trust/*'], tests: ['apps/leaf-agent/src/trust/*'] },
   admission: {
     sources: [

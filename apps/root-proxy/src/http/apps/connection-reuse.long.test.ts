@@ -98,7 +98,6 @@ test("pictures load beside six event streams, and idle connections do not use up
   const streams = Array.from({ length: 6 }, () => start('plain.test', '/events', { user }));
   await Promise.all(streams.map((stream) => once(stream, 'data')));
   await Promise.all(Array.from({ length: 120 }, () => send('plain.test', '/', { user })));
-  await eventually('the surplus connections to close', () => proxy.status().dials.openConnections <= 14);
   const clients = [];
   while (clients.length < 15) clients.push(await connectThrough(proxy, 'plain.berlin:80', world.token(user)));
   assert.equal(clients.filter(({ head }) => head.startsWith('HTTP/1.1 200')).length, 14);

@@ -9,9 +9,18 @@ const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
 const RESPONSES = {
   '/events': 'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n',
   '/poll': '',
+  '/download': OK.slice(0, -1),
   '/close': OK.replace('\r\n', '\r\nConnection: close\r\n'),
 };
 const STEP_MS = 50;
+const [GET, POST, PROGRAM] = [{}, { method: 'POST' }, { isMultiplexingBrowser: false }];
+const [POLL, EVENTS] = [{ target: '/poll' }, { target: '/events' }];
+/** A POST that declares this length, or none. */
+const upload = (length) => ({
+  ...POST,
+  headers: length === undefined ? [] : [['Content-Length', `${length}`]],
+  body: { chunks: [], trailers: () => [] },
+});
 
 /**
  * Simulates a server that is 100 ms away. Beyond `capacity` it handles a connection as `excess` says. A `serial` server
@@ -19,13 +28,24 @@ const STEP_MS = 50;
  */
 function simulate(
   t,
-  { capacity = Infinity, excess = '', idleMs = Infinity, farewell = '', serial = 0, dialMs = 0 } = {},
+  { capacity = Infinity, excess = '', idleMs = Infinity, farewell = '', serial = 0, dialMs = 0, delayMs = 0 } = {},
 ) {
   t.mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'] });
   t.mock.method(performance, 'now', Date.now);
-  const seen = { open: new Set(), capacity, dials: 0, peak: 0, resets: 0, excess: 0, requests: 0, mayStayIdle: true };
+  const seen = {
+    open: new Set(),
+    capacity,
+    dials: 0,
+    peak: 0,
+    resets: 0,
+    excess: 0,
+    requests: 0,
+    mayStayIdle: true,
+    expected: [],
+  };
   let freeAt = 0;
-  const dial = async () => {
+  const dial = async (expectedDials) => {
+    seen.expected.push(expectedDials);
     if (dialMs > 0) await new Promise((resolve) => setTimeout(resolve, dialMs));
     seen.dials += 1;
     if (seen.open.size >= seen.capacity) seen.excess += 1;
@@ -39,12 +59,12 @@ function simulate(
       if (isExcess || target === '/crash' || Date.now() - answeredAt >= idleMs) return stream.push(farewell || null);
       seen.requests += 1;
       freeAt = answeredAt = Math.max(freeAt, Date.now()) + serial;
-      return setTimeout(() => stream.push(RESPONSES[target] ?? OK), freeAt - Date.now() + STEP_MS);
+      return setTimeout(() => stream.push(RESPONSES[target] ?? OK), freeAt - Date.now() + STEP_MS + delayMs);
     };
     const stream = new Duplex({
       read() {},
       write(chunk, _encoding, done) {
-        setTimeout(serve, STEP_MS, String(chunk).split(' ')[1]);
+        if (String(chunk).includes(' HTTP/1.1')) setTimeout(serve, STEP_MS, String(chunk).split(' ')[1]);
         done();
       },
       final(done) {
@@ -91,10 +111,12 @@ function simulate(
 }
 
 for (const [name, server, request, ms, peak] of [
-  ['a browser gains connections to a prompt server', {}, {}, 800, 48],
-  ['a browser gains few connections to a server that queues', { serial: 100 }, {}, 21_000, 9],
-  ['another client chooses its own concurrency', {}, { isMultiplexingBrowser: false }, 200, 128],
-  ['requests do not wait for slow dials while a connection is free', { dialMs: 5_000 }, {}, 8_500, 6],
+  ['a browser gets 48 connections', {}, GET, 700, 48],
+  ['a browser gets more than six to a server that keeps none open', {}, { target: '/close' }, 1_700, 24],
+  ['a browser gets six connections for requests that cannot be repeated', {}, POST, 3_400, 6],
+  ['another client chooses its own concurrency', {}, PROGRAM, 200, 128],
+  ['a browser keeps twelve connections if they are slow to open', { dialMs: 3_000 }, GET, 6_400, 12],
+  ['a browser gets more if they open in time', { dialMs: 2_950, delayMs: 900 }, GET, 15_000, 48],
 ]) {
   test(name, async (t) => {
     const { seen, run } = simulate(t, server);
@@ -102,14 +124,105 @@ for (const [name, server, request, ms, peak] of [
   });
 }
 
+for (const [name, first, count, ms, next, opened] of [
+  ['a GET opens a connection beside 11 waiting requests', POLL, 11, 100, GET, 1],
+  ['a GET waits beside 12', POLL, 12, 9_750, GET, 0],
+  ['a GET does not wait for 12 long polls', POLL, 12, 10_000, GET, 1],
+  ['a GET opens a connection beside 47 downloads', { target: '/download' }, 47, 500, GET, 1],
+  ['a GET waits beside 48', { target: '/download' }, 48, 500, GET, 0],
+  ['a GET passes a queue of POSTs', { ...POST, ...POLL }, 30, 100, GET, 1],
+  ['a POST opens a connection beside 5 waiting requests', POLL, 5, 100, POST, 1],
+  ['a POST waits beside 6', POLL, 6, 9_750, POST, 0],
+  ['a POST does not wait for 6 long polls', POLL, 6, 10_000, POST, 1],
+  ['a POST does not wait for 140 event streams', EVENTS, 140, 1_500, POST, 1],
+  ["a program passes a browser's queue", POLL, 30, 100, PROGRAM, 1],
+  ['a program opens a connection beside 127 long polls', { ...PROGRAM, ...POLL }, 127, 10_000, PROGRAM, 1],
+  ['a program waits beside 128', { ...PROGRAM, ...POLL }, 128, 10_000, PROGRAM, 0],
+  ['a program opens a connection beside 1,023 event streams', { ...PROGRAM, ...EVENTS }, 1_023, 900, PROGRAM, 1],
+  ['a program waits beside 1,024', { ...PROGRAM, ...EVENTS }, 1_024, 900, PROGRAM, 0],
+  ["a GET does not wait for another user's requests", POLL, 30, 100, { user: 'bob' }, 1],
+]) {
+  test(name, async (t) => {
+    const { seen, run } = simulate(t);
+    await run(count, ms, first);
+    seen.dials = 0;
+    assert.deepEqual([(await run(1, 100, next))[200] ?? 0, seen.dials], [opened, opened]);
+  });
+}
+
+for (const [name, queued, next, passes] of [
+  ['a small form passes uploads', upload(65_537), upload(65_536), true],
+  ['a POST without a body passes uploads of unknown length', upload(), POST, true],
+  ['an upload does not pass uploads', upload(), upload(65_537), false],
+  ['a form does not pass forms', upload(1), POST, false],
+]) {
+  test(name, async (t) => {
+    const { run } = simulate(t, { delayMs: 3_000 });
+    await run(30, 100, queued);
+    assert.deepEqual(await run(1, 6_200, next), passes ? { 200: 1 } : {});
+  });
+}
+
+test('a POST replaces an idle connection that is too old for it, while other requests are in progress', async (t) => {
+  const { seen, run } = simulate(t);
+  await run(6, 0, POLL);
+  await run(1, 1_000);
+  assert.deepEqual([await run(1, 100, POST), seen.dials, seen.peak], [{ 200: 1 }, 8, 7]);
+});
+
+test('a dial for a long queue announces further ones, up to the limit', async (t) => {
+  const { seen, run } = simulate(t);
+  await run(200, 1_000);
+  assert.deepEqual(seen.expected.slice(0, 13), [0, 0, 0, 0, 0, 0, 2, 2, 3, 3, 3, 4, 36]);
+  assert.equal(seen.expected.at(-1), 1);
+});
+
 for (const excess of ['refuse', 'close', 'backlog']) {
   test(`a device with seven sockets serves a whole page, if its answer to more is to ${excess} them`, async (t) => {
     const { seen, run } = simulate(t, { capacity: 7, excess });
-    assert.deepEqual([await run(60, 15_000), seen.requests], [{ 200: 60 }, 60]);
-    seen.excess = 0;
-    assert.deepEqual([await run(60, 1_500), seen.excess], [{ 200: 60 }, 0]);
+    assert.deepEqual([await run(60, 4_000), seen.requests], [{ 200: 60 }, 60]);
+    assert.ok(seen.peak <= 14, `${seen.peak} connections`);
   });
 }
+
+for (const [name, server, first, isSmall] of [
+  ['refuses an extra connection', { excess: 'refuse' }, GET, true],
+  ['closes an extra connection', { excess: 'close' }, GET, true],
+  ['answers an extra connection with 429', { farewell: OK.replace('200', '429') }, GET, true],
+  ['answers an extra connection with 503', { farewell: OK.replace('200', '503') }, GET, true],
+  ['answers an extra connection with 500', { farewell: OK.replace('200', '500') }, GET, false],
+  ["closes a program's connection", { excess: 'close' }, PROGRAM, false],
+  ["is beyond one user's limit", { excess: 'deny' }, GET, false],
+  ["is cut off from one user's extra connection", { excess: 'cut' }, GET, false],
+  ['closes extra connections that it has served', { capacity: Infinity, idleMs: 0 }, GET, false],
+]) {
+  test(`browsers are ${isSmall ? '' : 'not '}held to six connections to a server that ${name}`, async (t) => {
+    const { seen, run } = simulate(t, { capacity: 7, ...server });
+    const results = await run(30, 5_000, first);
+    if (first === GET && server.farewell === undefined) assert.deepEqual(results, { 200: 30 });
+    Object.assign(seen, { capacity: Infinity, dials: 0 });
+    await run(30, 100, { ...POLL, user: 'bob' });
+    assert.equal(seen.dials, isSmall ? 6 : 12);
+  });
+}
+
+test('a small server is left six connections, and is tried again after an hour', async (t) => {
+  const { seen, run, pass } = simulate(t, { capacity: 9, excess: 'close' });
+  await run(60, 400);
+  assert.equal(seen.open.size, 6);
+  seen.capacity = Infinity;
+  await run(20, 5_000, PROGRAM);
+  assert.equal(seen.open.size, 6);
+  for (const [ms, peak] of [
+    [3_590_000, 6],
+    [5_000, 12],
+  ]) {
+    t.mock.timers.tick(ms);
+    await pass(0);
+    seen.peak = 0;
+    assert.deepEqual([await run(12, 500), seen.peak], [{ 200: 12 }, peak]);
+  }
+});
 
 test('a POST is not the first request on a connection that the device may have no socket for', async (t) => {
   const { seen, run } = simulate(t, { capacity: 7, excess: 'close' });
@@ -131,43 +244,15 @@ test('a POST does not take a connection that was opened on trial for a picture',
 
 test('requests that queue behind slowly failing dials get the error of the dial', async (t) => {
   const { run } = simulate(t, { capacity: 0, excess: 'refuse', dialMs: 10_000 });
-  assert.deepEqual(await run(48, 81_000), { reset: 48 });
-});
-
-for (const excess of ['deny', 'cut']) {
-  test(`other users keep their speed if the proxy has to ${excess} one user's connections`, async (t) => {
-    const { seen, run } = simulate(t, { capacity: 7, excess });
-    assert.deepEqual(await run(60, 75_000), { 200: 60 });
-    seen.capacity = Infinity;
-    assert.deepEqual(await run(200, 800, { user: 'bob' }), { 200: 200 });
-  });
-}
-
-for (const [target, waitMs] of [
-  ['/events', 100],
-  ['/poll', 1_000],
-]) {
-  test(`six open requests for ${target} hold up no others`, async (t) => {
-    const { run } = simulate(t);
-    await run(6, waitMs, { target });
-    assert.deepEqual(await run(1, 100, { method: 'POST' }), { 200: 1 });
-    assert.deepEqual(await run(6, 100), { 200: 6 });
-  });
-}
-
-test('requests that look long-running on a slow link cause one dial at a time', async (t) => {
-  const { seen, run } = simulate(t, { dialMs: 3_000 });
-  await run(60, 8_000, { target: '/poll' });
-  assert.equal(seen.dials, 7);
+  assert.deepEqual(await run(48, 91_000), { reset: 48 });
 });
 
 test('connections stay open between clicks while that is allowed, and none is reset', async (t) => {
   const { seen, run, pass } = simulate(t);
-  await run(200, 60_000);
+  await run(200, 3_500, PROGRAM);
+  assert.equal(seen.open.size, 128);
+  await pass(60_000);
   assert.equal(seen.open.size, 48);
-  await pass(15_000);
-  await run(30, 60_000);
-  assert.equal(seen.open.size, 6);
   seen.dials = 0;
   assert.deepEqual([await run(1, 15_000), seen.dials, seen.open.size], [{ 200: 1 }, 0, 1]);
   seen.mayStayIdle = false;
@@ -228,4 +313,23 @@ test('a POST is not sent on an idle connection that was destroyed in the same ti
   await run(1, 200);
   for (const stream of seen.open) stream.destroy();
   assert.deepEqual([await run(1, 200, { method: 'POST' }), seen.dials], [{ 200: 1 }, 2]);
+});
+
+test('a connection on which the server sends something unasked is closed', async (t) => {
+  const { seen, run, pass } = simulate(t);
+  await run(1, 200);
+  for (const stream of seen.open) stream.push(OK);
+  await pass(0);
+  assert.equal(seen.open.size, 0);
+});
+
+test('closing the client closes idle connections at once, and the others after their requests', async (t) => {
+  const { seen, run, pass, client } = simulate(t);
+  await run(2, 200);
+  const results = await run(1, 0);
+  client.close();
+  await pass(0);
+  assert.equal(seen.open.size, 1);
+  await pass(400);
+  assert.deepEqual([results, seen.open.size], [{ 200: 1 }, 0]);
 });

@@ -4,15 +4,12 @@ import { formatHeaderBlock, headerValues } from '../headers.ts';
 import type { HeaderField } from '../headers.ts';
 import { writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
-import { Http1ConnectionPool } from './connection-pool.ts';
+import { BLOCKED_MS, Http1ConnectionPool } from './connection-pool.ts';
 import type { ServerState } from './connection-pool.ts';
 import type { ConnectionNeed, PooledConnection } from './pooled-connection.ts';
 import { ResponseReader } from './response-reader.ts';
 
 const SWEEP_MS = 250;
-const MAX_ATTEMPTS = 3;
-/** The idle timeout while a new connection to the same server is waiting for its first response. */
-const BLOCKING_IDLE_MS = 1_000;
 /** Media types of responses that stay open: server-sent events, and the pictures of a camera. */
 const ENDLESS_TYPE = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
 /** Methods for which some servers do not read the body, and would parse it as the next request on the connection. */
@@ -27,7 +24,7 @@ export class Http1UpstreamClient {
   /** Resolves when the head of the final response has arrived. */
   async send(route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
     let need: ConnectionNeed = request.isRepeatable || request.isConnectionBound ? 'any' : 'fresh';
-    for (let attempt = 1; ; attempt += 1) {
+    for (;;) {
       const pool = this.#poolOf(route);
       const connection = await pool.acquire(route, request, need);
       const reader = new ResponseReader(connection.stream);
@@ -35,8 +32,8 @@ export class Http1UpstreamClient {
       // connection, the browser would have reused one.
       const { isAnswered, wasIdle, isExtra } = connection;
       const wasReused = isAnswered || wasIdle;
-      const mayRepeat = request.isRepeatable && need !== 'unused' && (wasReused || (isExtra && attempt < MAX_ATTEMPTS));
-      if (wasReused) need = 'unused';
+      const mayRepeat = request.isRepeatable && need !== 'unused' && (wasReused || isExtra);
+      need = wasReused ? 'unused' : 'fresh';
       try {
         const response = await exchange(request, pool, connection, reader);
         // Some servers announce their idle timeout with status 408.
@@ -70,7 +67,7 @@ export class Http1UpstreamClient {
     for (const [serverKey, { pools, smallUntil }] of this.#servers) {
       const isBlocked = [...pools.values()].some((pool) => pool.isBlocked);
       for (const [poolKey, pool] of pools) {
-        pool.sweep(this.#isClosed ? 0 : isBlocked ? BLOCKING_IDLE_MS : Infinity);
+        pool.sweep(this.#isClosed ? 0 : isBlocked ? BLOCKED_MS : Infinity);
         if (pool.isEmpty) pools.delete(poolKey);
       }
       if (pools.size === 0 && smallUntil < performance.now()) this.#servers.delete(serverKey);

@@ -53,3 +53,19 @@ for (const [ending, saysGoaway, isWhole] of [
     assert.equal(received, isWhole ? BODY.length : 'reset');
   });
 }
+
+test('a connection is reused until it has been idle for 30 s', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const { send, sockets } = await start(t, (stream) => stream.end());
+  for (const [idleMs, connections] of [
+    [0, 1],
+    [29_999, 1],
+    [30_000, 2],
+  ]) {
+    t.mock.timers.tick(idleMs);
+    const { body, release } = await send();
+    await buffer(body.chunks);
+    await release();
+    assert.equal(sockets.client.length, connections);
+  }
+});

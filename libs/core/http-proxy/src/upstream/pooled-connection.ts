@@ -17,14 +17,10 @@ export type ConnectionNeed = 'any' | 'fresh' | 'unused';
 export class PooledConnection implements UpstreamConnection {
   readonly stream: Duplex;
   readonly transport: UpstreamTransport;
-  /** Whether the connection is beyond those that the browser itself would have opened. */
+  /** Whether it is beyond those that the browser itself would have opened. Its first request must be repeatable. */
   readonly isExtra: boolean;
-  /** Whether it was opened only for speed, so that a request that cannot be repeated need not be its first. */
-  readonly #isTrial: boolean;
   /** Whether the server has ever answered on it. */
   isAnswered = false;
-  /** Whether its current request is an event stream, a long poll or a long transfer. */
-  isLongRunning = false;
   isEventStream = false;
   /** Whether it was ever idle, so that the server may have closed it. */
   wasIdle = false;
@@ -36,11 +32,10 @@ export class PooledConnection implements UpstreamConnection {
   #idleSince = 0;
   #stopWatching: (() => void) | undefined;
 
-  constructor({ stream, transport }: UpstreamConnection, { isExtra, isTrial }: { isExtra: boolean; isTrial: boolean }) {
+  constructor({ stream, transport }: UpstreamConnection, isExtra: boolean) {
     this.stream = stream;
     this.transport = transport;
     this.isExtra = isExtra;
-    this.#isTrial = isTrial;
   }
 
   get idleMs(): number {
@@ -62,7 +57,7 @@ export class PooledConnection implements UpstreamConnection {
     // used even if it has failed, so that the request gets the dial's error.
     if (this.wasIdle && this.transport.stream.destroyed) return false;
     if (need === 'any') return !this.isExpired;
-    return performance.now() - this.usedAt < FRESH_MS && (this.isAnswered ? need === 'fresh' : !this.#isTrial);
+    return performance.now() - this.usedAt < FRESH_MS && (this.isAnswered ? need === 'fresh' : !this.isExtra);
   }
 
   /** Calls `onBroken` if the connection breaks before `stopIdling` is called. */
