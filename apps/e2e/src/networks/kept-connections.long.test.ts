@@ -16,7 +16,7 @@ test('kept connections behind a NAT that forgets flows after 30 s', { skip: find
   const command = [...user, '--net', '--mount', process.execPath, program];
   const { stdout, stderr } = await promisify(execFile)('unshare', command, { signal: t.signal });
   t.diagnostic(stderr);
-  const { forgetful, metered, dropped, stalled, unresolved, misresolved, blocked } = JSON.parse(stdout);
+  const { forgetful, metered, dropped, posted, stalled, unresolved, misresolved, blocked } = JSON.parse(stdout);
 
   await t.test('they outlast 40 s of silence', () => {
     assert.deepEqual(forgetful, { result: ALL, opened: 0 });
@@ -24,6 +24,7 @@ test('kept connections behind a NAT that forgets flows after 30 s', { skip: find
     assert.deepEqual(metered, ALL.with(0, 'page differs'));
   });
   await t.test('they resume if the network drops everything but the tunnel', () => assert.deepEqual(dropped, ALL));
+  await t.test('a POST on such a connection arrives once', () => assert.deepEqual(posted, ['1', '2', '3', '3']));
   await t.test('a node that does not read is not taken for a dead lane', () => {
     assert.deepEqual(stalled, { result: 'open', opened: 0 });
   });

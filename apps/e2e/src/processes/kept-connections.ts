@@ -6,7 +6,7 @@ import { execFile, execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { get } from 'node:https';
+import { request } from 'node:https';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -20,9 +20,11 @@ import { WAIT_MS } from '@xylem/testkit/deadlines';
 const NAT_TIMEOUT_S = 30;
 const LONG_IDLE_MS = 40_000;
 const SHORT_IDLE_MS = 3_000;
-const SITES = ['forgetful', 'metered', 'dropped', 'stalled', 'unresolved', 'misresolved', 'blocked'] as const;
-/** A web server whose page names the connection that carries it, and a server that never reads. */
-const NODES = `http.createServer({ keepAliveTimeout: 0 }, (request, response) => response.end('' + request.socket.remotePort))
+const SITES = ['forgetful', 'metered', 'dropped', 'posted', 'stalled', 'unresolved', 'misresolved', 'blocked'] as const;
+/** A web server whose page names its connection and counts POSTs, and a server that never reads. */
+const NODES = `let posts = 0;
+http.createServer({ keepAliveTimeout: 0 }, ({ socket, method }, response) =>
+  response.end(socket.remotePort + ' ' + (posts += method === 'POST')))
   .listen(80, () => console.log('${JSON.stringify({ event: EVENT.serviceReady })}'));
 net.createServer({ pauseOnConnect: true }).listen(9);
 process.stdin.on('end', process.exit).resume();`;
@@ -63,11 +65,12 @@ async function startSite(name: (typeof SITES)[number]): Promise<NatSite> {
   return site;
 }
 
-async function loadPage({ name }: NatSite): Promise<string> {
+async function loadPage({ name }: NatSite, method = 'GET'): Promise<string> {
   const host = `${name}.apps.test`;
   const headers = { host, 'xylem-authorization': `Bearer ${rig.accessToken}` };
   const options = { servername: host, headers, rejectUnauthorized: false, signal: AbortSignal.timeout(WAIT_MS) };
-  const [response] = (await once(get(`https://${proxy.addresses.public}/`, options), 'response')) as [Readable];
+  const sent = request(`https://${proxy.addresses.public}/`, { ...options, method }).end();
+  const [response] = (await once(sent, 'response')) as [Readable];
   return text(response);
 }
 
@@ -112,6 +115,11 @@ async function countOpened(site: NatSite, work: () => Promise<unknown>): Promise
   return { result, opened: site.listPorts(proxy.addresses.public).filter((port) => !before.includes(port)).length };
 }
 
+function dropLanes(site: NatSite, tunnel: readonly number[]): void {
+  const lanes = site.listPorts(proxy.addresses.public).filter((port) => !tunnel.includes(port));
+  for (const end of ['sport', 'dport']) site.drop(`tcp ${end} { ${lanes.join()} }`);
+}
+
 const SCENARIOS: Record<(typeof SITES)[number], (site: NatSite) => Promise<unknown>> = {
   async forgetful(site) {
     const useAll = await openConnections(site);
@@ -125,10 +133,17 @@ const SCENARIOS: Record<(typeof SITES)[number], (site: NatSite) => Promise<unkno
     const tunnel = site.listPorts(proxy.addresses.public);
     const useAll = await openConnections(site);
     await delay(SHORT_IDLE_MS);
-    const lanes = site.listPorts(proxy.addresses.public).filter((port) => !tunnel.includes(port));
-    site.drop(`tcp sport { ${lanes.join()} }`);
-    site.drop(`tcp dport { ${lanes.join()} }`);
+    dropLanes(site, tunnel);
     return useAll();
+  },
+  async posted(site) {
+    const tunnel = site.listPorts(proxy.addresses.public);
+    const answers = [await loadPage(site, 'POST'), await loadPage(site, 'POST')];
+    // A POST takes a pooled connection only just after its last use.
+    dropLanes(site, tunnel);
+    answers.push(await loadPage(site, 'POST'), await loadPage(site));
+    console.error(`posted: ${answers.join(', ')}`);
+    return answers.map((answer) => answer.split(' ')[1]);
   },
   async stalled(site) {
     const upload = await openConnect(proxy.addresses.public, 'echo.stalled:9');

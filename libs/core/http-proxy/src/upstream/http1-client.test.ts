@@ -9,6 +9,7 @@ const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
 const RESPONSES = {
   '/events': 'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n',
   '/poll': '',
+  '/socket': 'HTTP/1.1 101 Switching Protocols\r\n\r\n',
   '/download': OK.slice(0, -1),
   '/close': OK.replace('\r\n', '\r\nConnection: close\r\n'),
 };
@@ -74,7 +75,7 @@ function simulate(
       },
     }).once('close', () => seen.open.delete(stream) && (seen.resets += 1));
     seen.peak = Math.max(seen.peak, seen.open.add(stream).size);
-    return { stream, mayStayIdle: () => seen.mayStayIdle };
+    return { stream, mayStayIdle: () => seen.mayStayIdle, setIdle: (isIdle) => (seen.isIdle = isIdle) };
   };
   const client = new Http1UpstreamClient();
   const send = async ({ user = 'alice', method = 'GET', ...changes } = {}) => {
@@ -88,7 +89,7 @@ function simulate(
       isMultiplexingBrowser: true,
     };
     const response = await client.send({ poolKey: user, serverKey: 'app', dial }, { ...request, ...changes });
-    await text(response.body.chunks);
+    if (response.body !== undefined) await text(response.body.chunks);
     await response.release();
     return response.status;
   };
@@ -136,6 +137,7 @@ for (const [name, first, count, ms, next, opened] of [
   ['a POST does not wait for 6 long polls', POLL, 6, 10_000, POST, 1],
   ['a POST does not wait for 140 event streams', EVENTS, 140, 1_500, POST, 1],
   ["a program passes a browser's queue", POLL, 30, 100, PROGRAM, 1],
+  ['a POST does not wait for 140 WebSockets', { target: '/socket', upgrade: 'websocket' }, 140, 3_000, POST, 1],
   ['a program opens a connection beside 127 long polls', { ...PROGRAM, ...POLL }, 127, 10_000, PROGRAM, 1],
   ['a program waits beside 128', { ...PROGRAM, ...POLL }, 128, 10_000, PROGRAM, 0],
   ['a program opens a connection beside 1,023 event streams', { ...PROGRAM, ...EVENTS }, 1_023, 900, PROGRAM, 1],
@@ -259,7 +261,7 @@ test('connections stay open between clicks while that is allowed, and none is re
   await pass(250);
   assert.equal(seen.open.size, 0);
   await run(1, 200, { target: '/close' });
-  assert.deepEqual([seen.open.size, seen.resets], [0, 0]);
+  assert.deepEqual([seen.open.size, seen.resets, seen.isIdle], [0, 0, true]);
 });
 
 for (const [name, server, gapMs, request, result, dials] of [
@@ -315,12 +317,90 @@ test('a POST is not sent on an idle connection that was destroyed in the same ti
   assert.deepEqual([await run(1, 200, { method: 'POST' }), seen.dials], [{ 200: 1 }, 2]);
 });
 
-test('a connection on which the server sends something unasked is closed', async (t) => {
+for (const [name, breakIt] of [
+  ['sends something unasked', (stream) => stream.push(OK)],
+  ['closes', (stream) => stream.push(null)],
+]) {
+  test(`an idle connection is closed at once if the server ${name}`, async (t) => {
+    const { seen, run, pass } = simulate(t);
+    await run(1, 200);
+    for (const stream of seen.open) breakIt(stream);
+    await pass(0);
+    assert.equal(seen.open.size, 0);
+  });
+}
+
+for (const [name, idleMs, other, ms, isKept] of [
+  ["another user's new connection is still young", 2_000, POLL, 750, true],
+  ["another user's new connection has had no answer for 1 s", 2_000, POLL, 1_000, false],
+  ["another user's download goes on", 2_000, { target: '/download' }, 3_000, true],
+  ['another user dials within 4 s', 4_050, GET, 0, true],
+  ['another user dials after 4 s', 4_100, GET, 0, false],
+]) {
+  test(`an idle connection ${isKept ? 'stays open' : 'gives way'} if ${name}`, async (t) => {
+    const { seen, run } = simulate(t);
+    await run(1, idleMs);
+    const [idle] = seen.open;
+    await run(1, ms, { ...other, user: 'bob' });
+    assert.equal(seen.open.has(idle), isKept);
+  });
+}
+
+test('a connection in use does not give way, and its owner may evict it only while it is idle', async (t) => {
+  const { seen, run } = simulate(t, { delayMs: 5_000 });
+  await run(1, 10_000);
+  assert.equal(seen.isIdle, true);
+  const results = await run(1, 0);
+  assert.equal(seen.isIdle, false);
+  await run(1, 5_100, { user: 'bob' });
+  assert.deepEqual([results, seen.dials], [{ 200: 1 }, 2]);
+});
+
+test('a request that fails lets the next one start at once', async (t) => {
   const { seen, run, pass } = simulate(t);
-  await run(1, 200);
-  for (const stream of seen.open) stream.push(OK);
+  await run(7, 50, { ...POST, ...POLL });
+  [...seen.open][0].destroy();
   await pass(0);
-  assert.equal(seen.open.size, 0);
+  assert.equal(seen.dials, 7);
+});
+
+test('a queued request starts once those before it have been open for 10 s', async (t) => {
+  const { run, pass } = simulate(t);
+  await run(6, 0, POLL);
+  const results = await run(1, 9_950, POST);
+  assert.deepEqual(results, {});
+  await pass(150);
+  assert.deepEqual(results, { 200: 1 });
+});
+
+test('a WebSocket stays open after it has left the pool', async (t) => {
+  const { seen, run } = simulate(t);
+  assert.deepEqual([await run(1, 5_000, { target: '/socket', upgrade: 'websocket' }), seen.open.size], [{ 101: 1 }, 1]);
+});
+
+test('a request that is already cancelled causes no dial', async (t) => {
+  const { seen, run } = simulate(t);
+  assert.deepEqual([await run(1, 0, { signal: AbortSignal.abort() }), seen.dials], [{ AbortError: 1 }, 0]);
+});
+
+test('a dial that fails after its request was cancelled takes no other request out of the queue', async (t) => {
+  const { seen, run, pass } = simulate(t, { capacity: 0, excess: 'refuse', dialMs: 100 });
+  const cancel = new AbortController();
+  await run(1, 0, { signal: cancel.signal });
+  cancel.abort();
+  const results = await run(1, 100);
+  seen.capacity = Infinity;
+  await pass(200);
+  assert.deepEqual(results, { 200: 1 });
+});
+
+test('without connections, the client keeps no timer', async (t) => {
+  const { run, pass } = simulate(t);
+  const cleared = t.mock.method(globalThis, 'clearInterval');
+  await run(1, 0, { target: '/close' });
+  await pass(250);
+  assert.equal(cleared.mock.callCount(), 1);
+  cleared.mock.restore();
 });
 
 test('closing the client closes idle connections at once, and the others after their requests', async (t) => {
