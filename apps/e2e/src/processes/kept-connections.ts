@@ -115,7 +115,7 @@ async function countOpened(site: NatSite, work: () => Promise<unknown>): Promise
   return { result, opened: site.listPorts(proxy.addresses.public).filter((port) => !before.includes(port)).length };
 }
 
-function dropLanes(site: NatSite, tunnel: readonly number[]): void {
+function dropLanes(site: NatSite, tunnel: readonly string[]): void {
   const lanes = site.listPorts(proxy.addresses.public).filter((port) => !tunnel.includes(port));
   for (const end of ['sport', 'dport']) site.drop(`tcp ${end} { ${lanes.join()} }`);
 }

@@ -197,7 +197,7 @@ for (const [name, server, first, isSmall] of [
   ["is beyond one user's limit", { excess: 'deny' }, GET, false],
   ["is cut off from one user's extra connection", { excess: 'cut' }, GET, false],
   ['closes extra connections that it has served', { capacity: Infinity, idleMs: 0 }, GET, false],
-]) {
+] as const) {
   test(`browsers are ${isSmall ? '' : 'not '}held to six connections to a server that ${name}`, async (t) => {
     const { seen, run } = simulate(t, { capacity: 7, ...server });
     const results = await run(30, 5_000, first);
@@ -320,7 +320,7 @@ test('a POST is not sent on an idle connection that was destroyed in the same ti
 for (const [name, breakIt] of [
   ['sends something unasked', (stream) => stream.push(OK)],
   ['closes', (stream) => stream.push(null)],
-]) {
+] as const) {
   test(`an idle connection is closed at once if the server ${name}`, async (t) => {
     const { seen, run, pass } = simulate(t);
     await run(1, 200);
@@ -336,7 +336,7 @@ for (const [name, idleMs, other, ms, isKept] of [
   ["another user's download goes on", 2_000, { target: '/download' }, 3_000, true],
   ['another user dials within 4 s', 4_050, GET, 0, true],
   ['another user dials after 4 s', 4_100, GET, 0, false],
-]) {
+] as const) {
   test(`an idle connection ${isKept ? 'stays open' : 'gives way'} if ${name}`, async (t) => {
     const { seen, run } = simulate(t);
     await run(1, idleMs);
