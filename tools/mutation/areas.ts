@@ -25,7 +25,10 @@ export const AREAS: Readonly<Record<string, Area>> = {
     tests: ['libs/core/policy/src/diff/*', 'libs/core/policy/src/rules/apps*'],
   },
   keys: {
-    sources: ['apps/root-proxy/src/{http/apps,published}/key*', 'apps/registry/src/users/{publication,keyed}-*'],
+    sources: [
+      'apps/root-proxy/src/{http/apps,published}/key*',
+      'apps/registry/src/accounts/users/{publication,keyed}-*',
+    ],
   },
   'app-pool': {
     sources: ['libs/core/http-proxy/src/upstream/*pool*'],
@@ -44,10 +47,10 @@ export const AREAS: Readonly<Record<string, Area>> = {
       'libs/core/net/src/root-address*',
       'libs/core/client/src/profiles/*address*',
       'apps/leaf-agent/src/discovery/*address*',
-      'apps/registry/src/membership/public-address*',
+      'apps/registry/src/**/public-address*',
     ],
   },
-  rollback: { sources: ['apps/registry/src/{store/checkpoint,membership/rollback}*'] },
+  rollback: { sources: ['apps/registry/src/{store/checkpoint,cluster/health/rollback}*'] },
   discovery: { sources: ['libs/core/discovery/src/agent/*'], tests: ['libs/core/discovery/src/testing/scenario'] },
   claims: {
     sources: ['libs/core/discovery/src/*/{claim-,request}*'],

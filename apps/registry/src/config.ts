@@ -16,7 +16,7 @@ import { storageKeys } from '@xylem/service/storage';
 import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { REGISTRY_LEGACY_KEYS } from './compat/legacy-keys.ts';
+import { REGISTRY_LEGACY_KEYS } from './config/legacy-keys.ts';
 import { accessHistoryKeys } from './config/access-history-settings.ts';
 import { accessRequestKeys, notificationKeys } from './config/notification-settings.ts';
 import { backupConfigSchema } from './config/backup-settings.ts';

@@ -14,7 +14,7 @@ import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, ResourceService, ScimService, resources } from '@xylem/wire/admin';
 import { RegistryService, registry as wire } from '@xylem/wire/registry';
-import { MAX_MESSAGE_BYTES, MAX_STREAM_MESSAGE_BYTES, MIB } from './api/request-limits.ts';
+import { MAX_MESSAGE_BYTES, MAX_STREAM_MESSAGE_BYTES, MIB } from './config/request-sizes.ts';
 import { OPERATIONS } from './api/table.ts';
 import { DOMAIN } from './testing/enrolment.ts';
 import { addServiceAccount, createJoinSecret, enrol } from './testing/permissions/callers.ts';

@@ -7,7 +7,7 @@ import type { Identity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryAuthorizer } from './authorizer.ts';
 import { OPERATIONS } from './table.ts';
-import { NOT_LOADED } from '../users/callers.ts';
+import { NOT_LOADED } from '../accounts/users/callers.ts';
 
 const DOMAIN = 'xylem.internal';
 const CALLERS: readonly (Identity & { readonly may: readonly string[] })[] = [

@@ -6,10 +6,10 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Call, Role } from '@xylem/operations/operation';
 import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity, formatActor } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import type { ActivePolicy } from '../policy/active-policy.ts';
-import { NOT_LOADED } from '../users/callers.ts';
-import type { CallerChecker } from '../users/callers.ts';
+import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
+import type { ActivePolicy } from '../access/policy/active-policy.ts';
+import { NOT_LOADED } from '../accounts/users/callers.ts';
+import type { CallerChecker } from '../accounts/users/callers.ts';
 
 export interface AuthorizerDeps {
   readonly domain: string;

@@ -7,7 +7,7 @@ import type { AccessToken } from '@xylem/pki/statements';
 import { AdminService, ResourceService, WorkloadService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { Dispatcher } from './dispatcher.ts';
-import { MAX_MESSAGE_BYTES } from './request-limits.ts';
+import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { OPERATIONS } from './table.ts';
 
 const DOMAIN = 'xylem.internal';

@@ -19,12 +19,12 @@ import { BACKDATE_MS, identityUri } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
-import { readIpAddress } from '../membership/peer-address.ts';
-import { isRecentLogin } from '../users/login-times.ts';
+import { readIpAddress } from '../cluster/membership/peer-address.ts';
+import { isRecentLogin } from '../accounts/users/login-times.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type { CallTracer } from './call-tracer.ts';
-import { LargeBodyQuota } from './request-limits.ts';
+import { LargeBodyQuota } from '../config/request-sizes.ts';
 import type { CallContext, Operation, RegistryServices } from './services.ts';
 
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */

@@ -30,18 +30,18 @@ import {
 import { UserService } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { parseJson } from '@xylem/base';
-import { ACCESS_REQUEST_OPERATIONS, APPROVAL, runAccessCommand } from '../access-requests/operations.ts';
-import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { issueDelegation, listDelegations, revokeDelegationById } from '../login/delegation-operations.ts';
-import { LOGIN_OPERATIONS, endLogin } from '../login/operations.ts';
-import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
+import { ACCESS_REQUEST_OPERATIONS, APPROVAL, runAccessCommand } from '../access/requests/operations.ts';
+import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
+import { issueDelegation, listDelegations, revokeDelegationById } from '../accounts/login/delegation-operations.ts';
+import { LOGIN_OPERATIONS, endLogin } from '../accounts/login/operations.ts';
+import { PUBLISH_OPERATIONS } from '../access/publications/operations.ts';
 import {
   ACCOUNT_OPERATIONS,
   accountRequestSchema,
   answerAccountRequest,
   approvePasskey,
   newPasskey,
-} from '../users/account-operations.ts';
+} from '../accounts/users/account-operations.ts';
 import type { EnrolmentContext, Operation } from './services.ts';
 
 /** Large enough for a signed access request that names the maximum number of nodes. */

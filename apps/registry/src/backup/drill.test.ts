@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TRUST_KEY, WEB_CERTIFICATE_PREFIX, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
-import { RETIRED_ROOTS_PREFIX } from '../ca/retired-roots.ts';
+import { RETIRED_ROOTS_PREFIX } from '../certificates/ca/retired-roots.ts';
 import { REGISTRY_CONFIG } from '../config.ts';
-import { ADDRESSES_KEY } from '../membership/public-address-record.ts';
-import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../notifications/receiver-record.ts';
+import { ADDRESSES_KEY } from '../store/records/public-address-record.ts';
+import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../store/records/receiver-record.ts';
 import { isolateForDrill } from './drill.ts';
 import { HOLD_KEY, ORIGINAL_KEY } from './original.ts';
 

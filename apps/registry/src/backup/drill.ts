@@ -12,9 +12,9 @@ import {
   encodeRecord,
 } from '@xylem/pki';
 import type { TrustRoot } from '@xylem/pki';
-import { RETIRED_ROOTS_PREFIX } from '../ca/retired-roots.ts';
-import { ADDRESSES_KEY } from '../membership/public-address-record.ts';
-import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../notifications/receiver-record.ts';
+import { RETIRED_ROOTS_PREFIX } from '../certificates/ca/retired-roots.ts';
+import { ADDRESSES_KEY } from '../store/records/public-address-record.ts';
+import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../store/records/receiver-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { HOLD_KEY, ORIGINAL_KEY } from './original.ts';

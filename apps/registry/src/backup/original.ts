@@ -10,7 +10,7 @@ import { httpProxyFor } from '@xylem/service';
 import { parseDocument } from 'yaml';
 import * as z from 'zod';
 import type { RegistrySettings } from '../config.ts';
-import { ADDRESSES_KEY, NO_ADDRESSES, decodeAddresses } from '../membership/public-address-record.ts';
+import { ADDRESSES_KEY, NO_ADDRESSES, decodeAddresses } from '../store/records/public-address-record.ts';
 import { jsonDecoder } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { Backup } from './archive.ts';

@@ -4,7 +4,7 @@ import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@x
 import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/pki';
 import { makeDirectory } from '@xylem/platform';
-import { markHistoryInterrupted } from '../access-report/history-records.ts';
+import { markHistoryInterrupted } from '../access/reports/history-records.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { readCheckpointFile } from '../store/checkpoints.ts';

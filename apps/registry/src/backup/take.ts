@@ -7,7 +7,7 @@ import type { RecordStore, Snapshot } from '@xylem/store';
 import { TRUST_KEY } from '@xylem/pki';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { REGISTRIES_PREFIX } from '../membership/roster-record.ts';
+import { REGISTRIES_PREFIX } from '../store/records/roster-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 

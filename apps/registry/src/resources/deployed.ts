@@ -3,30 +3,30 @@ import { createHash } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
 import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/pki';
 import { encodeSiteLabels } from '@xylem/policy/labels';
-import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
-import { decodePolicyRecord } from '../policy/policy-record.ts';
+import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../store/records/label-record.ts';
+import { decodePolicyRecord } from '../store/records/policy-record.ts';
 import {
   SCIM_DELETED_USERS_PREFIX,
   SCIM_USERS_PREFIX,
   decodeDeletedUser,
   decodeScimUser,
   listInactiveNames,
-} from '../scim/records.ts';
+} from '../accounts/scim/records.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
-import { KEYED_HOSTS_PREFIX, decodeKeyedHosts, listKeyedHosts } from '../users/keyed-hosts.ts';
-import { decodeUser, extractSshKey } from '../users/user-record.ts';
-import type { UserRecord } from '../users/user-record.ts';
-import { decodeUserState, userStateKey } from '../users/user-state-record.ts';
-import { viewUser } from '../users/user-transaction.ts';
-import type { UserView } from '../users/user-transaction.ts';
-import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../workloads/workload-records.ts';
-import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
+import { KEYED_HOSTS_PREFIX, decodeKeyedHosts, listKeyedHosts } from '../accounts/users/keyed-hosts.ts';
+import { decodeUser, extractSshKey } from '../store/records/user-record.ts';
+import type { UserRecord } from '../store/records/user-record.ts';
+import { decodeUserState, userStateKey } from '../store/records/user-state-record.ts';
+import { viewUser } from '../accounts/users/user-transaction.ts';
+import type { UserView } from '../accounts/users/user-transaction.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../store/records/workload-records.ts';
+import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
 import { createPacer } from '../store/pacer.ts';
 import { getResourceId, sortUnique } from './resource.ts';
 import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
-import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
-import type { OwnerRecord } from './resource-records.ts';
+import { OWNERS_PREFIX, decodeOwner } from '../store/records/apply-records.ts';
+import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { StoreSnapshot } from './snapshot.ts';
 
 export interface DeployedResource {

@@ -14,7 +14,7 @@ import { openRestoreBench } from '../testing/restore-bench.ts';
 import type { BenchRegistry } from '../testing/restore-bench.ts';
 import { connectScim } from '../testing/scim-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
-import { getUserGroups } from '../users/user-record.ts';
+import { getUserGroups } from '../store/records/user-record.ts';
 
 const sam = (fields = ''): string => `---\nkind: User\nname: sam\n${fields}\n`;
 const DISABLED = sam('disabled: true');

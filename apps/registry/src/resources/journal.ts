@@ -6,8 +6,8 @@ import { RecordError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planDeletion, retryOnConflict } from '../store/transaction.ts';
 import type { Change } from './plan.ts';
-import { JOURNALS_PREFIX } from './resource-records.ts';
-import type { ApplyProgress } from './resource-records.ts';
+import { JOURNALS_PREFIX } from '../store/records/apply-records.ts';
+import type { ApplyProgress } from '../store/records/apply-records.ts';
 
 type JournalName = Pick<ApplyProgress, 'journal' | 'parts'>;
 

@@ -2,13 +2,13 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { ResourceService, resources as wire } from '@xylem/wire/admin';
 import type { CallContext, Operation } from '../api/services.ts';
-import { MAX_MESSAGE_BYTES } from '../api/request-limits.ts';
-import { readPage } from '../api/paging.ts';
-import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { choosePolicyView } from '../policy/policy-view.ts';
+import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
+import { readPage } from '../store/paging.ts';
+import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
+import { choosePolicyView } from '../access/policy/policy-view.ts';
 import { getResourceId } from './resource.ts';
-import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
-import type { OwnerRecord } from './resource-records.ts';
+import { OWNERS_PREFIX, decodeOwner } from '../store/records/apply-records.ts';
+import type { OwnerRecord } from '../store/records/apply-records.ts';
 
 /** Rate-limited because each call reads all records and parses up to two policies. */
 const rateLimit = { perSecond: 1, burst: 60 };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { userKey } from '@xylem/pki';
-import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../scim/records.ts';
+import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../accounts/scim/records.ts';
 import { openResourceBench } from '../testing/resource-bench.ts';
 import { PASSWORD, changeRecords, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';

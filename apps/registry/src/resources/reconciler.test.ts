@@ -5,12 +5,12 @@ import { formatAccessChange } from '@xylem/base';
 import { REVOCATIONS_PREFIX, USERS_PREFIX, userKey } from '@xylem/pki';
 import { AdminService, ResourceService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
-import { SCIM_BLOCK } from '../scim/records.ts';
+import { SCIM_BLOCK } from '../accounts/scim/records.ts';
 import { createSshKey, listChanges, listStoredValues, openResourceBench } from '../testing/resource-bench.ts';
 import { PASSWORD, changeRecords, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
-import { WORKLOAD_RULES_PREFIX } from '../workloads/workload-records.ts';
-import { OWNERS_PREFIX } from './resource-records.ts';
+import { WORKLOAD_RULES_PREFIX } from '../store/records/workload-records.ts';
+import { OWNERS_PREFIX } from '../store/records/apply-records.ts';
 
 const POLICY = `# Who may reach what.
 admins: [group:admins]

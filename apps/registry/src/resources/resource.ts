@@ -1,7 +1,7 @@
 /** The resources that can be kept in files, in a normalized form in which equal resources are deeply equal. */
 import type { EncodedSiteLabels } from '@xylem/policy/labels';
-import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
-import type { ResourceKind } from './resource-records.ts';
+import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
+import type { ResourceKind } from '../store/records/apply-records.ts';
 
 export interface PolicyResource {
   readonly kind: 'Policy';

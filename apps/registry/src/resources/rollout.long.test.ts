@@ -16,7 +16,7 @@ import { openRestoreBench } from '../testing/restore-bench.ts';
 import { PASSWORD, changeRecords } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import { APPLY_PROGRESS_KEY, JOURNALS_PREFIX } from './resource-records.ts';
+import { APPLY_PROGRESS_KEY, JOURNALS_PREFIX } from '../store/records/apply-records.ts';
 
 type Bench = Awaited<ReturnType<typeof openResourceBench>>;
 

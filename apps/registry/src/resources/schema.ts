@@ -13,11 +13,11 @@ import {
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import * as z from 'zod';
-import { canonicalPlace, parsePublishedTarget } from '../publish/publications.ts';
-import { parseSources } from '../users/publication-sources.ts';
-import { readSshKeys } from '../users/ssh-key.ts';
-import { MAX_SSH_KEYS } from '../users/users.ts';
-import { readKeySet } from '../workloads/workload-rules.ts';
+import { canonicalPlace, parsePublishedTarget } from '../access/publications/publications.ts';
+import { parseSources } from '../accounts/users/publication-sources.ts';
+import { readSshKeys } from '../accounts/users/ssh-key.ts';
+import { MAX_SSH_KEYS } from '../accounts/users/users.ts';
+import { readKeySet } from '../accounts/workloads/workload-rules.ts';
 import { sortUnique } from './resource.ts';
 import type { Resource, UserResource } from './resource.ts';
 import type { DeploymentDeclaration } from './scope.ts';

@@ -5,7 +5,7 @@
 import { TRUST_KEY, activeRoot, decodeTrust } from '@xylem/pki';
 import type { resources as wire } from '@xylem/wire/admin';
 import { stringify } from 'yaml';
-import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../ca/retired-roots.ts';
+import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../certificates/ca/retired-roots.ts';
 import type { StoreSnapshot } from './snapshot.ts';
 
 export interface DeploymentDeclaration {

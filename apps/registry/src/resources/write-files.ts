@@ -5,7 +5,7 @@ import { stringify } from 'yaml';
 import { createPacer } from '../store/pacer.ts';
 import type { ResourceFile } from './read-files.ts';
 import type { Resource } from './resource.ts';
-import type { ResourceKind } from './resource-records.ts';
+import type { ResourceKind } from '../store/records/apply-records.ts';
 
 const FILE_NAMES: Readonly<Record<ResourceKind, string>> = {
   Policy: 'policy.yaml',

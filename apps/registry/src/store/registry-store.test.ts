@@ -6,7 +6,7 @@ import { startEtcd } from '@xylem/testkit';
 import { STORES, connectToEtcd } from '../testing/world.ts';
 import { openRegistryStore, RecordError, StoreDownError } from './registry-store.ts';
 import type { RegistryStore } from './registry-store.ts';
-import { pruneExpiredIdentities } from '../ca/prune-identities.ts';
+import { pruneExpiredIdentities } from '../certificates/identities/prune-identities.ts';
 
 const DAY_MS = 24 * 60 * 60_000;
 const NOW = Date.now();

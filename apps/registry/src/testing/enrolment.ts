@@ -6,7 +6,7 @@ import { joinByToken } from '@xylem/api';
 import { parseJoinToken, readIdentityDirectory, memoryTlsSource } from '@xylem/pki';
 import type { EnrolmentAddress, JoinToken, StoredIdentity } from '@xylem/pki';
 import type { JoinIdentity } from '@xylem/api';
-import type { JoinTokenOptions } from '../ca/join-tokens.ts';
+import type { JoinTokenOptions } from '../machines/joining/join-tokens.ts';
 import { createTempDir } from './world.ts';
 import type { TestRegistry } from './world.ts';
 

@@ -24,10 +24,10 @@ import { parse } from 'yaml';
 import { BackupError } from '../backup/archive.ts';
 import type { Backup } from '../backup/archive.ts';
 import { prepareBackup } from '../backup/replay/replay.ts';
-import { RECENT_RESTORE_KEY } from '../membership/unknown-agents.ts';
+import { RECENT_RESTORE_KEY } from '../machines/inventory/unknown-agents.ts';
 import { ROLLBACK_KEY } from '../store/checkpoints.ts';
-import { decodeUser } from '../users/user-record.ts';
-import { abbreviatePasskey, abbreviateSshKey } from '../users/user-withdrawals.ts';
+import { decodeUser } from '../store/records/user-record.ts';
+import { abbreviatePasskey, abbreviateSshKey } from '../accounts/users/user-withdrawals.ts';
 import { NOW_MS, PARTS, RECORDS, WORKLOAD_RULE } from './replay-records.ts';
 
 type Fields = Record<string, unknown>;

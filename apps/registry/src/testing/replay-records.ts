@@ -1,20 +1,20 @@
 /** Complete records for `replay-cases.ts`, so that a case states only the fields that matter. */
 import { generateKeyPairSync } from 'node:crypto';
 import { MAX_CREDENTIAL_LIFETIME_MS, decodeIdentity, decodeRevocation, decodeToken } from '@xylem/pki';
-import { decodeAccessRequest } from '../access-requests/access-request-record.ts';
-import { decodeRetiredRoot } from '../ca/retired-roots.ts';
-import { decodeReturn } from '../ca/return-records.ts';
-import { decodeFleetDevice, decodeFleetToken } from '../fleet/records.ts';
-import { decodeLabelRecord } from '../labels/label-record.ts';
-import { NO_ADDRESSES, decodeAddresses } from '../membership/public-address-record.ts';
-import { decodeFactors } from '../mfa/factor-record.ts';
-import { decodeReceiver } from '../notifications/receiver-record.ts';
-import { decodePolicyRecord } from '../policy/policy-record.ts';
-import { decodeScimGroup, decodeScimToken, decodeScimUser } from '../scim/records.ts';
+import { decodeAccessRequest } from '../store/records/access-request-record.ts';
+import { decodeRetiredRoot } from '../certificates/ca/retired-roots.ts';
+import { decodeReturn } from '../certificates/identities/return-records.ts';
+import { decodeFleetDevice, decodeFleetToken } from '../machines/fleet/records.ts';
+import { decodeLabelRecord } from '../store/records/label-record.ts';
+import { NO_ADDRESSES, decodeAddresses } from '../store/records/public-address-record.ts';
+import { decodeFactors } from '../accounts/mfa/factor-record.ts';
+import { decodeReceiver } from '../store/records/receiver-record.ts';
+import { decodePolicyRecord } from '../store/records/policy-record.ts';
+import { decodeScimGroup, decodeScimToken, decodeScimUser } from '../accounts/scim/records.ts';
 import { decodeRollback } from '../store/checkpoints.ts';
-import { decodeUser } from '../users/user-record.ts';
-import { decodeUserState } from '../users/user-state-record.ts';
-import { decodeApiKey, decodeWorkloadRule } from '../workloads/workload-records.ts';
+import { decodeUser } from '../store/records/user-record.ts';
+import { decodeUserState } from '../store/records/user-state-record.ts';
+import { decodeApiKey, decodeWorkloadRule } from '../store/records/workload-records.ts';
 
 export const NOW_MS = 1_000_000;
 

@@ -7,7 +7,7 @@ import type { AuditEntry } from '@xylem/audit';
 import type { RecordStore } from '@xylem/store';
 import type { TxnOperation } from '@xylem/store/types';
 import { ResourceService, resources } from '@xylem/wire/admin';
-import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
+import { APPLY_PROGRESS_KEY } from '../store/records/apply-records.ts';
 import { openRegistryStore } from '../store/registry-store.ts';
 import { openUserBench } from './user-bench.ts';
 import { createTempDir } from './world.ts';

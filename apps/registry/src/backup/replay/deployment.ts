@@ -7,10 +7,10 @@ import {
   isCompromised,
   markCompromised,
   retireRoot,
-} from '../../ca/retired-roots.ts';
-import { ADDRESSES_KEY } from '../../membership/public-address-record.ts';
-import { addRetiredAddress } from '../../membership/public-addresses.ts';
-import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../notifications/receiver-record.ts';
+} from '../../certificates/ca/retired-roots.ts';
+import { ADDRESSES_KEY } from '../../store/records/public-address-record.ts';
+import { addRetiredAddress } from '../../cluster/addresses/public-addresses.ts';
+import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../store/records/receiver-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';

@@ -18,13 +18,13 @@ import {
   revocationKey,
   userKey,
 } from '@xylem/pki';
-import { fleetDeviceKey } from '../../fleet/records.ts';
-import { factorKey } from '../../mfa/factor-record.ts';
-import { labelsKey } from '../../labels/label-record.ts';
-import { describeWithdrawals } from '../../users/user-withdrawals.ts';
-import { RETIRED_ROOTS_PREFIX } from '../../ca/retired-roots.ts';
-import { encodePolicyRecord } from '../../policy/policy-record.ts';
-import { WORKLOAD_RULES_PREFIX } from '../../workloads/workload-records.ts';
+import { fleetDeviceKey } from '../../machines/fleet/records.ts';
+import { factorKey } from '../../accounts/mfa/factor-record.ts';
+import { labelsKey } from '../../store/records/label-record.ts';
+import { describeWithdrawals } from '../../accounts/users/user-withdrawals.ts';
+import { RETIRED_ROOTS_PREFIX } from '../../certificates/ca/retired-roots.ts';
+import { encodePolicyRecord } from '../../store/records/policy-record.ts';
+import { WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
 import { createTempDir } from '../../testing/world.ts';
 import { prepareBackup } from './replay.ts';
 

@@ -7,7 +7,7 @@ import {
   fleetDeviceKey,
   fleetOwnerKey,
   fleetTokenFingerprint,
-} from '../../fleet/records.ts';
+} from '../../machines/fleet/records.ts';
 import type { ReplayEvent } from './events.ts';
 import { parseAgent } from './machines.ts';
 import { xylem } from './restored-store.ts';

@@ -6,17 +6,17 @@ import {
   decodeAccessRequest,
   getRequestStatus,
   isStoredAsOpen,
-} from '../../access-requests/access-request-record.ts';
-import { formatRequestScope } from '../../access-requests/request-view.ts';
+} from '../../store/records/access-request-record.ts';
+import { formatRequestScope } from '../../access/requests/request-view.ts';
 import {
   decodeKeyedHosts,
   encodeKeyedHosts,
   keyedHostsKey,
   listKeyedHosts,
   markLimited,
-} from '../../users/keyed-hosts.ts';
-import { keyChange } from '../../users/publication-keys.ts';
-import { decodeUser, encodeUser } from '../../users/user-record.ts';
+} from '../../accounts/users/keyed-hosts.ts';
+import { keyChange } from '../../accounts/users/publication-keys.ts';
+import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';

@@ -2,9 +2,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { formatGroupList } from '@xylem/base';
 import type { Policy } from '@xylem/policy';
-import type { SignOnChange } from '../../users/user-change.ts';
-import type { UserRecord } from '../../users/user-record.ts';
-import { MAX_GROUPS } from '../../users/users.ts';
+import type { SignOnChange } from '../../accounts/users/user-change.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { MAX_GROUPS } from '../../accounts/users/users.ts';
 import { isListed, proveMembership } from './legacy-lists.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';

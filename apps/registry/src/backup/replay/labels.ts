@@ -18,8 +18,8 @@ import {
   encodeLabelRemovals,
   labelRemovalsKey,
   labelsKey,
-} from '../../labels/label-record.ts';
-import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../workloads/workload-records.ts';
+} from '../../store/records/label-record.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../store/records/workload-records.ts';
 import { readChangedLabels } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import type { TextList } from './logged-change.ts';

@@ -7,7 +7,7 @@
  */
 import { isTruncatedText } from '@xylem/audit';
 import type { LocatedAuditLine } from '@xylem/audit';
-import { UNLISTED } from '../../users/user-withdrawals.ts';
+import { UNLISTED } from '../../accounts/users/user-withdrawals.ts';
 
 const FLAGS = [
   'active',

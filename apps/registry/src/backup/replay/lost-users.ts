@@ -1,6 +1,6 @@
 /** Builds the command that recreates a user who was added after the backup. */
 import type { Policy } from '@xylem/policy';
-import { userChange } from '../../users/user-change.ts';
+import { userChange } from '../../accounts/users/user-change.ts';
 import type { ReplayEvent } from './events.ts';
 import { isUnambiguous } from './legacy-lists.ts';
 import type { TextList } from './logged-change.ts';

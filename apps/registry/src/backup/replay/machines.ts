@@ -17,9 +17,9 @@ import {
 } from '@xylem/pki';
 import type { IdentityRecord, TrustRecord } from '@xylem/pki';
 import * as z from 'zod';
-import { buildCutRevocation } from '../../ca/succession.ts';
-import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
-import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
+import { buildCutRevocation } from '../../certificates/identities/succession.ts';
+import { formatWorkloadOwner } from '../../certificates/identities/workload-owner.ts';
+import { ASSUMED_CERTIFICATE_TTL_MS } from '../../machines/inventory/unknown-agents.ts';
 import type { ReplayEvent } from './events.ts';
 import type { LoggedChange } from './logged-change.ts';
 import { xylem } from './restored-store.ts';

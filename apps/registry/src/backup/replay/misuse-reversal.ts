@@ -1,18 +1,18 @@
 /** Ends what withdrawn credentials obtained on a rolled-back store, and reports what it cannot end. */
 import { USERS_PREFIX, userKey } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';
-import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../access-requests/access-request-record.ts';
+import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../store/records/access-request-record.ts';
 import {
   FLEET_TOKENS_PREFIX,
   decodeFleetDevice,
   decodeFleetToken,
   fleetDeviceKey,
   fleetTokenFingerprint,
-} from '../../fleet/records.ts';
-import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX } from '../../notifications/receiver-record.ts';
-import { SCIM_TOKENS_PREFIX } from '../../scim/records.ts';
-import { decodeUser, encodeUser } from '../../users/user-record.ts';
-import { API_KEYS_PREFIX, WORKLOAD_RULES_PREFIX } from '../../workloads/workload-records.ts';
+} from '../../machines/fleet/records.ts';
+import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX } from '../../store/records/receiver-record.ts';
+import { SCIM_TOKENS_PREFIX } from '../../accounts/scim/records.ts';
+import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
+import { API_KEYS_PREFIX, WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
 import { readChangedLabels } from './events.ts';
 import { mayBeListed } from './legacy-lists.ts';
 import type { LoggedChange } from './logged-change.ts';

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { userKey } from '@xylem/pki';
-import { fleetDeviceKey, fleetTokenKey } from '../../fleet/records.ts';
+import { fleetDeviceKey, fleetTokenKey } from '../../machines/fleet/records.ts';
 import { WORKLOAD_RULE } from '../../testing/replay-records.ts';
-import { WORKLOAD_RULES_PREFIX } from '../../workloads/workload-records.ts';
+import { WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
 import { findMisuses } from './misuse.ts';
 import { RestoredStore } from './restored-store.ts';
 

@@ -16,12 +16,12 @@ import {
   decodeFleetToken,
   fleetDeviceKey,
   fleetTokenFingerprint,
-} from '../../fleet/records.ts';
-import { decodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
-import { listCandidateNames } from '../../scim/records.ts';
+} from '../../machines/fleet/records.ts';
+import { decodePolicyRecord, policyTextKey } from '../../store/records/policy-record.ts';
+import { listCandidateNames } from '../../accounts/scim/records.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
-import { decodeUser } from '../../users/user-record.ts';
-import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../workloads/workload-records.ts';
+import { decodeUser } from '../../store/records/user-record.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../store/records/workload-records.ts';
 import type { LoggedChange } from './logged-change.ts';
 import type { RestoredStore } from './restored-store.ts';
 

@@ -10,13 +10,13 @@ import { chainLine, findAuditLogs } from '@xylem/audit';
 import { POLICY_KEY, userKey } from '@xylem/pki';
 import { evaluatePolicy, isAdmin, readPolicy } from '@xylem/policy';
 import { AdminService } from '@xylem/wire/admin';
-import { decodeLabelRecord, labelsKey } from '../../labels/label-record.ts';
-import { decodePolicyRecord } from '../../policy/policy-record.ts';
-import { UnconfirmedGroups, withUnconfirmedGroups } from '../../policy/unconfirmed-groups.ts';
+import { decodeLabelRecord, labelsKey } from '../../store/records/label-record.ts';
+import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { UnconfirmedGroups, withUnconfirmedGroups } from '../../access/policy/unconfirmed-groups.ts';
 import { PASSWORD, downgradeAuditLog, openRestoreBench } from '../../testing/restore-bench.ts';
 import { connectScim } from '../../testing/scim-bench.ts';
 import { STORES } from '../../testing/world.ts';
-import { decodeUser, getUserGroups, hasUsablePassword } from '../../users/user-record.ts';
+import { decodeUser, getUserGroups, hasUsablePassword } from '../../store/records/user-record.ts';
 import type { Backup } from '../archive.ts';
 import { prepareBackup } from './replay.ts';
 

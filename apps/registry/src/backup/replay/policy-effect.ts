@@ -4,8 +4,8 @@ import { matchesLabelSelector } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { isRestrictingRule, matchesSubject, resolvePrincipals } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
-import { decodeUser } from '../../users/user-record.ts';
-import type { UserRecord } from '../../users/user-record.ts';
+import { decodeUser } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 export type PolicyEffect = 'none' | 'grants' | 'restricts' | 'both';

@@ -20,16 +20,21 @@ import {
 } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
-import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
-import { getUserGroups, decodeUser, encodeUser } from '../../users/user-record.ts';
-import type { UserRecord } from '../../users/user-record.ts';
+import {
+  MAX_HISTORY,
+  decodePolicyRecord,
+  encodePolicyRecord,
+  policyTextKey,
+} from '../../store/records/policy-record.ts';
+import { getUserGroups, decodeUser, encodeUser } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
 import { BackupError } from '../archive.ts';
 import type { ReplayEvent } from './events.ts';
 import { listAllGroups, nameUsers } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
-import { listPublications, readApps } from '../../policy/host-names.ts';
-import { advanceSignInLimits } from '../../policy/sign-in-limits.ts';
+import { listPublications, readApps } from '../../access/policy/host-names.ts';
+import { advanceSignInLimits } from '../../access/policy/sign-in-limits.ts';
 
 /** A policy that replaces the one in the backup. */
 export interface PolicyFile {

@@ -1,7 +1,7 @@
 /** Describes the commands that let a user log in again after a restore, and what the user loses with each command. */
-import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
-import { extractSshKey } from '../../users/user-record.ts';
-import type { UserRecord } from '../../users/user-record.ts';
+import { decodeFactors, factorKey } from '../../accounts/mfa/factor-record.ts';
+import { extractSshKey } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoreItem, RestoredStore } from './restored-store.ts';
 

@@ -7,8 +7,8 @@
  */
 import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
 import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
-import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
-import { APPLY_PROGRESS_KEY } from '../../resources/resource-records.ts';
+import { RECENT_RESTORE_KEY } from '../../machines/inventory/unknown-agents.ts';
+import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
 import { ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
 import type { Checkpoint, RollbackRecord } from '../../store/checkpoints.ts';
 import { BackupError } from '../archive.ts';

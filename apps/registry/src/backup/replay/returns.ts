@@ -3,9 +3,15 @@
  * dropped, because an approval may have been used or withdrawn.
  */
 import { decodeIdentity, identityKey } from '@xylem/pki';
-import { RETURNS_PREFIX, RETURN_TTL_MS, decodeReturn, listValidRequests, returnKey } from '../../ca/return-records.ts';
-import type { ReturnRecord, ReturnRequest } from '../../ca/return-records.ts';
-import { markUnattended } from '../../ca/returns.ts';
+import {
+  RETURNS_PREFIX,
+  RETURN_TTL_MS,
+  decodeReturn,
+  listValidRequests,
+  returnKey,
+} from '../../certificates/identities/return-records.ts';
+import type { ReturnRecord, ReturnRequest } from '../../certificates/identities/return-records.ts';
+import { markUnattended } from '../../certificates/identities/returns.ts';
 import type { ReplayEvent } from './events.ts';
 import type { RestoredStore } from './restored-store.ts';
 

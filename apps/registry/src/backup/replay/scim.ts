@@ -16,9 +16,9 @@ import {
   listCandidateNames,
   listFormerNames,
   scimNameKey,
-} from '../../scim/records.ts';
-import type { ScimGroupRecord, ScimUserRecord } from '../../scim/records.ts';
-import { decodeUserState, userStateKey } from '../../users/user-state-record.ts';
+} from '../../accounts/scim/records.ts';
+import type { ScimGroupRecord, ScimUserRecord } from '../../accounts/scim/records.ts';
+import { decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';

@@ -1,9 +1,9 @@
 /** Invalidates the secrets that work only once, because they may have been used since the backup. */
 import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/pki';
-import { isTokenUsable } from '../../ca/join-tokens.ts';
-import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
-import { OUTBOX_PREFIX } from '../../notifications/receiver-record.ts';
-import { decodeUser, encodeUser } from '../../users/user-record.ts';
+import { isTokenUsable } from '../../machines/joining/join-tokens.ts';
+import { decodeFactors, factorKey } from '../../accounts/mfa/factor-record.ts';
+import { OUTBOX_PREFIX } from '../../store/records/receiver-record.ts';
+import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import { describeRecovery } from './recovery.ts';
 import type { RestoredStore } from './restored-store.ts';
 

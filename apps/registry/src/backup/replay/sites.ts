@@ -8,7 +8,7 @@ import {
   renamedMachineKey,
   reversibleRemovalKey,
   wasActiveSince,
-} from '../../ca/site-removals.ts';
+} from '../../certificates/identities/site-removals.ts';
 import type { ReplayEvent } from './events.ts';
 import { parseAgent } from './machines.ts';
 import type { RestoredStore } from './restored-store.ts';

@@ -1,9 +1,9 @@
 /** Ends the logins of users whose state cannot be established from the audit logs. */
 import { USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/pki';
-import { decodeUser, encodeUser } from '../../users/user-record.ts';
-import type { UserRecord } from '../../users/user-record.ts';
-import { DISABLING_REASON, decodeUserState, userStateKey } from '../../users/user-state-record.ts';
-import { keepPublications, viewUser } from '../../users/user-transaction.ts';
+import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { DISABLING_REASON, decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
+import { keepPublications, viewUser } from '../../accounts/users/user-transaction.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 /**

@@ -1,17 +1,17 @@
 /** Replays the events of users: removals, logouts, and users whom the backup does not have. */
 import { isUserName, loginRevocationName, userKey, delegationRevocationName } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';
-import { factorKey } from '../../mfa/factor-record.ts';
-import { sshKeyLoginKey } from '../../users/last-login.ts';
-import { decodeUser } from '../../users/user-record.ts';
-import type { UserRecord } from '../../users/user-record.ts';
-import { createRemovedState, decodeUserState, userStateKey } from '../../users/user-state-record.ts';
+import { factorKey } from '../../accounts/mfa/factor-record.ts';
+import { sshKeyLoginKey } from '../../accounts/users/last-login.ts';
+import { decodeUser } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { createRemovedState, decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
 import {
   API_KEYS_PREFIX,
   WORKLOAD_RULES_PREFIX,
   decodeApiKey,
   decodeWorkloadRule,
-} from '../../workloads/workload-records.ts';
+} from '../../store/records/workload-records.ts';
 import type { ReplayEvent } from './events.ts';
 import { describeLostUser } from './lost-users.ts';
 import { RestoredStore, xylem } from './restored-store.ts';

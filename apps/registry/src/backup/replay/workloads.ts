@@ -6,7 +6,7 @@ import {
   WORKLOAD_RULES_PREFIX,
   decodeApiKey,
   decodeWorkloadRule,
-} from '../../workloads/workload-records.ts';
+} from '../../store/records/workload-records.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';

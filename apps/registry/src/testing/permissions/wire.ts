@@ -5,7 +5,7 @@ import { GrpcChannel, StatusError } from '@xylem/grpc';
 import type { TlsMaterial } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
-import { MAX_MESSAGE_BYTES } from '../../api/request-limits.ts';
+import { MAX_MESSAGE_BYTES } from '../../config/request-sizes.ts';
 import { retryWhileBusy } from '../busy-retry.ts';
 import { DOMAIN } from '../enrolment.ts';
 import { post, sendRaw } from '../raw-enrolment.ts';

@@ -1,0 +1,285 @@
+import { isNetworkHost, lineDiff, formatPort, formatTarget, listFirst } from '@xylem/base';
+import { parseHostPort } from '@xylem/net';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import { formatAccessDuration, formatExpiry, parseHostName, listClosedUpstreams, describeLosses } from '@xylem/policy';
+import type { WebApp } from '@xylem/policy';
+import { YamlText } from '@xylem/service/yaml-text';
+import type { access } from '@xylem/wire/access';
+import { selectPage } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { RegistryRunner } from '@xylem/discovery';
+import type { AccessServices } from '../../open-access.ts';
+import type { AcmeRenewer } from '../../certificates/web/acme/renewer.ts';
+import { ORDER_FAILURE_NAME, isRetryingEarly } from '../../certificates/web/acme/schedule.ts';
+import { getWebUiHostNames } from '../../config.ts';
+import type { RegistrySettings } from '../../config.ts';
+import { describeKnownAgent } from '../../machines/inventory/inventory.ts';
+import { getResourceId } from '../../resources/resource.ts';
+import { decodeOwner, ownerKey } from '../../store/records/apply-records.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
+import { findOldAppAgents } from '../policy/listed-nodes.ts';
+import { describePublishedHost, listPublications, readApps } from '../policy/host-names.ts';
+
+interface AppServiceDeps {
+  readonly store: RegistryStore;
+  readonly settings: RegistrySettings;
+  readonly access: AccessServices;
+  readonly replica: RegistryRunner;
+  readonly acme: AcmeRenewer | undefined;
+}
+
+const MAX_LISTED_USERS = 100;
+const MAX_NAMED = 10;
+
+/** Describes and changes the web apps of the policy. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class AppService {
+  readonly #deps: AppServiceDeps;
+
+  constructor(deps: AppServiceDeps) {
+    this.#deps = deps;
+  }
+
+  list(request: admin.ListAppsRequest): admin.ListAppsResponse {
+    const all = [...(this.#deps.access.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
+    const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
+    const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
+    const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.access.activePolicy.rules.policy);
+    return { apps: records.map(([host, app]) => this.#describe(host, app, agents, old.get(host))), nextPageToken };
+  }
+
+  async get(text: string): Promise<admin.GetAppResponse> {
+    const {
+      access: { activePolicy },
+      settings,
+    } = this.#deps;
+    await activePolicy.catchUp();
+    const host = readHost(text);
+    const app = activePolicy.rules.policy.apps?.get(host);
+    if (app === undefined) throw missingAppError(host);
+    const { leaf, node, port } = app;
+    const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
+    const portUsers = names.filter((user) => activePolicy.decide({ user, leaf, node, port }).allowed);
+    const allowed = names
+      .map((user) => ({ user, ...activePolicy.decide({ user, leaf, node, port, app: host }) }))
+      .filter((decision) => decision.allowed);
+    const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
+      (recordedBy ?? sealedBy) === undefined ? user : [],
+    );
+    const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
+    const described = this.#describe(host, app, this.#listAgents([leaf]), old.get(host));
+    const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
+    const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
+    return {
+      app: rule === undefined ? described : { ...described, upstreamProblem: restricted },
+      users: users.sort().slice(0, MAX_LISTED_USERS),
+      userCount: users.length,
+      portUsers: portUsers.sort().slice(0, MAX_LISTED_USERS),
+      portUserCount: portUsers.length,
+      subjects: listOwnSubjects(activePolicy.rules.policy, host),
+      root: settings.root ?? '',
+    };
+  }
+
+  async put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
+    const host = readHost(request.host);
+    const change = await this.#edit(host, actor, (policy) => {
+      const exists = findAppKey(policy, host) !== undefined;
+      if (request.isUpdate && !exists) throw missingAppError(host);
+      if (!request.isUpdate) this.#assertFree(host, exists);
+      return putApp(policy, { ...request, host });
+    });
+    const { apps = new Map<string, WebApp>() } = this.#deps.access.activePolicy.rules.policy;
+    return {
+      ...change,
+      warnings: [...change.warnings, ...(request.allow.length > 0 ? warnOfPortRule(apps, host) : [])],
+    };
+  }
+
+  async retryCertificate(text: string): Promise<admin.RetryAppCertificateResponse> {
+    const { acme, access } = this.#deps;
+    await access.activePolicy.catchUp();
+    const host = readHost(text);
+    if (access.activePolicy.rules.policy.apps?.has(host) !== true) throw missingAppError(host);
+    return { isRetrying: (await acme?.retryEarly(host)) ?? false };
+  }
+
+  remove(text: string, actor: string): Promise<admin.AppChange> {
+    const host = readHost(text);
+    return this.#edit(host, actor, (policy) => {
+      if (findAppKey(policy, host) === undefined) throw missingAppError(host);
+      return removeApp(policy, host);
+    });
+  }
+
+  #assertFree(host: string, isApp: boolean): void {
+    const {
+      settings,
+      access: { activePolicy },
+    } = this.#deps;
+    const publisher = activePolicy.rules.published.get(host)?.user;
+    if (isApp)
+      throw new RegistryRequestError(
+        'exists',
+        `${host} is already an app; to change it, run: xylem apps set ${host} NODE.SITE:PORT`,
+      );
+    if (publisher !== undefined) throw new RegistryRequestError('exists', describePublishedHost(host, publisher));
+    if (getWebUiHostNames(settings).includes(host) || `.${host}`.endsWith(`.${settings.domain}`))
+      throw new RegistryRequestError(
+        'exists',
+        `${host} is reserved for Xylem itself; give the app a host name of its own`,
+      );
+  }
+
+  async #edit(host: string, actor: string, change: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
+    const { policies, activePolicy, publications } = this.#deps.access;
+    await activePolicy.catchUp();
+    const { version, yaml } = await policies.get();
+    const { text } = change(new YamlText(yaml || 'rules: []\n'));
+    const unchanged = { managedBy: '', lines: [], revokedKeys: [], warnings: [] };
+    if (text === yaml) return unchanged;
+    const { record: owner } = await this.#deps.store.read(
+      ownerKey(getResourceId({ kind: 'Policy', name: 'policy' })),
+      decodeOwner,
+    );
+    const listKeys = (): string[] =>
+      publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
+    const keys = listKeys();
+    const earlier = await policies.set(yaml, version, actor, true);
+    const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);
+    // `revokedKeys` replaces the warnings about them.
+    const shared = listPublications(activePolicy.users).filter(({ isApp }) => isApp);
+    for (const loss of describeLosses([undefined, readApps(text)], shared)) known.add(loss);
+    const outcome = await policies.set(text, version, actor, owner !== undefined);
+    if (outcome.kind === 'invalid')
+      throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
+    if (outcome.kind === 'valid')
+      return { ...unchanged, managedBy: owner?.owner ?? '', lines: [...lineDiff(yaml, text)] };
+    await activePolicy.until((rules) => rules.version >= outcome.version);
+    await publications.removeObsoleteAppKeys();
+    await activePolicy.catchUp();
+    return {
+      ...unchanged,
+      revokedKeys: listKeys().length === 0 ? keys : [],
+      warnings: outcome.warnings.filter((each) => !known.has(each)),
+    };
+  }
+
+  #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
+    const { mirror } = this.#deps.store;
+    return [...new Set(sites)]
+      .flatMap((leaf) => mirror.range(`${IDENTITIES_PREFIX}leaf/${leaf}/`))
+      .flatMap(({ value }) => decodeIdentity(value) ?? [])
+      .filter(({ revoked }) => revoked === undefined)
+      .map((identity) => describeKnownAgent(mirror, identity))
+      .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
+  }
+
+  #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[], rulesProblem = ''): admin.App {
+    const {
+      settings,
+      acme,
+      access: { publications },
+    } = this.#deps;
+    const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
+    return {
+      host,
+      url: `https://${host}${port === 443 ? '' : `:${port}`}`,
+      upstream: `${app.options?.trust === undefined ? '' : 'https://'}${formatTarget(app)}`,
+      options: describeOptions(app),
+      keys: publications.listAppKeys(host).flatMap(({ at, user, keys = [] }) =>
+        keys.map(({ name, sinceMs, expiresAtMs, pathPrefix = '', sources = [], isCertificate, isPublic }) => {
+          const isValid = expiresAtMs > Date.now() && publications.at(at) !== undefined;
+          const createdAt = new Date(sinceMs).toISOString();
+          const kind = { ...(isCertificate && { isCertificate }), ...(isPublic && { isPublic }) };
+          return { name, user, createdAt, expiresAt: formatExpiry(expiresAtMs), pathPrefix, isValid, sources, ...kind };
+        }),
+      ),
+      upstreamProblem: findUpstreamProblem(app, agents),
+      rulesProblem,
+      ...describeCertificate(host, acme),
+    };
+  }
+}
+
+/** Names everything that a rule for an app's port grants besides the app. */
+function warnOfPortRule(apps: ReadonlyMap<string, WebApp>, host: string): readonly string[] {
+  const app = apps.get(host);
+  if (app === undefined) return [];
+  const sharing = [...apps].filter(([, each]) => formatTarget(each) === formatTarget(app));
+  const others = sharing.flatMap(([name]) => (name === host ? [] : name));
+  const opened = [
+    others.length === 0 ? 'any app that is added there' : `the other apps there (${listFirst(others, MAX_NAMED)})`,
+    ...(listClosedUpstreams(apps).has(formatTarget(app))
+      ? []
+      : ['direct connections, which can send any Host or Xylem-User header']),
+  ];
+  return [
+    `--allow grants the port ${formatTarget(app)}, including ${opened.join(' and ')}; to grant only the app, use --open-to`,
+  ];
+}
+
+function describeCertificate(
+  host: string,
+  acme: AcmeRenewer | undefined,
+): Pick<admin.App, 'certificateState' | 'certificateProblem'> {
+  if (acme === undefined) return { certificateState: 'off', certificateProblem: '' };
+  const { certificate, failures } = acme.status();
+  if (certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now())
+    return { certificateState: 'issued', certificateProblem: '' };
+  const wanted = acme.wantedNames();
+  const failure = failures.find((each) => [host, ORDER_FAILURE_NAME].includes(each.name) && !isRetryingEarly(each));
+  if (failure === undefined && wanted.includes(host)) return { certificateState: 'pending', certificateProblem: '' };
+  const certificateProblem =
+    failure === undefined
+      ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate`
+      : `the last attempt failed: ${failure.detail}; ${acme.remedyFor(failure)}; next attempt in ${Math.max(1, Math.ceil((failure.retryAtMs - Date.now()) / 60_000))} min`;
+  return { certificateState: 'failed', certificateProblem };
+}
+
+function readHost(text: string): string {
+  const host = parseHostName(text);
+  if (host.ok) return host.value;
+  throw new RegistryRequestError('invalid', host.why);
+}
+
+function missingAppError(host: string): RegistryRequestError {
+  return notFoundError('invalid', `there is no app ${host}; see: xylem apps ls`);
+}
+
+/** Lists headers by name only, because their values may be secrets that auditors must not read. */
+function describeOptions({ options, title, signInTtlMs }: WebApp): admin.AppOption[] {
+  const { trust, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
+  const all = {
+    title,
+    signInTtl: signInTtlMs === undefined ? undefined : formatAccessDuration(signInTtlMs),
+    ...others,
+    requestHeaders: Object.keys(requestHeaders),
+    responseHeaders: Object.keys(responseHeaders),
+    pin: trust?.kind === 'pin' ? trust.fingerprints : [],
+    ca: trust?.kind === 'ca' ? [trust.pem === undefined ? 'system' : 'PEM'] : [],
+  };
+  return Object.entries(all)
+    .map(([name, value = []]) => ({ name, values: [value].flat() }))
+    .filter(({ values }) => values.length > 0);
+}
+
+function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly access.KnownAgent[]): string {
+  const atSite = agents.filter((agent) => agent.leaf === leaf);
+  const online = atSite.filter(({ absentMs }) => absentMs === 0n);
+  const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
+  const [offer] = offers.filter(({ ports }) => ports.includes(port));
+  if (atSite.length === 0)
+    return `no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`;
+  if (online.length === 0) return `site ${leaf} is offline; start its agent`;
+  if (offer?.restriction === 'locked')
+    return `the owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`;
+  if (offer?.restriction !== undefined)
+    return `the owner has closed ${node}.${leaf}; on its machine, run: xylem site open`;
+  // Report no problem yet, because a root proxy takes a few seconds to report the nodes of a new agent.
+  if (online.some(({ lastProxy }) => lastProxy === '')) return '';
+  // Skip the check for an address or DNS name in an offered network, because node lists never contain such hosts.
+  if (offer !== undefined || isNetworkHost(node)) return '';
+  return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (in a container, add --node=${node}=SERVICE:${port} to the agent's command)`;
+}

@@ -1,0 +1,623 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { parseAddressLabel } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
+import {
+  encodeAppsWithOptions,
+  readPolicy,
+  evaluatePolicy,
+  findRequestableLogin,
+  findSealRule,
+  findLoginExpiry,
+  findNextExpiry,
+  isAdmin,
+  mayAudit,
+  allowedDatabaseRoles,
+  allowedSshLogins,
+  listAccountHolders,
+  listLoginExpiries,
+  listPortBoundLogins,
+  needsTicket,
+  evaluateGrant,
+  listPrivileges,
+} from '@xylem/policy';
+import type {
+  GrantedRole,
+  PolicyDecision,
+  PolicyQuery,
+  RequestableRule,
+  Policy,
+  Rule,
+  Subject,
+  Grant,
+  GrantDenial,
+} from '@xylem/policy';
+import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../store/records/access-request-record.ts';
+import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
+import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
+import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
+import type { StoreMirror } from '../../store/mirror.ts';
+import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import {
+  findDatabasePort,
+  findIsCluster,
+  findReportedPorts,
+  findSiteFacts,
+  isAddressInGrantedSubnet,
+  isAddressListedAsNode,
+} from './listed-nodes.ts';
+import { findServerNameConflict, indexServerNames } from './server-names.ts';
+import type { ServerNameSettings } from './server-names.ts';
+import { SiteLabelReader } from './site-labels.ts';
+import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
+import type { RequestContext } from './temporary-rules.ts';
+import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
+import { decodeUser, getUserGroups, extractSshKey } from '../../store/records/user-record.ts';
+import type { PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
+import { decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
+import { StoreDownError } from '../../store/registry-store.ts';
+import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
+
+/** A user and the port that they want to reach. */
+type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
+
+/** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
+export interface AccessSnapshot {
+  /** Policy version, or 0 if no policy has been set. */
+  readonly version: number;
+  /** The stored policy, with the trusted labels and an expiring allow rule for each approved access request. */
+  readonly policy: Policy;
+  /**
+   * The policy as root proxies receive it. Older root proxies get `canonical`, `temporaryRules` and `labelRules`
+   * instead.
+   */
+  readonly distributed: string;
+  readonly canonical: string;
+  /** The temporary allow rules, encoded as a separate canonical policy, or an empty string if there are none. */
+  readonly temporaryRules: string;
+  /** The rules with labels, encoded like `temporaryRules`. */
+  readonly labelRules: string;
+  /** The web apps that use HTTPS or options, as JSON. These apps are not included in `canonical`. */
+  readonly appsWithOptions: string;
+  /** Group memberships by user name. Users without groups are omitted. */
+  readonly groups: ReadonlyMap<string, readonly string[]>;
+  /** The additional SSH accounts from user records, by user name. Users without any are omitted. */
+  readonly userLogins: ReadonlyMap<string, readonly string[]>;
+  /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
+  readonly published: ReadonlyMap<string, UserPublication>;
+  /**
+   * The names of the server under which a user who is no administrator has a publication. Root proxies are not told of
+   * it, so that the name reaches the server whatever a root proxy's release.
+   */
+  readonly withheld: ReadonlySet<string>;
+}
+
+export type UserPublication = PublicationRecord & { readonly user: string };
+
+type PolicyRules = Pick<AccessSnapshot, 'version' | 'policy' | 'appsWithOptions'>;
+
+export interface ActivePolicyHooks {
+  readonly serverNames?: ServerNameSettings;
+  /** Called if the stored policy cannot be parsed. All access is denied until it is replaced. */
+  readonly onUnreadable: (detail: string) => void;
+  /** Called when the stored policy was loaded but part of it needs an administrator's attention. */
+  readonly onNotice?: (detail: string) => void;
+  /** Returns the wall-clock time in milliseconds. */
+  readonly now: () => number;
+}
+
+const DENY_ALL_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+const UNSET_POLICY: PolicyRules = { version: 0, policy: DENY_ALL_POLICY, appsWithOptions: '' };
+const NO_RULES: AccessSnapshot = {
+  ...UNSET_POLICY,
+  ...encodePolicyParts(DENY_ALL_POLICY),
+  groups: new Map(),
+  userLogins: new Map(),
+  published: new Map(),
+  withheld: new Set(),
+};
+/** Minimum interval between refreshes. Agent renewals change unrelated records in bursts of hundreds. */
+const REFRESH_INTERVAL_MS = 50;
+/** How long to wait for a write to reach the mirror, which normally takes milliseconds. */
+const PROPAGATION_TIMEOUT_MS = 2_000;
+/** SSO group memberships expire without a store change, so they are re-evaluated at this interval. */
+const RECHECK_MS = 15_000;
+const LOAD_TIMEOUT_MS = 1_000;
+const MAX_NOTICES = 50;
+
+/**
+ * Holds the policy and users from this replica's store mirror, which may lag the store slightly. This class makes the
+ * registry's access decisions, including administrator checks and `xylem policy check`. It does not decide whether a
+ * user may log in.
+ */
+export class ActivePolicy {
+  readonly #mirror: StoreMirror;
+  readonly #hooks: ActivePolicyHooks;
+  readonly #listeners = new Set<(rules: AccessSnapshot) => void>();
+  readonly #subscriptions: readonly (() => void)[];
+  readonly #labelReader: SiteLabelReader;
+  #siteLabels: Policy['siteLabels'];
+  #rules = NO_RULES;
+  #stored = UNSET_POLICY;
+  /** The stored policy and the approved requests from which `#rules` was built. */
+  #combined = UNSET_POLICY;
+  #approvedRules: readonly Rule[] = [];
+  #nameNotices: ReadonlySet<string> = new Set();
+  #requests: readonly AccessRequestRecord[] = [];
+  #pendingRequests: readonly AccessRequestRecord[] = [];
+  #requestTexts: readonly string[] = [];
+  /** Timer that refreshes the snapshot when the next rule expires. */
+  #expiry: NodeJS.Timeout | undefined;
+  #policyText: string | undefined;
+  #unconfirmed = new UnconfirmedGroups(DENY_ALL_POLICY);
+  #userTexts: readonly string[] = [];
+  #users: readonly UserRecord[] = [];
+  #usersByName: ReadonlyMap<string, UserRecord> = new Map();
+  /** User names by SSH public key. */
+  #sshKeys: ReadonlyMap<string, string> = new Map();
+  /** Timer that starts after each refresh. Changes that arrive while it is running are applied when it fires. */
+  #throttle: NodeJS.Timeout | undefined;
+  #refreshPending = false;
+  /** Whether the snapshot has ever been built from a loaded mirror. */
+  #hasLoaded = false;
+  readonly #recheck: NodeJS.Timeout;
+
+  constructor(mirror: StoreMirror, hooks: ActivePolicyHooks) {
+    this.#mirror = mirror;
+    this.#hooks = hooks;
+    this.#labelReader = new SiteLabelReader(mirror, hooks.onUnreadable);
+    this.#subscriptions = [
+      mirror.onChange(() => this.#mirrorChanged()),
+      // Apply throttled changes before a large `xylem apply` starts, because they would otherwise be delayed until it
+      // ends.
+      mirror.onBeforeBulkChange(() => this.refresh()),
+    ];
+    this.#recheck = setInterval(() => this.refresh(), RECHECK_MS);
+    this.refresh();
+  }
+
+  get rules(): AccessSnapshot {
+    return this.#rules;
+  }
+
+  /** Whether this release cannot read the stored policy. `rules` then denies everything. */
+  get isUnreadable(): boolean {
+    return this.#policyText !== undefined && this.#stored.policy === DENY_ALL_POLICY;
+  }
+
+  get servedPublications(): readonly UserPublication[] {
+    const { published, withheld } = this.#rules;
+    return [...published.values()].filter(({ at }) => !withheld.has(at));
+  }
+
+  get users(): readonly UserRecord[] {
+    return this.#users;
+  }
+
+  get requests(): readonly AccessRequestRecord[] {
+    return this.#requests;
+  }
+
+  /** The requests that wait for a decision, and that the policy still permits. Listeners are told when they change. */
+  get pendingRequests(): readonly AccessRequestRecord[] {
+    return this.#pendingRequests;
+  }
+
+  /** The state against which access requests are checked. */
+  get requestContext(): RequestContext {
+    const { groups } = this.#rules;
+    const policy = { ...this.#stored.policy, siteLabels: this.#siteLabels };
+    return { policy, groups, findUser: (name) => this.user(name), nowMs: this.#hooks.now() };
+  }
+
+  /** Waits up to 2 s for a stored access request to take effect, so that callers can read their own writes. */
+  async waitForRequest({ id, status }: AccessRequestRecord): Promise<void> {
+    const deadline = performance.now() + PROPAGATION_TIMEOUT_MS;
+    const isVisible = (): boolean => this.#requests.some((request) => request.id === id && request.status === status);
+    while (!isVisible() && performance.now() < deadline) await sleep(REFRESH_INTERVAL_MS / 2);
+  }
+
+  /** Returns the user's groups, excluding those that the policy itself defines. */
+  getUserGroups(user: string): readonly string[] {
+    return this.#rules.groups.get(user) ?? [];
+  }
+
+  /**
+   * Decides whether the policy allows a dial.
+   *
+   * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
+   */
+  decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
+    return evaluatePolicy(this.#rules.policy, this.#buildQuery(question, extra));
+  }
+
+  /** Evaluates a dial as if it were recorded and sealed, and lists the accounts and roles that may be delegated. */
+  decideDelegation(
+    question: UserTarget,
+    delegation?: Delegation,
+  ): (Grant & { readonly privileges: readonly string[] }) | GrantDenial {
+    const policy = { ...this.#rules.policy, userLogins: this.#rules.userLogins };
+    const request = { ...this.#buildQuery(question), aliases: [], isRecorded: true, isSealed: true, delegation };
+    const grant = evaluateGrant(policy, request, request.nowMs);
+    if (grant.kind === 'denied') return grant;
+    const rules = grant.rules.filter(({ forbidsDelegation }) => !forbidsDelegation);
+    return {
+      ...grant,
+      privileges: listPrivileges(policy, request, { ...grant, rules }).flatMap(({ name }) => name ?? []),
+    };
+  }
+
+  /**
+   * Whether the user must get a ticket because a rule may restrict the user on that server. Otherwise, the user can get
+   * an SSH certificate that the target accepts directly.
+   */
+  needsTicket(question: UserTarget): boolean {
+    const [ports, site] = [findReportedPorts(this.#mirror, question), findSiteFacts(this.#mirror, question)];
+    return needsTicket(this.#rules.policy, this.#buildQuery(question), ports, site);
+  }
+
+  /** Returns the name of a rule that requires a sealed lane for the dial, if there is one. */
+  sealRuleFor(question: UserTarget): string | undefined {
+    return findSealRule(this.#rules.policy, this.#buildQuery(question))?.name;
+  }
+
+  /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
+  loginsFor(question: UserTarget, extra: readonly string[] = []): readonly string[] {
+    return allowedSshLogins(this.#rules.policy, this.#buildQuery(question, extra), this.user(question.user)?.logins);
+  }
+
+  databaseRolesFor(question: UserTarget, extra: readonly string[] = []): readonly GrantedRole[] {
+    return allowedDatabaseRoles(this.#rules.policy, this.#buildQuery(question, extra));
+  }
+
+  /** Returns the rule under which the user could request a login to the target, as `account` if that is given. */
+  findRequestableLogin(
+    question: UserTarget,
+    account: string | undefined,
+    extra: readonly string[] = [],
+  ): RequestableRule | undefined {
+    const { logins } = this.user(question.user) ?? {};
+    return findRequestableLogin(this.#rules.policy, this.#buildQuery(question, extra), account, logins);
+  }
+
+  /** Returns the logins from `loginsFor` that the user lacks on another SSH port of the same node. */
+  portBoundLoginsFor(question: UserTarget): readonly string[] {
+    const reported = findReportedPorts(this.#mirror, question);
+    return listPortBoundLogins(
+      this.#rules.policy,
+      this.#buildQuery(question),
+      reported,
+      this.user(question.user)?.logins,
+    );
+  }
+
+  /**
+   * Returns the earliest expiry among the SSH login names that the user has on the target, or Infinity if none expires.
+   */
+  findFirstLoginExpiry(question: UserTarget): number {
+    return Math.min(...listLoginExpiries(this.#rules.policy, this.#buildQuery(question)).values());
+  }
+
+  /**
+   * Returns the expiry of each login from `loginsFor` in Unix milliseconds, or Infinity for a login that does not
+   * expire.
+   */
+  findLoginExpiries(question: UserTarget, extra: readonly string[] = []): readonly number[] {
+    const { policy } = this.#rules;
+    const [query, own] = [this.#buildQuery(question, extra), this.user(question.user)?.logins];
+    return allowedSshLogins(policy, query, own).map((login) => findLoginExpiry(policy, query, login, own));
+  }
+
+  #buildQuery(question: UserTarget, extra: readonly string[] = []): PolicyQuery {
+    const groups = [...this.getUserGroups(question.user), ...extra];
+    const isListedNode = question.isListedNode ?? this.isNode(question);
+    const isCluster = question.isCluster ?? findIsCluster(this.#mirror, question);
+    const isDatabase = question.isDatabase ?? this.isDatabase(question);
+    return { ...question, groups, isListedNode, isCluster, isDatabase, nowMs: this.#hooks.now() };
+  }
+
+  /** Returns a function that lists the policy subjects who may be granted a given account on the machine. */
+  findAccountHolders({ leaf, node }: Pick<PolicyQuery, 'leaf' | 'node'>): (login: string) => readonly Subject[] {
+    const { policy, groups } = this.#rules;
+    const site = findSiteFacts(this.#mirror, { leaf, node });
+    const isListedNode = parseAddressLabel(node) === undefined || site.nodes.includes(node);
+    const machine = { leaf, node, isListedNode, nowMs: Date.now() };
+    return (login) => listAccountHolders(policy, groups, machine, site, login);
+  }
+
+  isDatabase(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
+    return this.findDatabasePort(target) !== undefined;
+  }
+
+  findDatabasePort(target: Pick<PolicyQuery, 'leaf' | 'node'>): number | undefined {
+    return findDatabasePort(this.#mirror, target);
+  }
+
+  /** Reports whether the target is a node rather than a host in a network. */
+  isNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
+    if (target.node.includes('.')) return false;
+    return !isAddressInGrantedSubnet(this.#rules.policy, target) || this.isAddressListedAsNode(target);
+  }
+
+  /** Reports whether a name that looks like an address, such as `10-1-0-5`, is the name of an agent's node. */
+  isAddressListedAsNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
+    return isAddressListedAsNode(this.#mirror, target);
+  }
+
+  user(name: string): UserRecord | undefined {
+    const record = this.#usersByName.get(name);
+    if (record === undefined || record.createdAtMs !== undefined) return record;
+    // A 0.2 registry drops the user's creation time, so fall back to the state record. The time distinguishes this
+    // user's access requests from those of an earlier user with the same name.
+    const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
+    const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;
+    return { ...record, createdAtMs };
+  }
+
+  /**
+   * Throws a RegistryRequestError if the user has changed during a large `xylem apply` that is still running. Access
+   * decisions use the old groups until the run ends, so a new login would escape the rules that restrict the new
+   * groups.
+   */
+  checkNotHeldBack(record: UserRecord): void {
+    if (this.#mirror.get(APPLY_PROGRESS_KEY) === undefined) return;
+    const describe = (each: UserRecord | undefined): unknown =>
+      each && [each.disabled, each.createdAtMs, getUserGroups(each, this.#hooks.now())];
+    if (isDeepStrictEqual(describe(this.#usersByName.get(record.name)), describe(record))) return;
+    throw new RegistryRequestError('unavailable', 'a large configuration change is being applied', 'try again shortly');
+  }
+
+  /** Returns the name of the user who owns an SSH key, given in base64-encoded SSH wire format. */
+  userOfSshKey(key: string): string | undefined {
+    return this.#sshKeys.get(key);
+  }
+
+  isAdmin(user: string): boolean {
+    return isAdmin(this.#rules.policy, user, this.getUserGroups(user));
+  }
+
+  /**
+   * Applies throttled changes now, so that a request sees the most recent changes. Rejects with a StoreDownError if the
+   * policy is not loaded within `LOAD_TIMEOUT_MS`.
+   */
+  async catchUp(): Promise<void> {
+    if (!(await this.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
+    if (!this.#refreshPending) return;
+    this.#refreshPending = false;
+    this.refresh();
+  }
+
+  /** Whether the user is an administrator or an auditor. */
+  mayAudit(user: string): boolean {
+    return user.startsWith(ADMIN_PREFIX) || mayAudit(this.#rules.policy, user, this.getUserGroups(user));
+  }
+
+  /** Whether the records have been loaded from the store. Decisions made before that are not meaningful. */
+  get known(): boolean {
+    return this.#mirror.revision > 0n;
+  }
+
+  /** Waits up to `waitMs` for the records to be loaded, and resolves with whether they were. */
+  async waitUntilLoaded(waitMs: number): Promise<boolean> {
+    if (this.known) return true;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const late = setTimeout(resolve, waitMs);
+    const stop = this.#mirror.onChange(resolve);
+    await promise;
+    clearTimeout(late);
+    stop();
+    return this.known;
+  }
+
+  /** Waits up to 2 s for the rules to satisfy a predicate, so that callers can read their own writes. */
+  async until(predicate: (rules: AccessSnapshot) => boolean): Promise<void> {
+    if (predicate(this.#rules)) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const late = setTimeout(resolve, PROPAGATION_TIMEOUT_MS);
+    const stop = this.onChange((rules) => {
+      if (predicate(rules)) resolve();
+    });
+    await promise;
+    clearTimeout(late);
+    stop();
+  }
+
+  /** Registers a change listener and returns a function that removes it. */
+  onChange(listener: (rules: AccessSnapshot) => void): () => void {
+    const entry = (rules: AccessSnapshot): void => listener(rules);
+    this.#listeners.add(entry);
+    return () => void this.#listeners.delete(entry);
+  }
+
+  /** Stops following the store. Safe to call more than once. */
+  close(): void {
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
+    clearTimeout(this.#throttle);
+    clearTimeout(this.#expiry);
+    clearInterval(this.#recheck);
+    this.#listeners.clear();
+  }
+
+  #mirrorChanged(): void {
+    if (this.#throttle !== undefined) {
+      this.#refreshPending = true;
+      return;
+    }
+    this.refresh();
+    this.#throttle = setTimeout(() => {
+      this.#throttle = undefined;
+      if (!this.#refreshPending) return;
+      this.#refreshPending = false;
+      this.#mirrorChanged();
+    }, REFRESH_INTERVAL_MS);
+  }
+
+  /** Applies the changes that are waiting for the next refresh, and returns whether there were any. */
+  flush(): boolean {
+    if (!this.#refreshPending) return false;
+    this.#refreshPending = false;
+    this.refresh();
+    return true;
+  }
+
+  /** Brings the rules up to date with the mirror at once. */
+  refresh(): void {
+    // Keep the old records until a large `xylem apply` has finished. A mix of old and new records could allow access
+    // that neither state allows.
+    const isHeld = this.#hasLoaded && this.#mirror.get(APPLY_PROGRESS_KEY) !== undefined;
+    this.#hasLoaded = this.known;
+    if (!isHeld) this.#stored = this.#loadPolicy() ?? this.#stored;
+    if (!isHeld) this.#loadUsers();
+    const groups = this.#listGroups();
+    const published = indexPublications(this.#users);
+    const siteLabels = isHeld ? this.#siteLabels : this.#labelReader.read();
+    this.#siteLabels = siteLabels;
+    const combined = this.#combinePolicy(groups, this.#findWithheld(published, groups));
+    const before = this.#rules;
+    const hasSameGroups = sameGroups(groups, before.groups);
+    const logins = indexUserLogins(this.#users);
+    const userLogins = sameGroups(logins, before.userLogins) ? before.userLogins : logins;
+    const isSame =
+      hasSameGroups &&
+      userLogins === before.userLogins &&
+      siteLabels === before.policy.siteLabels &&
+      isDeepStrictEqual(published, before.published);
+    const [wasPending, context] = [this.#pendingRequests, { ...this.requestContext, groups }];
+    this.#pendingRequests = this.#requests.filter(
+      (each) => each.status === 'pending' && listApprovals(each, context).length > 0,
+    );
+    if (combined === undefined && isSame) {
+      if (!isDeepStrictEqual(wasPending, this.#pendingRequests)) this.#notifyListeners();
+      return;
+    }
+    const policy = { ...(combined ?? before).policy, siteLabels };
+    this.#rules = {
+      ...before,
+      ...combined,
+      policy,
+      groups: hasSameGroups ? before.groups : groups,
+      userLogins,
+      published,
+    };
+    this.#notifyListeners();
+  }
+
+  #notifyListeners(): void {
+    for (const listener of [...this.#listeners]) listener(this.#rules);
+  }
+
+  /**
+   * Returns the current `withheld` set if nothing has changed, and reports each new use of a name of the server. What an
+   * administrator has put there stays served, because earlier releases allowed that.
+   */
+  #findWithheld(published: AccessSnapshot['published'], groups: AccessSnapshot['groups']): AccessSnapshot['withheld'] {
+    const [{ policy }, before] = [this.#stored, this.#rules.withheld];
+    const addresses = this.#mirror.decode(ADDRESSES_KEY, decodeAddresses);
+    const [withheld, notices] = [new Set<string>(), new Set<string>()];
+    for (const [host, name] of indexServerNames(this.#hooks.serverNames ?? {}, addresses, this.#mirror)) {
+      const [isApp, user] = [policy.apps?.has(host) === true, published.get(host)?.user];
+      const publisher = isApp || user === undefined ? undefined : { policy, user, groups: groups.get(user) ?? [] };
+      const conflict = isApp || publisher ? findServerNameConflict(host, name, publisher) : undefined;
+      if (conflict === undefined) continue;
+      if (publisher && !isAdmin(policy, publisher.user, publisher.groups)) withheld.add(host);
+      const holder = isApp ? 'an app' : `a publication by ${user}`;
+      notices.add(`${holder} ${withheld.has(host) ? 'is not served' : 'has a name of the server'}: ${conflict}`);
+    }
+    for (const notice of notices) if (!this.#nameNotices.has(notice)) this.#hooks.onNotice?.(notice);
+    this.#nameNotices = notices;
+    return isDeepStrictEqual(withheld, before) ? before : withheld;
+  }
+
+  /** Applies access requests and expiries to the stored policy. Returns undefined if the result has not changed. */
+  #combinePolicy(
+    groups: AccessSnapshot['groups'],
+    withheld: AccessSnapshot['withheld'],
+  ): Omit<AccessSnapshot, 'groups' | 'userLogins' | 'published'> | undefined {
+    const texts = this.#mirror.under(ACCESS_REQUESTS_PREFIX);
+    if (texts !== this.#requestTexts) this.#requests = texts.flatMap((text) => decodeAccessRequest(text) ?? []);
+    this.#requestTexts = texts;
+    const context = { ...this.requestContext, groups };
+    const { nowMs } = context;
+    const stored = this.#stored;
+    const approved = listApprovedRules(this.#requests, context);
+    const rules = [...withoutExpiredRestrictions(stored.policy.rules, nowMs), ...approved];
+    const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
+    clearTimeout(this.#expiry);
+    if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.refresh(), untilNextMs);
+    const isSame = stored === this.#combined && countInForce(rules) === countInForce(this.#rules.policy.rules);
+    if (isSame && withheld === this.#rules.withheld && isDeepStrictEqual(approved, this.#approvedRules))
+      return undefined;
+    this.#combined = stored;
+    this.#approvedRules = approved;
+    const policy = { ...stored.policy, rules };
+    return { ...stored, policy, withheld, ...encodePolicyParts(policy, approved) };
+  }
+
+  /** Parses the stored policy. Returns undefined if it has not changed. */
+  #loadPolicy(): PolicyRules | undefined {
+    const text = this.#mirror.get(POLICY_KEY);
+    if (text === this.#policyText) return undefined;
+    this.#policyText = text;
+    if (text === undefined) return UNSET_POLICY;
+    const record = decodePolicyRecord(text);
+    const outcome = record && readPolicy(record.yaml);
+    if (record !== undefined && outcome?.ok === true) {
+      for (const notice of outcome.notices.slice(0, MAX_NOTICES)) this.#hooks.onNotice?.(notice);
+      this.#unconfirmed = new UnconfirmedGroups(outcome.policy);
+      const policy = withUnconfirmedGroups(outcome.policy);
+      return { version: record.version, policy, appsWithOptions: encodeAppsWithOptions(policy.apps) };
+    }
+    this.#hooks.onUnreadable(
+      `${POLICY_KEY} is not a valid policy for this release, so all access is denied; set the policy again`,
+    );
+    return { ...UNSET_POLICY, version: record?.version ?? 0 };
+  }
+
+  #loadUsers(): void {
+    const texts = this.#mirror.under(USERS_PREFIX);
+    if (texts === this.#userTexts) return;
+    this.#userTexts = texts;
+    this.#users = this.#mirror.decodeUnder(USERS_PREFIX, decodeUser).filter((record) => record !== undefined);
+    this.#usersByName = new Map(this.#users.map((record) => [record.name, record]));
+    this.#sshKeys = new Map(
+      this.#users.flatMap(({ name, sshKeys }) => sshKeys.map((line) => [extractSshKey(line), name])),
+    );
+  }
+
+  #listGroups(): ReadonlyMap<string, readonly string[]> {
+    const nowMs = this.#hooks.now();
+    const groups = new Map<string, readonly string[]>();
+    for (const record of this.#users) {
+      const own = [...getUserGroups(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
+      if (own.length > 0) groups.set(record.name, own);
+    }
+    return groups;
+  }
+}
+
+function countInForce(rules: readonly Rule[]): number {
+  return rules.filter(({ isLapsed }) => isLapsed !== true).length;
+}
+
+function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {
+  const all = [...users].flatMap(({ name: user, published, disabled }) =>
+    disabled ? [] : published.map((one) => ({ ...one, user })),
+  );
+  all.sort((a, b) => b.sinceMs - a.sinceMs || (a.user < b.user ? 1 : -1));
+  return new Map(all.map((one) => [one.at, one]));
+}
+
+function indexUserLogins(users: Iterable<UserRecord>): AccessSnapshot['userLogins'] {
+  return new Map([...users].flatMap(({ name, logins = [] }) => (logins.length === 0 ? [] : [[name, logins] as const])));
+}
+
+function sameGroups(a: ReadonlyMap<string, readonly string[]>, b: ReadonlyMap<string, readonly string[]>): boolean {
+  if (a.size !== b.size) return false;
+  for (const [user, groups] of a) {
+    const others = b.get(user);
+    if (others?.length !== groups.length || groups.some((group, index) => group !== others[index])) return false;
+  }
+  return true;
+}

@@ -1,0 +1,93 @@
+/**
+ * A host name belongs to the server, to an app or to a publication. The stores of all three check a new claim here.
+ * Only an app may take a name over, from a publication, which then ends; see `displacesPublication`.
+ */
+import { formatTarget, parsePort } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { POLICY_KEY, USERS_PREFIX, userKey } from '@xylem/pki';
+import { findSharedAppHost, readPolicy } from '@xylem/policy';
+import type { Policy, PublicationSummary } from '@xylem/policy';
+import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { decodeUser, getUserGroups } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { findServerNameConflict, indexServerNames } from './server-names.ts';
+import type { Publisher, ServerNameSettings } from './server-names.ts';
+
+export interface HostNameDeps extends ServerNameSettings {
+  readonly store: RegistryStore;
+}
+
+type HostOwner = 'server' | 'app' | 'publication';
+
+export function readApps(yaml = ''): Policy['apps'] {
+  const outcome = readPolicy(yaml);
+  return outcome.ok ? outcome.policy.apps : undefined;
+}
+
+export function listPublications(users: readonly UserRecord[]): PublicationSummary[] {
+  return users.flatMap(({ name: user, published, disabled }) =>
+    (disabled ? [] : published).map(({ at, keys = [], ...target }) => {
+      const appHost = findSharedAppHost(at);
+      return {
+        at: appHost ?? at,
+        to: formatTarget(target),
+        user,
+        keyNames: keys.map(({ name }) => name),
+        isApp: appHost !== undefined,
+      };
+    }),
+  );
+}
+
+/**
+ * Returns why `claimant` cannot have a host name, or undefined if it can.
+ *
+ * @param user The owner of the publication.
+ */
+export async function findHostConflict(
+  deps: HostNameDeps,
+  claimant: HostOwner,
+  name: string,
+  user = '',
+): Promise<string | undefined> {
+  const [{ store }, host] = [deps, name.toLowerCase()];
+  if (parsePort(host) !== undefined) return undefined;
+  if (claimant === 'server') {
+    const users = (await store.list(USERS_PREFIX, decodeUser)).flatMap(({ record }) => record ?? []);
+    const publication = listPublications(users).find(({ at, isApp }) => at === host && !isApp);
+    if (publication !== undefined) return describePublishedHost(host, publication.user);
+  } else {
+    const { record: addresses } = await store.read(ADDRESSES_KEY, decodeAddresses);
+    const own = indexServerNames(deps, addresses, store.mirror).get(host);
+    const conflict =
+      own && findServerNameConflict(host, own, claimant === 'app' ? undefined : await readPublisher(store, user));
+    if (conflict !== undefined) return conflict;
+  }
+  if (claimant === 'app') return undefined;
+  const { record } = await store.read(POLICY_KEY, decodePolicyRecord);
+  if (readApps(record?.yaml)?.has(host) !== true) return undefined;
+  const remedy = claimant === 'server' ? 'first run: xylem apps rm' : 'give the app a key: xylem apps share';
+  return `${host} is taken by an app in the policy; choose another host name, or ${remedy} ${host}`;
+}
+
+async function readPublisher(store: RegistryStore, user: string): Promise<Publisher> {
+  const outcome = readPolicy((await store.read(POLICY_KEY, decodePolicyRecord)).record?.yaml ?? '');
+  const { record } = await store.read(userKey(user), decodeUser);
+  return {
+    policy: outcome.ok ? outcome.policy : undefined,
+    user,
+    groups: record ? getUserGroups(record, Date.now()) : [],
+  };
+}
+
+/** Rejects with a RegistryRequestError if the host name has another owner. */
+export async function assertHostAvailable(deps: HostNameDeps, claimant: HostOwner, host: string): Promise<void> {
+  const conflict = await findHostConflict(deps, claimant, host);
+  if (conflict !== undefined) throw new RegistryRequestError('exists', conflict);
+}
+
+export function describePublishedHost(host: string, user: string): string {
+  return `${host} is published by ${user}; choose another host name, or first run: xylem publish rm ${host}`;
+}

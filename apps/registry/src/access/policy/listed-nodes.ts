@@ -1,0 +1,193 @@
+/**
+ * Looks up what agents have reported about a node: its ports, host and kind, and whether a name such as `10-1-0-5` is a
+ * node or an address.
+ */
+import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, formatTarget, listFirst } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
+import {
+  HostIndex,
+  KUBERNETES_NODE,
+  slicePolicyForLeaf,
+  toAppHost,
+  listClosedUpstreams,
+  listRuleApps,
+} from '@xylem/policy';
+import type { Policy, ReportedPorts, Rule, SiteFacts } from '@xylem/policy';
+import * as z from 'zod';
+import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-record.ts';
+import type { StoreMirror } from '../../store/mirror.ts';
+
+type Host = Pick<Target, 'leaf' | 'node'>;
+
+const reportedNode = z.object({
+  name: z.string(),
+  ports: z.array(z.int()).default([]),
+  sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
+  isCluster: z.boolean().optional(),
+  databaseProtocol: z.string().optional(),
+});
+const inventoryEntry = z.object({
+  leaf: z.string(),
+  agent: z.string().default(''),
+  nodes: z.array(reportedNode),
+  addresses: addressReportSchema,
+  root: rootReportSchema,
+  detail: z.string().default(''),
+});
+
+function findReportedNodes(
+  mirror: Pick<StoreMirror, 'range'>,
+  { leaf, node }: Host,
+): readonly (z.output<typeof reportedNode> & { readonly isOnline: boolean })[] {
+  return listEntries(mirror, leaf, node).flatMap(({ nodes, detail }) =>
+    nodes.filter(({ name }) => name === node).map((each) => ({ ...each, isOnline: detail === '' })),
+  );
+}
+
+/** @param mentioned A name that the entry must contain. */
+function listEntries(
+  mirror: Pick<StoreMirror, 'range'>,
+  leaf: string,
+  mentioned = leaf,
+): readonly z.output<typeof inventoryEntry>[] {
+  return mirror
+    .range(inventoryKey(`leaf/${leaf}/`))
+    .filter(({ value }) => value.includes(`"${mentioned}"`))
+    .flatMap(({ value }) => inventoryEntry.safeParse(JSON.parse(value)).data ?? []);
+}
+
+export function findSiteFacts(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): SiteFacts {
+  const entries = listEntries(mirror, leaf);
+  const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
+  const serving = listing.length > 0 ? listing : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
+  const hosts = entries.flatMap(({ addresses }) => addresses?.hosts ?? []);
+  return {
+    hosts: new HostIndex(entries.flatMap(({ addresses }) => addresses ?? [])),
+    nodes: [
+      ...new Set([...entries.flatMap(({ nodes }) => nodes.map(({ name }) => name)), ...hosts.map((host) => host.node)]),
+    ],
+    hasOnlyOlderAgents: serving.length > 0 && serving.every(({ addresses }) => addresses === undefined),
+  };
+}
+
+/** Returns the agents that may serve a node or address, and that have not reported support for app rules. */
+function listAgentsWithoutAppRules(entries: ReturnType<typeof listEntries>, node: string): readonly string[] {
+  return entries
+    .filter(({ addresses }) => addresses?.enforcesAppRules !== true)
+    .filter(
+      ({ nodes, addresses }) =>
+        nodes.some(({ name }) => name === node) || (isNetworkHost(node) && addresses?.offersNetworks !== false),
+    )
+    .map(({ agent }) => agent);
+}
+
+/** Returns a warning for each app whose rules an agent is too old to enforce, by host name. */
+export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): ReadonlyMap<string, string> {
+  const closed = listClosedUpstreams(apps);
+  const warnings = new Map<string, string>();
+  const named = rules.flatMap(listRuleApps);
+  const sites = new Map([...new Set(named.map(({ leaf }) => leaf))].map((leaf) => [leaf, listEntries(mirror, leaf)]));
+  for (const [host, app] of new Map(named.map((each) => [each.host, each]))) {
+    const old = listAgentsWithoutAppRules(sites.get(app.leaf) ?? [], app.node)
+      .filter(
+        (name) =>
+          decodeIdentity(mirror.get(identityKey(`leaf/${app.leaf}/agent/${name}`)) ?? '')?.revoked === undefined,
+      )
+      .map((name) => `${app.leaf}/${name}`);
+    const who = closed.has(formatTarget(app)) ? 'nobody' : 'only users who may reach its port';
+    if (old.length > 0)
+      warnings.set(
+        host,
+        `the agent ${listFirst(old, 10)} or its root proxy is older than 0.7, so ${who} can open ${host} there; upgrade both`,
+      );
+  }
+  return warnings;
+}
+
+/**
+ * Returns the rule of an exclusive app whose upstream is the same server as a node's port, at every agent that offers
+ * the port. Agents do not report the paths of Unix sockets, so those are not compared.
+ */
+export function findReservation(
+  mirror: Pick<StoreMirror, 'range'>,
+  { rules }: Policy,
+  { leaf, node, port }: Target,
+): Rule | undefined {
+  const reservations = rules.filter(({ reservedFor }) => reservedFor?.[0]?.leaf === leaf);
+  if (reservations.length === 0) return undefined;
+  const found = listEntries(mirror, leaf, node)
+    .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && ports.includes(port)))
+    .map(({ addresses }) => {
+      const aliases = new HostIndex(addresses?.enforcesAppRules === true ? [addresses] : []).listNodeAliases(
+        node,
+        port,
+      );
+      const names = new Set(
+        aliases.flatMap((alias) => (alias.isListedNode === true ? formatTarget({ ...alias, leaf }) : [])),
+      );
+      return reservations.find((rule) => listRuleApps(rule).some((app) => names.has(formatTarget(app))));
+    });
+  return found.includes(undefined) ? undefined : found[0];
+}
+
+/** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */
+export function findMeantApp(mirror: Pick<StoreMirror, 'range'>, { apps }: Policy, name: Target): string | undefined {
+  const host = toAppHost(name);
+  return apps?.has(host ?? '') === true && listEntries(mirror, name.leaf).length === 0 ? host : undefined;
+}
+
+/** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */
+export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'range'>, host: Host): boolean {
+  return parseAddressLabel(host.node) !== undefined && findReportedNodes(mirror, host).length > 0;
+}
+
+/** Returns a node's ports across all agents that offer it, or undefined if no agent has reported the node. */
+export function findReportedPorts(mirror: Pick<StoreMirror, 'range'>, host: Host): ReportedPorts | undefined {
+  const nodes = findReportedNodes(mirror, host);
+  if (nodes.length === 0) return undefined;
+  const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
+  return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
+}
+
+/** Reports whether an agent of 0.5 or earlier offers the node. Such agents are recognized by an empty `root.inUse`. */
+export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): boolean {
+  return listEntries(mirror, leaf, node).some(
+    ({ nodes, root }) => root?.inUse === '' && nodes.some(({ name }) => name === node),
+  );
+}
+
+/** Returns whether a node is a Kubernetes API server, or undefined if no agent has reported that. */
+export function findIsCluster(mirror: Pick<StoreMirror, 'range'>, host: Host): boolean | undefined {
+  if (host.node !== KUBERNETES_NODE) return false;
+  const reported = findReportedNodes(mirror, host).flatMap(({ isCluster }) => isCluster ?? []);
+  return reported.length === 0 ? undefined : reported.includes(true);
+}
+
+/**
+ * Returns the node's port if it is a database. Offline agents are considered only if no online agent offers the node.
+ */
+export function findDatabasePort(mirror: Pick<StoreMirror, 'range'>, host: Host): number | undefined {
+  if (!mirror.range(inventoryKey(`leaf/${host.leaf}/`)).some(({ value }) => value.includes('"databaseProtocol"')))
+    return undefined;
+  const nodes = findReportedNodes(mirror, host);
+  const online = nodes.filter(({ isOnline }) => isOnline);
+  return (online.length > 0 ? online : nodes).find(({ databaseProtocol }) => databaseProtocol !== undefined)?.ports[0];
+}
+
+/**
+ * Reports whether the name is an address in a subnet that the policy grants to at least one user. SSH certificates for
+ * such a name must come from `networks` rules, unless the name is known to be a node.
+ */
+export function isAddressInGrantedSubnet(policy: Policy, { leaf, node }: Host): boolean {
+  if (parseAddressLabel(node) === undefined) return false;
+  const allowing = policy.rules.filter(({ effect }) => effect === 'allow');
+  const rules = allowing.map((source) => {
+    const { requestable: _, ...rule } = source;
+    return rule;
+  });
+  const granting = rules.filter(({ targets }) =>
+    targets.some((target) => target.node.includes('/') && matchesNetworkPattern(target.node, node)),
+  );
+  return slicePolicyForLeaf({ ...policy, rules: granting }, leaf).rules.length > 0;
+}

@@ -1,0 +1,186 @@
+import {
+  formatTarget,
+  isName,
+  isNetworkHost,
+  isPort,
+  isTargetHost,
+  normalizeGroupName,
+  normalizeUserName,
+} from '@xylem/base';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
+import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
+import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
+import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { ActivePolicy } from './active-policy.ts';
+import type { SetPolicyResult } from './policies.ts';
+import { choosePolicyView } from './policy-view.ts';
+import { RESERVED_NAMES } from '../../accounts/users/users.ts';
+import { StoreDownError } from '../../store/registry-store.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
+import { isMfaRequiredFor } from './unconfirmed-groups.ts';
+import type { Operation } from '../../api/services.ts';
+import { MIB } from '../../config/request-sizes.ts';
+import { findMeantApp, findReservation } from './listed-nodes.ts';
+
+export const POLICY_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.getPolicy, {
+    route: 'GET /v1/policy',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { access, callerName }) => {
+      const { version, yaml, setBy, setAtMs } = await access.policies.get(Number(request.version));
+      const view = choosePolicyView(callerName, access.activePolicy);
+      return { version: BigInt(version), yaml: view(yaml), setBy, setAtMs: BigInt(setAtMs) };
+    },
+  }),
+  operation(AdminService.setPolicy, {
+    route: 'PUT /v1/policy',
+    problemsIn: 'problems',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: ({ checkOnly }) => !checkOnly,
+    // Rate-limited because parsing a policy blocks the event loop for up to 250 ms.
+    rateLimit: { perSecond: 1, burst: 60 },
+    // Fits the largest policy with JSON escapes.
+    maxBodyBytes: 4 * MIB,
+    handle: async ({ yaml, expectedVersion, checkOnly }, { access: { policies, activePolicy }, actor }) => {
+      const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
+      if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
+      return outcomeToWire(outcome);
+    },
+  }),
+  operation(AdminService.listPolicies, {
+    route: 'GET /v1/policy/versions',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { access }) => {
+      const page = selectPage(await access.policies.history(), ({ version }) => descendingKey(version), request);
+      const versions = page.records.map(({ version, setBy, setAtMs }) => ({
+        version: BigInt(version),
+        setBy,
+        setAtMs: BigInt(setAtMs),
+      }));
+      return { versions, nextPageToken: page.nextPageToken };
+    },
+  }),
+  operation(AdminService.checkPolicy, {
+    route: 'GET /v1/policy/check',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (asked, { access, store }) => {
+      const { policy } = access.activePolicy.rules;
+      const app = asked.app ?? findMeantApp(store.mirror, policy, { ...asked, port: 0 });
+      if (app !== undefined && access.activePolicy.known && policy.apps?.has(app) !== true)
+        throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
+      const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
+      const answer = { ...checkPolicy(access.activePolicy, request), app };
+      const closing = answer.allowed && app === undefined ? findReservation(store.mirror, policy, request) : undefined;
+      if (closing !== undefined) {
+        const reason = `${formatTarget(request)} is closed to direct connections, because it leads to the upstream of the exclusive app ${closing.reservedFor?.[0]?.host}`;
+        return { allowed: false, rule: closing.name, reason, version: answer.version, logins: [], loginExpiries: [] };
+      }
+      return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
+    },
+  }),
+];
+
+/** Evaluates a hypothetical dial against this replica's active policy. Throws a RegistryRequestError for invalid input. */
+function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
+  if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
+  const { leaf, node, app } = request;
+  const databasePort = activePolicy.findDatabasePort(request);
+  const port = (request.isDefaultPort === true ? databasePort : undefined) ?? request.port;
+  const user = normalizeUserName(request.user);
+  const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
+  if (user === undefined || (RESERVED_NAMES.has(user) && user !== 'anonymous'))
+    throw new RegistryRequestError('invalid', 'invalid user name');
+  if (!isName(leaf) || !isTargetHost(node))
+    throw new RegistryRequestError('invalid', 'a valid node name and site name are required');
+  if (!isPort(port)) throw new RegistryRequestError('invalid', 'invalid port: must be a number from 1 to 65535');
+  const version = BigInt(activePolicy.rules.version);
+  if (user === 'anonymous') {
+    return { allowed: false, rule: '', reason: 'every dial requires a login', version, logins: [], loginExpiries: [] };
+  }
+  const record = activePolicy.user(user);
+  if (record?.disabled === true)
+    return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
+  const question = { user, leaf, node, port, app, isListedNode: activePolicy.isAddressListedAsNode(request) };
+  const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decide(question, groups);
+  const logins = [...activePolicy.loginsFor(question, groups)];
+  const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
+  const allGroups = [...activePolicy.getUserGroups(user), ...groups];
+  const atLogin =
+    allowed && needsMfaToLogIn(activePolicy, user, allGroups) ? '; logging in requires a second factor' : '';
+  const atAgent =
+    allowed && isNetworkHost(node) && !question.isListedNode
+      ? '; the agent also applies the restrictions on other names of this host'
+      : '';
+  const roles = activePolicy.databaseRolesFor(question, groups).map(({ untilMs: endMs, ...granted }) => ({
+    ...granted,
+    expiresAt: endMs === Infinity ? undefined : formatExpiry(endMs),
+  }));
+  const mfaMaxAgeSeconds = mfa && mfa.maxAgeMs / 1_000;
+  const labels = { pairs: formatLabels(getNodeLabels(activePolicy.rules.policy.siteLabels?.get(leaf), node)) };
+  const { login } = request;
+  const lacksLogin = login !== undefined && !logins.includes(login);
+  return {
+    allowed: allowed && !lacksLogin,
+    rule,
+    reason: `${reason}${lacksLogin ? explainMissingLogin(activePolicy, question, groups, login) : atAgent + atLogin}${unknown}`,
+    mfaMaxAgeSeconds,
+    version,
+    logins,
+    labels,
+    expiresAt: untilMs === undefined ? undefined : formatExpiry(untilMs),
+    ...(databasePort !== undefined && { database: { port, roles } }),
+    loginExpiries: activePolicy
+      .findLoginExpiries(question, groups)
+      .map((atMs) => (atMs === Infinity ? '' : formatExpiry(atMs))),
+  };
+}
+
+/**
+ * Returns a suffix for a decision's reason if the node's owner has closed or locked it. The decision itself is
+ * unchanged, because such restrictions are not part of the policy.
+ */
+function explainRestriction(mirror: RegistryStore['mirror'], { leaf, node }: admin.CheckPolicyRequest): string {
+  const restriction = listRestrictedNodes(mirror, leaf).find((each) => each.name === node)?.restriction;
+  if (restriction === undefined) return '';
+  const effect =
+    restriction === 'locked' ? 'accepts only logins signed with a key that the owner lists' : 'refuses everyone';
+  return `; however, ${node}.${leaf} is ${restriction} by its owner, and ${effect}`;
+}
+
+/** Returns a suffix for a decision's reason that explains why the user lacks the SSH login. */
+function explainMissingLogin(
+  activePolicy: ActivePolicy,
+  question: Parameters<ActivePolicy['decide']>[0],
+  groups: readonly string[],
+  login: string,
+): string {
+  const { allowed, requestable } = activePolicy.decide(question, groups);
+  if (!allowed && requestable === undefined) return '';
+  const rule = activePolicy.findRequestableLogin(question, login, groups);
+  if (rule === undefined) return `; no rule grants the SSH login ${login}`;
+  return `; the SSH login ${login} requires an approved request under rule ${rule.name}`;
+}
+
+function outcomeToWire(outcome: SetPolicyResult): admin.SetPolicyResponse {
+  switch (outcome.kind) {
+    case 'set':
+      return { version: BigInt(outcome.version), warnings: [...outcome.warnings], problems: [] };
+    case 'valid':
+      return { version: 0n, warnings: [...outcome.warnings], problems: [] };
+    case 'invalid':
+      return { version: 0n, warnings: [], problems: [...outcome.problems] };
+  }
+}
+
+/** `groups` may include hypothetical groups from `xylem policy check`, and the user need not exist. */
+function needsMfaToLogIn(activePolicy: ActivePolicy, user: string, groups: readonly string[]): boolean {
+  const [{ policy }, record] = [activePolicy.rules, activePolicy.user(user)];
+  return requiresMfaToLogIn(policy, user, groups) || (record !== undefined && isMfaRequiredFor(policy, record));
+}

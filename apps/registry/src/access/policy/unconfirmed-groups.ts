@@ -1,0 +1,112 @@
+import { createHash } from 'node:crypto';
+import { isBasicGroupName } from '@xylem/base';
+import { POLICY_LIMITS, requiresMfaToLogIn } from '@xylem/policy';
+import type { Policy, Rule, Subject } from '@xylem/policy';
+import { getUserGroups, listLapsedGroups } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+
+/**
+ * A user's SSO groups expire with the login that reported them. However, the user can still sign in with a passkey or
+ * SSH key, and their published ports stay open. An expired membership must stop granting access, but the deny and
+ * record rules for that group must still apply.
+ *
+ * To achieve this, every deny or record rule that names a group gets an additional group, `unconfirmed:<rule>`. The
+ * registry adds a user to that group if the user's membership of a group in the rule is unconfirmed. Root proxies and
+ * agents of every format treat the additional group like any other.
+ *
+ * An allow rule with `mfa` also restricts what other rules grant. No rule can require a factor without granting access,
+ * so its targets are denied to its unconfirmed members until they sign on again.
+ */
+
+const DENY_SUFFIX = '.sign-on-expired';
+/** A rule name has at most 63 characters. */
+const MAX_NAME_STEM = 63 - DENY_SUFFIX.length;
+
+function unconfirmedGroup(rule: Rule): string {
+  return `unconfirmed:${rule.name}`;
+}
+
+function restrictedGroups({ effect, subjects, mfaMs, requestable }: Rule): readonly string[] {
+  const isRestricting = effect !== 'allow' || (mfaMs !== undefined && requestable === undefined);
+  return isRestricting ? subjects.flatMap((subject) => (subject.kind === 'group' ? [subject.group] : [])) : [];
+}
+
+/**
+ * Returns a deny rule for the targets of an allow rule. It needs a distinct name, because rules with labels are matched
+ * to their fallbacks by name.
+ */
+function denyTargets({ name, leaves, targets, apps, labels, databaseRoles, untilMs }: Rule, subject: Subject): Rule {
+  const optional = {
+    ...(apps && { apps }),
+    ...(labels && { labels }),
+    ...(databaseRoles && { databaseRoles }),
+    ...(untilMs !== undefined && { untilMs }),
+  };
+  const hash = name.length > MAX_NAME_STEM ? createHash('sha256').update(name).digest('hex').slice(0, 6) : '';
+  const stem = hash === '' ? name : `${name.slice(0, MAX_NAME_STEM - hash.length)}${hash}`;
+  return { name: `${stem}${DENY_SUFFIX}`, effect: 'deny', subjects: [subject], leaves, targets, ...optional };
+}
+
+/** Extends each restricting rule that names a group with the rule's own `unconfirmed:` group. */
+export function withUnconfirmedGroups(policy: Policy): Policy {
+  const rules = policy.rules.flatMap((rule) => {
+    if (restrictedGroups(rule).length === 0) return [rule];
+    const subject: Subject = { kind: 'group', group: unconfirmedGroup(rule) };
+    if (rule.effect === 'allow') return [rule, denyTargets(rule, subject)];
+    return rule.subjects.length < POLICY_LIMITS.names
+      ? [{ ...rule, subjects: [...rule.subjects, subject] }]
+      : [rule, { ...rule, subjects: [subject] }];
+  });
+  return { ...policy, rules };
+}
+
+/** Finds the `unconfirmed:` groups that a user belongs to under one policy. */
+export class UnconfirmedGroups {
+  readonly #byGroup = new Map<string, string[]>();
+  /**
+   * The `unconfirmed:` groups of rules that name a group which a 0.2 registry would omit when it records a login.
+   */
+  readonly #ifIncomplete: string[] = [];
+  /** Maps each `unconfirmed:` group to its rule, for allow rules only. */
+  readonly #allowRules = new Map<string, Rule>();
+  readonly #policy: Policy;
+
+  constructor(policy: Policy) {
+    this.#policy = policy;
+    for (const rule of policy.rules) {
+      const groups = restrictedGroups(rule);
+      const own = unconfirmedGroup(rule);
+      for (const group of groups) this.#byGroup.set(group, [...(this.#byGroup.get(group) ?? []), own]);
+      if (rule.effect === 'allow') this.#allowRules.set(own, rule);
+      if (!groups.every(isBasicGroupName)) this.#ifIncomplete.push(own);
+    }
+  }
+
+  of(record: UserRecord, nowMs: number): readonly string[] {
+    const { external } = record;
+    if (external === undefined) return [];
+    const found = listLapsedGroups(record, nowMs).flatMap((group) => this.#byGroup.get(group) ?? []);
+    const all = new Set(external.complete === true ? found : [...found, ...this.#ifIncomplete]);
+    return [...all].filter((own) => !this.#stillMatches(this.#allowRules.get(own), record, nowMs)).sort();
+  }
+
+  /** Whether a rule covers the user even without the unconfirmed groups. If so, the rule's `mfa` applies as usual. */
+  #stillMatches(rule: Rule | undefined, record: UserRecord, nowMs: number): boolean {
+    if (rule === undefined) return false;
+    const confirmed = getUserGroups(record, nowMs);
+    return rule.subjects.some((subject) => {
+      if (subject.kind !== 'group') return subject.kind === 'everyone' || subject.user === record.name;
+      return (
+        confirmed.includes(subject.group) || this.#policy.groups.get(subject.group)?.includes(record.name) === true
+      );
+    });
+  }
+}
+
+/** Whether the policy's `requireMfa` covers a user. Unconfirmed SSO group memberships count too. */
+export function isMfaRequiredFor(policy: Policy, { name, groups, external }: UserRecord): boolean {
+  const named = (policy.requireMfa ?? []).flatMap((subject) => (subject.kind === 'group' ? [subject.group] : []));
+  const omitted =
+    external === undefined || external.complete === true ? [] : named.filter((group) => !isBasicGroupName(group));
+  return requiresMfaToLogIn(policy, name, [...groups, ...(external?.groups ?? []), ...omitted]);
+}

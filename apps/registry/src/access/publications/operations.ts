@@ -1,0 +1,171 @@
+import { SHARE_LINK_PATH, publishRequestSchema } from '@xylem/api';
+import type { PublishResponse } from '@xylem/api';
+import { operation } from '@xylem/operations/operation';
+import { parseBody } from '@xylem/operations/request-body';
+import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
+import type { user } from '@xylem/wire/admin';
+import { RegistryService } from '@xylem/wire/registry';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import type { CallContext, Operation } from '../../api/services.ts';
+
+/** Rate limit on app edits. Each edit parses the policy several times, which blocks the event loop. */
+const POLICY_EDITS = { perSecond: 0.5, burst: 60 };
+
+/** Published ports and host names, and web apps. */
+export const PUBLISH_OPERATIONS: readonly Operation[] = [
+  operation(UserService.listPublications, {
+    route: 'GET /v1/publications',
+    caller: 'user',
+    viaRootProxy: 'any-login',
+    handle: async (request, context) => {
+      const { published } = await runForCaller({}, context);
+      const { records, nextPageToken } = selectPage(
+        published,
+        ({ at, isApp, user: owner }) => (isApp === true ? `${at}/${owner}` : at),
+        request,
+      );
+      return { publications: records.map(encodePublication), nextPageToken };
+    },
+  }),
+  operation(UserService.publish, {
+    route: 'POST /v1/publications',
+    caller: 'user',
+    viaRootProxy: 'never',
+    mayRemoveAccess: true,
+    creates: true,
+    handle: async ({ at, to, passthroughTo, sources, limitedTo, passthrough }, context) => {
+      if (to !== '' && passthroughTo !== undefined)
+        throw new RegistryRequestError('invalid', 'set only one of to and passthroughTo');
+      const isLimited = sources.length > 0;
+      if (isLimited ? (passthroughTo ?? to) !== '' : (limitedTo ?? passthrough) !== undefined)
+        throw new RegistryRequestError('invalid', 'set either to or passthroughTo, or sources with limitedTo');
+      const wanted = isLimited
+        ? { to: limitedTo ?? '', passthrough, sources }
+        : { to: passthroughTo ?? to, passthrough: passthroughTo !== undefined };
+      const answer = await runForCaller({ at, ...wanted }, context);
+      return { publication: findPublished(answer, context.callerName), root: answer.root };
+    },
+  }),
+  operation(UserService.unpublish, {
+    route: 'DELETE /v1/publications/{at}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    mayRemoveAccess: true,
+    handle: async ({ at }, context) => {
+      await runForCaller({ remove: at }, context);
+      return {};
+    },
+  }),
+  operation(UserService.createPublicationKey, {
+    route: 'POST /v1/publications/{at}/keys',
+    caller: 'user',
+    // Only administrators share apps, and their recent login can also invite a user and open the app to that user.
+    viaRootProxy: 'recent-login',
+    except: { what: 'publish a host', when: ({ to, limitedTo }) => (limitedTo || to) !== '', viaRootProxy: 'never' },
+    mayRemoveAccess: true,
+    creates: true,
+    handle: async (request, context) => {
+      const { at, to, name, ttlSeconds, pathPrefix, limitedTo, publicKeyHash, isPublic, limitedName } = request;
+      if (pathPrefix === undefined ? limitedTo !== undefined : to !== '')
+        throw new RegistryRequestError('invalid', 'set either to, or pathPrefix with limitedTo');
+      const sources = request.sources.length > 0 ? request.sources : undefined;
+      if ((sources ?? publicKeyHash ?? isPublic) === undefined ? limitedName !== undefined : name !== '')
+        throw new RegistryRequestError(
+          'invalid',
+          'set either name, or limitedName with sources, publicKeyHash or isPublic',
+        );
+      const key = { name: limitedName ?? name, ttlSeconds, pathPrefix, sources, publicKeyHash, isPublic };
+      const answer = await runForCaller({ at, to: limitedTo ?? to, key }, context);
+      const { secret = '' } = answer;
+      const linkPath = secret && `${SHARE_LINK_PATH}#${secret}`;
+      return { publication: findPublished(answer, context.callerName), secret, linkPath };
+    },
+  }),
+  operation(UserService.revokePublicationKey, {
+    route: 'DELETE /v1/publications/{at}/keys/{name}',
+    caller: 'user',
+    viaRootProxy: 'recent-login',
+    except: { what: "revoke a published host's key", when: ({ isApp }) => !isApp, viaRootProxy: 'never' },
+    mayRemoveAccess: true,
+    handle: async ({ at, name, isApp }, context) => {
+      const { activePolicy, publications } = context.access;
+      await activePolicy.catchUp();
+      const isKeyOfApp = publications.listAppKeys(at).some(({ keys = [] }) => keys.some((key) => key.name === name));
+      if (isApp && !(isKeyOfApp && activePolicy.isAdmin(context.callerName)))
+        throw notFoundError('invalid', `you can revoke no key of that name at the app ${JSON.stringify(at)}`);
+      await runForCaller({ remove: at, key: name }, context);
+      return {};
+    },
+  }),
+  operation(AdminService.listApps, {
+    route: 'GET /v1/apps',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (request, { apps }) => apps.list(request),
+  }),
+  operation(AdminService.getApp, {
+    route: 'GET /v1/apps/{host}',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async ({ host }, { apps, http2 }) => ({ ...(await apps.get(host)), http2: http2.current }),
+  }),
+  operation(AdminService.retryAppCertificate, {
+    route: 'POST /v1/apps/{host}/retry-certificate',
+    caller: 'admin',
+    viaRootProxy: 'any-login',
+    handle: ({ host }, { apps }) => apps.retryCertificate(host),
+  }),
+  operation(AdminService.putApp, {
+    route: 'PUT /v1/apps/{host}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    rateLimit: POLICY_EDITS,
+    handle: async (request, { apps, actor }) => ({ change: await apps.put(request, actor) }),
+  }),
+  operation(AdminService.removeApp, {
+    route: 'DELETE /v1/apps/{host}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    rateLimit: POLICY_EDITS,
+    handle: async ({ host }, { apps, actor }) => ({ change: await apps.remove(host, actor) }),
+  }),
+  operation(AdminService.getHttp2, {
+    route: 'GET /v1/http2',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (_request, { http2 }) => ({ setting: http2.current }),
+  }),
+  operation(AdminService.setHttp2, {
+    route: 'PUT /v1/http2',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    // No access is removed, but the response must wait until the root proxies have the change.
+    mayRemoveAccess: true,
+    handle: async (request, { http2, actor }) => ({ setting: await http2.set(request, actor) }),
+  }),
+  // A root proxy calls this when it first connects to an HTTPS app.
+  operation(RegistryService.pinAppCertificate, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: async (request, { appPins, callerName }) => ({ fingerprint: await appPins.pin(request, callerName) }),
+  }),
+];
+
+function runForCaller(request: object, { access, callerName, issuedAtMs }: CallContext): Promise<PublishResponse> {
+  return access.publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, request));
+}
+
+function findPublished({ published, at }: PublishResponse, owner: string): user.Publication | undefined {
+  return published.filter((each) => each.at === at && each.user === owner).map(encodePublication)[0];
+}
+
+function encodePublication({ keys, ...publication }: PublishResponse['published'][number]): user.Publication {
+  return {
+    ...publication,
+    sources: publication.sources ?? [],
+    requiresKey: keys !== undefined,
+    keys: keys?.map((key) => ({ ...key, sources: key.sources ?? [] })) ?? [],
+  };
+}

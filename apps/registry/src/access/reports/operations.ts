@@ -1,0 +1,30 @@
+import { operation } from '@xylem/operations/operation';
+import { AdminService } from '@xylem/wire/admin';
+import type { Operation } from '../../api/services.ts';
+import { formatTarget, parseTarget } from '@xylem/base';
+import { findMeantApp } from '../policy/listed-nodes.ts';
+
+/**
+ * Reports who can reach which nodes. The report reveals the policy and the users, so it needs the same permission as
+ * reading them.
+ */
+export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessReport, {
+  route: 'GET /v1/access-report',
+  caller: 'auditor',
+  viaRootProxy: 'any-login',
+  handle: async (request, { accessReports, access, store }) => {
+    const [{ policy }, parsed] = [access.activePolicy.rules, parseTarget(request.target, 'optional')];
+    // An app's host name selects its upstream, because a rule for that port also leads to the app.
+    const host = parsed.ok ? findMeantApp(store.mirror, policy, parsed.target) : undefined;
+    const app = policy.apps?.get(host ?? '');
+    const isOtherApp = (name = ''): boolean => name !== host && policy.apps?.has(name) === true;
+    if (app === undefined) return accessReports.getPage(request);
+    const { summary, ...page } = await accessReports.getPage({ ...request, target: formatTarget(app) });
+    const message = `this report covers ${formatTarget(app)}, which is the app's upstream today; a row for that port does not show app rules that deny; to test one user, run: xylem policy check USER ${request.target}`;
+    return {
+      ...page,
+      rows: page.rows.filter((row) => !isOtherApp(row.app) && !isOtherApp(row.publishedAt.split('/')[0])),
+      summary: summary && { ...summary, notices: [...summary.notices, { code: 'app-upstream', message }] },
+    };
+  },
+});

@@ -1,0 +1,39 @@
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { Collection } from '../../store/collection.ts';
+import { hashSecret } from '../../store/secrets.ts';
+
+/**
+ * Stores when each login last verified a second factor. Records are keyed by a hash of the access token rather than by
+ * login ID, because two logins by one user in the same second share a login ID.
+ */
+export class MfaSessionStore {
+  readonly #times: Collection<number>;
+
+  constructor(store: RegistryStore) {
+    this.#times = new Collection(store, `${AUTHORITY_PREFIX}mfa-sessions/`, Number);
+  }
+
+  /** @param notAfterMs When the login expires. */
+  async record(tokenHash: string, verifiedAtMs: number, notAfterMs: number): Promise<void> {
+    await this.#times.put(tokenHash, verifiedAtMs, notAfterMs - Date.now());
+  }
+
+  /**
+   * Returns when the login last verified a second factor, in Unix milliseconds, or 0 if it never has. The value is read
+   * directly from the store, so it is never stale.
+   */
+  async read(accessToken: string): Promise<number> {
+    return (await this.#times.read(hashSecret(accessToken))).record ?? 0;
+  }
+
+  /** Whether the login has presented a factor, even if the time is unknown. */
+  async has(accessToken: string): Promise<boolean> {
+    return (await this.#times.read(hashSecret(accessToken))).record !== undefined;
+  }
+
+  /** Like `read`, but from the mirror, which also works while the store is down. */
+  peek(accessToken: string): number {
+    return this.#times.peek(hashSecret(accessToken)) ?? 0;
+  }
+}

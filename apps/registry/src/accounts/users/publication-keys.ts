@@ -1,0 +1,159 @@
+/** The keys of a user's published hosts. */
+import { randomBytes } from 'node:crypto';
+import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
+import type { NewPublicationKey } from '@xylem/api';
+import { formatTarget, isName, parsePort } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import * as z from 'zod';
+import { MAX_PUBLISHED } from '../../store/records/user-record.ts';
+import type { PublicationRecord } from '../../store/records/user-record.ts';
+import { parseSources, withSources } from './publication-sources.ts';
+
+type PublicationKey = NonNullable<PublicationRecord['keys']>[number];
+
+const DAY_SECONDS = 86_400;
+const DEFAULT_DAYS = 90;
+const MAX_DAYS = 366;
+const MAX_KEYS_PER_USER = 100;
+const NEVER_MS = Date.UTC(9999, 0, 1);
+
+/** Throws a RegistryRequestError if the request is invalid. */
+export function createPublicationKey(
+  at: string,
+  { name, ttlSeconds, pathPrefix, sources, publicKeyHash, isPublic = false }: NewPublicationKey,
+): { readonly secret: string | undefined; readonly record: PublicationKey } {
+  assertSupportsKeys(at);
+  if (!isName(name))
+    throw new RegistryRequestError(
+      'invalid',
+      `invalid key name ${JSON.stringify(name)}; use up to 63 characters of a-z, 0-9 and -`,
+    );
+  if (ttlSeconds > MAX_DAYS * DAY_SECONDS)
+    throw new RegistryRequestError('invalid', `a key lasts at most ${MAX_DAYS}d`);
+  if (pathPrefix !== undefined && !isUnambiguousPath(pathPrefix))
+    throw new RegistryRequestError(
+      'invalid',
+      `invalid path prefix ${JSON.stringify(pathPrefix)}; write it as in a URL, such as /api/hooks, without a query, dot segments or encoded separators`,
+    );
+  if (publicKeyHash !== undefined && !/^[0-9a-f]{64}$/.test(publicKeyHash))
+    throw new RegistryRequestError('invalid', 'invalid public key hash; write the SHA-256 in lower-case hex');
+  if (isPublic && (ttlSeconds !== 0 || (pathPrefix ?? publicKeyHash) !== undefined))
+    throw new RegistryRequestError(
+      'invalid',
+      'a public app has no lifetime, path or certificate; create a key instead',
+    );
+  const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
+  const sinceMs = Date.now();
+  const expiresAtMs = (Math.ceil(sinceMs / 1_000) + (ttlSeconds || DEFAULT_DAYS * DAY_SECONDS)) * 1_000;
+  const record: PublicationKey = {
+    name,
+    hash: publicKeyHash ?? hashPublicationKey(secret),
+    sinceMs,
+    expiresAtMs: isPublic ? NEVER_MS : expiresAtMs,
+    ...(pathPrefix !== undefined && { pathPrefix }),
+    ...(publicKeyHash !== undefined && { isCertificate: true }),
+    ...(isPublic && { isPublic }),
+  };
+  return {
+    secret: isPublic || publicKeyHash !== undefined ? undefined : secret,
+    record: withSources(record, sources && parseSources(sources)),
+  };
+}
+
+export function assertSupportsKeys(at: string): void {
+  if (at === '' || parsePort(at) !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      'a port cannot have keys; publish under a host name, such as hooks.apps.example',
+    );
+}
+
+export function assertSupportsPassthrough(at: string, hasKeys: boolean): void {
+  if (hasKeys)
+    throw new RegistryRequestError(
+      'invalid',
+      'with passthrough, the server sees no request and cannot check a key; let the node check a client certificate instead',
+    );
+  if (at === '' || parsePort(at) !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      'passthrough needs a host name, such as vault.example.com; a published port is never decrypted',
+    );
+}
+
+/**
+ * Adds a publication. If its host already requires a key, only the new keys are added: replacing the publication could
+ * make it public, or make its keys valid for another target. The earlier sources stay unless `wanted` has a list,
+ * which is empty to remove the limit. Throws a RegistryRequestError.
+ */
+export function addPublication(own: readonly PublicationRecord[], wanted: PublicationRecord): PublicationRecord[] {
+  const earlier = own.find(({ at }) => at === wanted.at);
+  if (earlier?.passthrough === true && wanted.passthrough !== true)
+    throw new RegistryRequestError(
+      'exists',
+      `${wanted.at} is already published with TLS passthrough; add --passthrough to keep that; to let the server decrypt the traffic instead, first run: xylem publish rm ${wanted.at}`,
+    );
+  const merged = earlier?.keys === undefined ? wanted : addKeys(earlier, wanted);
+  const added = withSources(merged, wanted.sources ?? earlier?.sources);
+  const all = [...own.filter((each) => each !== earlier), added];
+  if (all.length > MAX_PUBLISHED) {
+    const problem = `you have already published ${MAX_PUBLISHED} ports and host names, which is the limit`;
+    throw new RegistryRequestError('invalid', problem, 'remove one with: xylem publish rm');
+  }
+  if (all.flatMap(({ keys = [] }) => keys).length > MAX_KEYS_PER_USER)
+    throw new RegistryRequestError(
+      'invalid',
+      `a user can have at most ${MAX_KEYS_PER_USER} keys; revoke one with: xylem publish rm <host> --key <name>`,
+    );
+  return all;
+}
+
+function addKeys(earlier: PublicationRecord, { at, keys, ...target }: PublicationRecord): PublicationRecord {
+  const to = formatTarget(earlier);
+  const changesOnlySources = keys === undefined && target.sources !== undefined && target.passthrough !== true;
+  if (changesOnlySources && formatTarget(target) === to) return earlier;
+  if (keys === undefined || formatTarget(target) !== to)
+    throw new RegistryRequestError(
+      'exists',
+      `${at} leads to ${to} and needs a key; to change its target or remove the key requirement, first run: xylem publish rm ${at}`,
+    );
+  const replacesPublic = keys.some(({ isPublic }) => isPublic);
+  const kept = (earlier.keys ?? []).filter(
+    ({ expiresAtMs, isPublic }) => expiresAtMs > Date.now() && !(isPublic === true && replacesPublic),
+  );
+  const taken = kept.find(({ name, hash }) => keys.some((key) => key.name === name || key.hash === hash))?.name;
+  if (taken === undefined) return { ...earlier, keys: [...kept, ...keys] };
+  throw new RegistryRequestError(
+    'exists',
+    `${at} already has the key ${taken}; choose another name, or revoke it: xylem publish rm ${at} --key ${taken}`,
+  );
+}
+
+/** The `change` of the event `user.published`. */
+export const keyChange = z.object({ revokedKeys: z.array(z.string()), isLimited: z.boolean().optional() });
+
+/** Describes a change for the audit log. `keysOnly` tells a restore that the publication itself stays. */
+export function describeKeyChange(
+  before: PublicationRecord | undefined,
+  after: PublicationRecord | undefined,
+): { readonly details: Readonly<Record<string, string | boolean>>; readonly change: z.output<typeof keyChange> } {
+  const subtract = (all: readonly PublicationKey[] = [], some: readonly PublicationKey[] = []): string[] =>
+    all.flatMap(({ name, hash }) => (some.some((key) => key.hash === hash) ? [] : name));
+  const revokedKeys = subtract(before?.keys, after?.keys);
+  const added = after?.keys?.find(({ hash }) => before?.keys?.some((key) => key.hash === hash) !== true);
+  const details = {
+    addedKeys: subtract(after?.keys, before?.keys).join(' '),
+    revokedKeys: revokedKeys.join(' '),
+    keysOnly: before?.keys !== undefined && before.sinceMs === after?.sinceMs && hasSameSources(before, after),
+    sources: after?.sources?.join(' ') ?? '',
+    keySources: added?.sources?.join(' ') ?? '',
+    isCertificate: added?.isCertificate === true,
+    isPublic: added?.isPublic === true,
+  };
+  const change = { revokedKeys, ...(after?.sources && { isLimited: true }) };
+  return { details: Object.fromEntries(Object.entries(details).filter(([, value]) => value)), change };
+}
+
+function hasSameSources(before: PublicationRecord, after: PublicationRecord): boolean {
+  return before.sources?.join() === after.sources?.join();
+}

@@ -1,0 +1,35 @@
+/** The `change` of the audit events about a user, from which a restore learns the user's state. */
+import { isGroupName } from '@xylem/base';
+import * as z from 'zod';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { abbreviatePasskey, abbreviateSshKey } from './user-withdrawals.ts';
+
+const names = z.array(z.string());
+const groups = z.array(z.string().refine(isGroupName)).max(256);
+const identifier = z.string().min(1).max(512);
+
+/** The user's state after the change. `groups` excludes the groups from single sign-on. */
+export const userChange = z.object({
+  groups,
+  logins: names,
+  sshKeys: names,
+  passkeys: names,
+  disabled: z.boolean(),
+  email: z.string().optional(),
+});
+
+/** What the identity provider reported at a single sign-on. */
+export const signOnChange = z.object({ issuer: identifier, subject: identifier, groups });
+
+export type SignOnChange = z.output<typeof signOnChange>;
+
+export function describeUserChange(record: UserRecord): z.output<typeof userChange> {
+  return {
+    groups: record.groups,
+    logins: record.logins ?? [],
+    sshKeys: record.sshKeys.map(abbreviateSshKey),
+    passkeys: record.passkeys.map(abbreviatePasskey),
+    disabled: record.disabled,
+    ...(record.email !== undefined && { email: record.email }),
+  };
+}

@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { readPolicy } from '@xylem/policy';
+import type { UserRecord } from '../../store/records/user-record.ts';
+import { findUserWarnings } from './user-warnings.ts';
+
+const POLICY = `admins: ['group:admins']
+auditors: ['group:auditors']
+requireMfa: ['group:mfa']
+rules:
+  - { name: allow, allow: ['group:allowed'], sites: ['*'], nodes: ['*'] }
+  - { name: deny, deny: ['group:denied'], sites: ['*'], nodes: ['*'] }
+  - { name: record, record: ['group:recorded'], sites: ['*'], nodes: ['*:22'] }
+  - { name: seal, seal: ['group:sealed'], sites: ['*'], nodes: ['*:5432'] }
+  - name: request
+    allow: ['group:requesters']
+    sites: ['*']
+    nodes: ['*']
+    requestable: { approvers: ['group:approvers'], maxDuration: 1h }
+`;
+
+function warningsFor(group: string): readonly string[] {
+  const outcome = readPolicy(POLICY);
+  assert.ok(outcome.ok, JSON.stringify(outcome));
+  const record: Partial<UserRecord> = { name: 'bob', groups: [group], disabled: false, passkeys: [], sshKeys: [] };
+  return findUserWarnings(record as UserRecord, { policy: outcome.policy, hasSingleSignOn: true, nowMs: 0 });
+}
+
+for (const group of 'admins auditors mfa allowed denied recorded sealed requesters approvers'.split(' ')) {
+  test(`does not say that group ${group} grants nothing`, () => assert.deepEqual(warningsFor(group), []));
+}
+
+test('warns about a group that the policy does not name, and suggests the approvers', () => {
+  assert.match(warningsFor('Approvers').join(), /^no policy rule names group Approvers.*did you mean approvers\?$/);
+});

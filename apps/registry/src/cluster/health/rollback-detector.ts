@@ -1,0 +1,215 @@
+import { createHmac, timingSafeEqual } from 'node:crypto';
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ROLLBACK_REMEDY } from '@xylem/discovery';
+import type { RegistryRunner } from '@xylem/discovery';
+import { TRUST_KEY, deriveSecret } from '@xylem/pki';
+import { EVENT, METRIC } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import type { KeyValue } from '@xylem/store/types';
+import type { access } from '@xylem/wire/access';
+import type { Keyring } from '../../certificates/ca/keyring.ts';
+import { getRegistryDataDir } from '../../config.ts';
+import type { RegistrySettings } from '../../config.ts';
+import {
+  CHECKPOINT_FILE,
+  KEPT_STAMPS,
+  ROLLBACK_KEY,
+  STAMPS_PREFIX,
+  decodeCheckpoint,
+  decodeRollback,
+  findLastWrite,
+  isLost,
+  readCheckpointFile,
+  toCheckpoint,
+} from '../../store/checkpoints.ts';
+import type { Checkpoint, RollbackRecord } from '../../store/checkpoints.ts';
+import { StoreDownError } from '../../store/registry-store.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { planWrite, retryOnConflict } from '../../store/transaction.ts';
+
+export interface RollbackDetectorDeps {
+  readonly settings: RegistrySettings;
+  readonly telemetry: Telemetry;
+  readonly store: RegistryStore;
+  readonly keyring: Pick<Keyring, 'secrets'>;
+  readonly replica: Pick<RegistryRunner, 'feed' | 'rollbackError'>;
+}
+
+/**
+ * If etcd's revision exceeds that of a lost write by more than this, etcd is assumed to have been restored with
+ * `--bump-revision`.
+ */
+const MIN_BUMP = 1_000_000n;
+/**
+ * Size of the checkpoint file. It is overwritten in place, so that a write needs no free space and never leaves the
+ * file empty.
+ */
+const FILE_BYTES = 512;
+
+/**
+ * Detects lost writes by comparing the store with checkpoints: the last one in this registry's data directory, and
+ * those that root proxies present. A rollback is recorded in the store, for the other registries and for `xylem
+ * restore`.
+ *
+ * If revisions can repeat, root proxies and agents would ignore new changes, so the registry stops serving. Otherwise,
+ * by default, the registry only raises an alarm that withdrawn access may be back.
+ */
+export class RollbackDetector {
+  readonly #deps: RollbackDetectorDeps;
+  readonly #file: string;
+  #latest: Checkpoint | undefined;
+  #rollback: RollbackRecord | undefined;
+  /**
+   * True until a detected rollback is stored. Until then, `#latest` is the only evidence and must not be overwritten.
+   */
+  #isUnsaved = false;
+
+  constructor(deps: RollbackDetectorDeps) {
+    this.#deps = deps;
+    const dataDir = getRegistryDataDir(deps.settings);
+    this.#file = join(dataDir, CHECKPOINT_FILE);
+    this.#latest = readCheckpointFile(dataDir);
+    deps.store.mirror.onKeysChanged((keys) => this.#changed(keys));
+    deps.telemetry.metrics.observe(METRIC.storeRolledBack, () => this.problems().length);
+  }
+
+  /** Why this registry refuses requests, with the remedy, or undefined if it serves them. */
+  get refusal(): string | undefined {
+    return this.#deps.replica.rollbackError || undefined;
+  }
+
+  problems(): access.HealthProblem[] {
+    const detail = this.refusal ?? (this.#rollback && this.#describe(this.#rollback));
+    return detail === undefined ? [] : [{ component: 'rollback', detail }];
+  }
+
+  /**
+   * Returns the latest checkpoint for root proxies, with an HMAC. A forged checkpoint could otherwise stop the
+   * registries.
+   */
+  signCheckpoint(): string | undefined {
+    const text = this.#latest && JSON.stringify(this.#latest);
+    return text && `${authenticate(this.#deps.keyring.secrets[0], text).toString('base64url')} ${text}`;
+  }
+
+  /** Compares a root proxy's checkpoint with the store. Rejects with a StoreDownError. */
+  async checkRootProxy(signed: string): Promise<void> {
+    const { keyring, store } = this.#deps;
+    const [code = '', text = ''] = signed.split(' ', 2);
+    const given = Buffer.from(code, 'base64url');
+    const isAuthentic = keyring.secrets
+      .map((secret) => authenticate(secret, text))
+      .some((expected) => expected.length === given.length && timingSafeEqual(expected, given));
+    const seen = isAuthentic ? decodeCheckpoint(text) : undefined;
+    if (seen === undefined || this.refusal !== undefined) return;
+    if (store.mirror.revision === 0n) throw new StoreDownError('its records have not been loaded yet');
+    if (!isLost(seen, this.#listStamps([seen.key]), this.#epoch)) return;
+    // Confirm against the store, because this mirror may lag behind the registry that issued the checkpoint.
+    const stamps: KeyValue[] = [];
+    for await (const stamp of store.scan(STAMPS_PREFIX, '')) stamps.push(stamp);
+    if (isLost(seen, stamps, this.#epoch)) this.#detected(seen, stamps, true);
+  }
+
+  /**
+   * The revision at which the CA record was created. A restore or migration recreates every record, which starts a new
+   * epoch.
+   */
+  get #epoch(): bigint {
+    return this.#deps.store.mirror.entry(TRUST_KEY)?.createRevision ?? 0n;
+  }
+
+  /** Returns the mirror's write stamps (the entries under `STAMPS_PREFIX`) for these keys, newest first. */
+  #listStamps(keys: Iterable<string>): readonly KeyValue[] {
+    return [...keys]
+      .flatMap((key) => (key.startsWith(STAMPS_PREFIX) ? (this.#deps.store.mirror.entry(key) ?? []) : []))
+      .sort((a, b) => Number(b.modRevision - a.modRevision));
+  }
+
+  #changed(keys: readonly string[] | undefined): void {
+    const { mirror } = this.#deps.store;
+    // Ignore all changes once stopped by a rollback. `xylem restore` may be rewriting the store, and this registry must
+    // be restarted afterwards.
+    if (this.#rollback !== undefined && this.#mustStop(this.#rollback)) return;
+    const stored = (keys?.includes(ROLLBACK_KEY) ?? true) ? decodeRollback(mirror.get(ROLLBACK_KEY) ?? '') : undefined;
+    if (stored !== undefined) this.#adopt(stored);
+    const stamps = this.#listStamps(keys ?? mirror.keys());
+    if (keys === undefined && this.#latest !== undefined && isLost(this.#latest, stamps, this.#epoch))
+      this.#detected(this.#latest, stamps, false);
+    if (this.#isUnsaved || this.refusal !== undefined) return;
+    if (keys === undefined) this.#deleteStamps(stamps.slice(KEPT_STAMPS).slice(-KEPT_STAMPS));
+    if (stamps[0] !== undefined) this.#remember(toCheckpoint(stamps[0]));
+  }
+
+  #remember(latest: Checkpoint | undefined): void {
+    if (latest === undefined) return;
+    this.#latest = latest;
+    const flag = existsSync(this.#file) ? 'r+' : 'w';
+    try {
+      writeFileSync(this.#file, JSON.stringify(latest).padEnd(FILE_BYTES), { flag, mode: 0o600 });
+    } catch {
+      // Safe to ignore: the older checkpoint in the file stays valid, and root proxies hold checkpoints too.
+    }
+  }
+
+  #deleteStamps(stamps: readonly KeyValue[]): void {
+    if (stamps.length === 0) return;
+    const steps = stamps.map(({ key }) => ({ type: 'delete', key }) as const);
+    // If the deletion fails, the next start retries it.
+    void this.#deps.store.commit({ compares: stamps, steps }).catch(() => undefined);
+  }
+
+  #detected(lost: Checkpoint, stamps: readonly KeyValue[], isFromRootProxy: boolean): void {
+    const { settings, store } = this.#deps;
+    // The embedded store needs no margin, because at every start it advances its revision based on the clock.
+    const margin = settings.store.kind === 'etcd' ? MIN_BUMP : 0n;
+    const repeatsRevisions = store.mirror.revision <= BigInt(lost.revision) + margin;
+    const sinceMs = findLastWrite(stamps, lost.atMs);
+    const rollback = { sinceMs, lost, isFromRootProxy, repeatsRevisions, detectedAtMs: Date.now() };
+    this.#isUnsaved = true;
+    this.#adopt(rollback);
+    // If saving fails, the registry detects the rollback again the next time it starts.
+    void this.#save(rollback).catch(() => undefined);
+  }
+
+  /**
+   * Stores the rollback. If an earlier rollback is stored, keeps the earlier `sinceMs`, because the withdrawals lost in
+   * that rollback have not been replayed either.
+   */
+  async #save(rollback: RollbackRecord): Promise<void> {
+    const { store } = this.#deps;
+    await retryOnConflict(async () => {
+      const read = await store.read(ROLLBACK_KEY, decodeRollback);
+      const earlier = read.record ?? rollback;
+      const isAnother = (rollback.lost?.atMs ?? 0) > earlier.detectedAtMs;
+      const record = isAnother ? { ...rollback, sinceMs: earlier.sinceMs } : earlier;
+      return (await store.commit(planWrite(read, record))) || undefined;
+    });
+    this.#isUnsaved = false;
+  }
+
+  #adopt(rollback: RollbackRecord): void {
+    const { replica, telemetry } = this.#deps;
+    const detail = this.#describe(rollback);
+    if (this.#mustStop(rollback)) replica.feed({ type: 'storeRolledBack', detail });
+    else if (this.#rollback === undefined) telemetry.log.error(EVENT.storeWentBack, { detail });
+    if (this.#rollback === undefined || this.#mustStop(rollback)) this.#rollback = rollback;
+  }
+
+  #mustStop({ repeatsRevisions }: RollbackRecord): boolean {
+    return repeatsRevisions || this.#deps.settings.stopAfterRollback === true;
+  }
+
+  #describe(rollback: RollbackRecord): string {
+    const { sinceMs } = rollback;
+    const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
+    const effect = this.#mustStop(rollback)
+      ? 'logins and changes are refused'
+      : 'access that was withdrawn since then may be back';
+    return `the store was rolled back to ${state}, so ${effect}; ${ROLLBACK_REMEDY}`;
+  }
+}
+
+function authenticate(secret: Buffer, text: string): Buffer {
+  return createHmac('sha256', deriveSecret(secret, 'xylem-checkpoints')).update(text).digest();
+}

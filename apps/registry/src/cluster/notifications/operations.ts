@@ -1,0 +1,51 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
+import { AdminService, selectPage } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Operation } from '../../api/services.ts';
+import type { ReceiverRecord } from '../../store/records/receiver-record.ts';
+
+/**
+ * Only listing is allowed through a root proxy, which must not learn a webhook's URL or silence alerts about itself.
+ */
+export const NOTIFICATION_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.addReceiver, {
+    route: 'POST /v1/receivers',
+    creates: true,
+    caller: 'admin',
+    viaRootProxy: 'never',
+    handle: async (request, { access, actor, settings }) => {
+      if (settings.drill === true)
+        throw new RegistryRequestError('invalid', 'a drill sends no notifications', 'add the receiver to the original');
+      return { receiver: encode(await access.receivers.add(request, actor)) };
+    },
+  }),
+  operation(AdminService.listReceivers, {
+    route: 'GET /v1/receivers',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { access }) => {
+      const { records, nextPageToken } = selectPage(await access.receivers.records.list(), ({ name }) => name, request);
+      return { receivers: records.map(encode), nextPageToken };
+    },
+  }),
+  operation(AdminService.removeReceiver, {
+    route: 'DELETE /v1/receivers/{name}',
+    foundIf: 'removed',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    handle: async ({ name }, { access, actor }) => ({ removed: await access.receivers.remove(name, actor) }),
+  }),
+  operation(AdminService.testReceiver, {
+    route: 'POST /v1/receivers/{name}/test',
+    foundIf: 'found',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    rateLimit: { perSecond: 1, burst: 60 },
+    handle: ({ name }, { access }) => access.receivers.test(name),
+  }),
+];
+
+function encode({ name, format, only, createdBy, createdAtMs, failure }: ReceiverRecord): admin.Receiver {
+  return { name, format, only, createdBy, createdAtMs: BigInt(createdAtMs), failure };
+}

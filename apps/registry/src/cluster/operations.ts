@@ -1,0 +1,124 @@
+import { searchAudit } from '@xylem/audit';
+import { operation } from '@xylem/operations/operation';
+import { RegistryService } from '@xylem/wire/registry';
+import type { access } from '@xylem/wire/access';
+import { AdminService } from '@xylem/wire/admin';
+import type { Operation, RegistryServices } from '../api/services.ts';
+import { KIB, MAX_MESSAGE_BYTES, MIB } from '../config/request-sizes.ts';
+import { readAgentPage, readUnpagedAgents } from '../machines/inventory/inventory-listing.ts';
+
+const MAX_REPORTED = 500;
+
+/** Operations with which root proxies report agents, query the registry, and forward requests from the web UI. */
+export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
+  operation(RegistryService.getUserId, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: ({ user }, { access }) => {
+      const { state } = access.directory.get(user);
+      return { userId: state?.id, createdAtMs: BigInt(state?.createdAtMs ?? 0) };
+    },
+  }),
+  operation(RegistryService.reportAgents, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    // The limit is high because root proxies up to 0.4 report 500 agents per request, regardless of their number of
+    // nodes.
+    maxBodyBytes: 6 * MIB,
+    maxValues: 250_000,
+    handle: async ({ agents }, { inventory, callerName }) => {
+      await inventory.report(callerName, agents.slice(0, MAX_REPORTED));
+      return {};
+    },
+  }),
+  operation(RegistryService.describe, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: async (request, { settings, store, webCertificate, ...services }) => ({
+      ...(request.pageSize === undefined
+        ? { agents: request.omitsAgents === true ? [] : await readUnpagedAgents(store.mirror) }
+        : readAgentPage(store.mirror, request)),
+      registry: settings.id,
+      clockMs: BigInt(Date.now()),
+      storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
+      problems: listProblems(services),
+      warnings: { entries: listWarnings(services), ...services.maintenance.namedWarnings() },
+      webCertificate: webCertificate(),
+    }),
+  }),
+  operation(RegistryService.listServices, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (request, { roster }) => roster.list(request),
+  }),
+  operation(AdminService.removeRegistry, {
+    route: 'DELETE /v1/registries/{name}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    foundIf: 'removed',
+    handle: async ({ name }, { roster, actor }) => ({ removed: await roster.remove(name, actor) }),
+  }),
+  operation(RegistryService.listMeshChanges, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (_request, { observer }) => ({ entries: observer.history.list(Date.now()) }),
+  }),
+  operation(AdminService.getHealth, {
+    route: 'GET /v1/health',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (_request, services) => ({
+      registry: services.settings.id,
+      problems: [...listProblems(services), ...listWarnings(services)],
+      warnings: { entries: [], ...services.maintenance.namedWarnings() },
+    }),
+  }),
+  operation(RegistryService.searchAudit, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    maxBodyBytes: 256 * KIB,
+    handle: (request, { settings }) =>
+      searchAudit(settings.id, settings.audit.file, request, settings.storage !== undefined),
+  }),
+  operation(RegistryService.answerApiCall, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    maxBodyBytes: MAX_MESSAGE_BYTES,
+    handle: (answer, { apiCalls, callerName }) => {
+      apiCalls.answer(callerName, answer);
+      return {};
+    },
+  }),
+  operation(RegistryService.administer, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    // `administer` and `logIn` also apply the size limit of the operation that they forward.
+    maxBodyBytes: MIB + 64 * KIB,
+    handle: async (call, { relay, peer }) => ({ response: await relay.administer(call, peer) }),
+  }),
+  operation(RegistryService.logIn, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    maxBodyBytes: 128 * KIB,
+    handle: async ({ path, body, address }, { relay }) => {
+      const { status, text } = await relay.forward(path, body, address, true);
+      return { status, body: text };
+    },
+  }),
+];
+
+function listProblems({
+  maintenance,
+  rollbacks,
+}: Pick<RegistryServices, 'maintenance' | 'rollbacks'>): access.HealthProblem[] {
+  return [...rollbacks.problems(), ...maintenance.problems()];
+}
+
+function listWarnings({
+  confirmations,
+  maintenance,
+  access: { receivers },
+}: Pick<RegistryServices, 'confirmations' | 'maintenance' | 'access'>): access.HealthProblem[] {
+  return [...confirmations.listWarnings(), ...maintenance.warnings(), ...receivers.listWarnings()];
+}

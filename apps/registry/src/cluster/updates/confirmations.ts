@@ -1,0 +1,310 @@
+/**
+ * Tracks which root proxies have confirmed that they enforce the stored changes.
+ *
+ * A registry requests confirmations directly from the root proxies that are connected to it. To reach the others, it
+ * writes `REQUEST_KEY`; every registry then queries its own root proxies and stores their confirmations. These records
+ * outlive a root proxy's membership, because a root proxy that is cut off from the registries keeps serving users with
+ * its last policy.
+ */
+import { randomUUID } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
+import { parseJson } from '@xylem/base';
+import type { RegistryRunner } from '@xylem/discovery';
+import { AUTHORITY_PREFIX, decodeRevocation, revocationKey } from '@xylem/pki';
+import { METRIC } from '@xylem/service';
+import type { Metrics } from '@xylem/service';
+import type { access } from '@xylem/wire/access';
+import * as z from 'zod';
+import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { planDeletion } from '../../store/transaction.ts';
+
+export interface ChangeConfirmationsDeps {
+  readonly store: RegistryStore;
+  readonly replica: Pick<RegistryRunner, 'members' | 'rollbackError'>;
+  readonly metrics: Metrics;
+  /** Sends pending updates to root proxies, and returns the revision of the last change that affects them. */
+  readonly flush: () => bigint;
+}
+
+/** A root proxy's session with this registry. */
+export interface ConfirmingSession {
+  readonly proxy: string;
+  /** Sends a `confirm` message. Undefined if the root proxy's release does not support that message. */
+  readonly ask: ((revision: bigint) => void) | undefined;
+}
+
+const RECORDS_PREFIX = `${AUTHORITY_PREFIX}confirmations/`;
+const REQUEST_KEY = `${AUTHORITY_PREFIX}confirmation-request`;
+const CONFIRMATION_DEADLINE_MS = 2_000;
+const CHECK_INTERVAL_MS = 10_000;
+/**
+ * Once a root proxy has been lost for this long, making a change no longer produces a warning about it. By then the
+ * root proxy has stopped accepting connections, and a certificate with the default lifetime has expired.
+ */
+const HARMLESS_AFTER_MS = 3_600_000;
+const FORGET_AFTER_MS = 30 * 86_400_000;
+/**
+ * How long to keep warning about a duplicate root proxy after refusing it. A running duplicate keeps retrying, at each
+ * registry in turn.
+ */
+const CLONE_MEMORY_MS = 60_000;
+const REFRESH_MS = 600_000;
+/** A running root proxy's record is rewritten at every registration, and every `REFRESH_MS`. */
+const GONE_AFTER_MS = REFRESH_MS + 300_000;
+
+const CAUSES = {
+  silent: 'has not confirmed the latest change',
+  unsent: 'will receive the change once the store responds and any large xylem apply has finished',
+  lost: 'has no connection to a registry',
+  unsupported: 'cannot confirm changes until it and its registry are upgraded',
+} as const;
+
+type UnconfirmedProxy = { readonly proxy: string; readonly cause: keyof typeof CAUSES };
+
+/** `revision` is absent if the root proxy cannot confirm. */
+const record = z.object({ proxy: z.string(), atMs: z.int(), revision: z.string().regex(/^\d+$/).optional() });
+
+export class ChangeConfirmations {
+  readonly #deps: ChangeConfirmationsDeps;
+  /**
+   * `asked` is the last revision requested. If `revisionToSave` is set, the first confirmation of that revision or a
+   * later one is stored.
+   */
+  readonly #sessions = new Map<ConfirmingSession, { asked: bigint; revisionToSave?: bigint | undefined }>();
+  /** The highest revision that each root proxy has confirmed to this registry. */
+  readonly #confirmed = new Map<string, bigint>();
+  readonly #clones = new Map<string, { readonly address: string; readonly atMs: number }>();
+  readonly #progress = new EventEmitter().setMaxListeners(0);
+  readonly #timer = setInterval(() => void this.#check(), CHECK_INTERVAL_MS).unref();
+  #requested = 0n;
+  #overdue: { readonly revision: bigint; readonly proxies: readonly string[] } = { revision: 0n, proxies: [] };
+
+  constructor(deps: ChangeConfirmationsDeps) {
+    this.#deps = deps;
+    deps.store.mirror.onKeysChanged((keys) =>
+      // Deferred, so that the mirror's other listeners send the changes to root proxies first.
+      queueMicrotask(() => {
+        if (keys?.includes(REQUEST_KEY) ?? true) this.#askAndSave([...this.#sessions.keys()]);
+        this.#progress.emit('progress');
+      }),
+    );
+    deps.metrics.observe(METRIC.rootProxyMissing, () =>
+      this.listLost().map((proxy) => ({ labels: { proxy }, value: 1 })),
+    );
+    deps.metrics.observe(METRIC.changeUnconfirmed, () =>
+      this.#listOverdue().map(({ proxy }) => ({ labels: { proxy }, value: 1 })),
+    );
+  }
+
+  attach(session: ConfirmingSession): void {
+    this.#sessions.set(session, { asked: 0n });
+    // Store a record now, so that a root proxy that is lost before its first confirmation is still reported.
+    if (session.ask !== undefined && !this.#readRecords().has(session.proxy)) this.#save(session.proxy, 0n);
+    this.#askAndSave([session]);
+  }
+
+  /** @param hasLeft Whether the root proxy has shut down, and so has nothing left to enforce. */
+  detach(session: ConfirmingSession, hasLeft: boolean): void {
+    if (this.#sessions.delete(session) && hasLeft) this.#forget(session.proxy);
+  }
+
+  answered(session: ConfirmingSession, revision: bigint): void {
+    const state = this.#sessions.get(session);
+    if (state === undefined || revision > state.asked) return;
+    this.#confirmed.set(session.proxy, revision);
+    this.#progress.emit('progress');
+    if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
+    state.revisionToSave = undefined;
+    this.#save(session.proxy, revision);
+  }
+
+  /**
+   * Waits until every root proxy enforces what this registry has stored. On a timeout, describes the root proxies that
+   * have not confirmed.
+   */
+  async wait(maxMs = Infinity): Promise<access.UnconfirmedChange | undefined> {
+    const unconfirmed = await this.#collect(Math.min(maxMs, CONFIRMATION_DEADLINE_MS));
+    if (unconfirmed.length === 0) return undefined;
+    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}`;
+    return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
+  }
+
+  /** Records that a second process has asked to register under the name of a live root proxy. */
+  refusedClone(proxy: string, address: string): void {
+    this.#clones.set(proxy, { address, atMs: Date.now() });
+  }
+
+  /** Describes the root proxies that did not confirm a change in time, or that are lost or cloned. */
+  listWarnings(): access.HealthProblem[] {
+    const overdue = this.#listOverdue();
+    const records = this.#readRecords();
+    const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string => {
+      // A root proxy that is still a member holds a lease, so it is running.
+      if (cause !== 'lost') return 'it is still registered, so check its load and the latency of the store';
+      // A slow store also ends the leases of healthy root proxies, which then register again.
+      const isStale = Date.now() - (records.get(proxy)?.atMs ?? 0) > GONE_AFTER_MS;
+      return isStale && this.#deps.store.mirror.behindMs === 0
+        ? `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`
+        : 'check that it is running, and the latency of the store';
+    };
+    const lost = this.listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
+    return [
+      ...overdue.map(({ proxy, cause }) => ({
+        component: 'confirmation',
+        subject: proxy,
+        detail: `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ${remedy(proxy, cause)}`,
+      })),
+      ...lost.map((proxy) => ({
+        component: 'membership',
+        subject: proxy,
+        detail: `root proxy ${proxy} ${CAUSES.lost}; ${remedy(proxy, 'lost')}`,
+      })),
+      ...[...this.#clones].map(([proxy, { address }]) => ({
+        component: 'membership',
+        subject: proxy,
+        detail: `a second root proxy named ${proxy} runs at ${address}; stop it, or have it join under a different name`,
+      })),
+    ];
+  }
+
+  /** Returns the root proxies whose membership has ended without a shutdown. */
+  listLost(): readonly string[] {
+    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    const lost = [...this.#readRecords().values()].filter((each) => !members.has(each.proxy) && !this.#isRevoked(each));
+    return lost.map(({ proxy }) => proxy);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#sessions.clear();
+  }
+
+  async #collect(waitMs = CONFIRMATION_DEADLINE_MS): Promise<readonly UnconfirmedProxy[]> {
+    if (this.#listUnconfirmed(undefined).length === 0) return [];
+    const { store, flush } = this.#deps;
+    const deadline = AbortSignal.timeout(waitMs);
+    const hasOwnWrites = store.mirror.trackOwnWrites();
+    // Also wait for a large `xylem apply` to finish, because registries do not send policy changes until then.
+    const isCurrent = (): boolean => hasOwnWrites() && store.mirror.get(APPLY_PROGRESS_KEY) === undefined;
+    if (!(await this.#until(isCurrent, deadline)))
+      return this.#listUnconfirmed(undefined).map(({ proxy }) => ({ proxy, cause: 'unsent' }));
+    const revision = flush();
+    for (const [session, { asked }] of this.#sessions) if (asked < revision) this.#ask(session);
+    const listAwaited = (): readonly UnconfirmedProxy[] =>
+      this.#listUnconfirmed(revision).filter(({ cause }) => cause === 'silent');
+    if (this.#requested < revision && listAwaited().some(({ proxy }) => this.#findSession(proxy) === undefined)) {
+      this.#requested = revision;
+      this.#put(REQUEST_KEY, randomUUID());
+    }
+    await this.#until(() => listAwaited().length === 0, deadline);
+    const unconfirmed = this.#listUnconfirmed(revision);
+    // Mark root proxies as overdue only if they had the full deadline to confirm.
+    if (waitMs === CONFIRMATION_DEADLINE_MS && revision >= this.#overdue.revision)
+      this.#overdue = { revision, proxies: unconfirmed.map(({ proxy }) => proxy) };
+    return unconfirmed;
+  }
+
+  async #until(holds: () => boolean, signal: AbortSignal): Promise<boolean> {
+    while (!holds() && !signal.aborted) await once(this.#progress, 'progress', { signal }).catch(() => undefined);
+    return holds();
+  }
+
+  /** Returns the root proxies that have not confirmed `revision`, or all root proxies if `revision` is undefined. */
+  #listUnconfirmed(revision: bigint | undefined): readonly UnconfirmedProxy[] {
+    const records = this.#readRecords();
+    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    return [...new Set([...members, ...records.keys()])].sort().flatMap((proxy): UnconfirmedProxy | [] => {
+      const [stored, session] = [records.get(proxy), this.#findSession(proxy)];
+      const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];
+      if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
+      if (session === undefined && stored !== undefined && this.#isRevoked(stored)) return [];
+      if (!members.has(proxy))
+        return Date.now() - (stored?.atMs ?? 0) > HARMLESS_AFTER_MS ? [] : { proxy, cause: 'lost' };
+      return {
+        proxy,
+        cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
+      };
+    });
+  }
+
+  #listOverdue(): readonly UnconfirmedProxy[] {
+    const { revision, proxies } = this.#overdue;
+    return this.#listUnconfirmed(revision).filter(
+      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported',
+    );
+  }
+
+  #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
+    const text = this.#deps.store.mirror.get(revocationKey(`proxy/${proxy}`));
+    return (decodeRevocation(text ?? '')?.beforeMs ?? 0) >= atMs;
+  }
+
+  #findSession(name: string): ConfirmingSession | undefined {
+    return [...this.#sessions.keys()].findLast(({ proxy }) => proxy === name);
+  }
+
+  #readRecords(): ReadonlyMap<string, z.output<typeof record>> {
+    const texts = this.#deps.store.mirror.under(RECORDS_PREFIX);
+    const records = texts.flatMap((text) => record.safeParse(parseJson(text)).data ?? []);
+    return new Map(records.map((each) => [each.proxy, each]));
+  }
+
+  /**
+   * Periodically collects confirmations for changes that no command waits for, such as SCIM's, and retries failed
+   * writes.
+   */
+  async #check(): Promise<void> {
+    const { replica, store } = this.#deps;
+    if (replica.rollbackError !== '' || store.mirror.behindMs > 0) return;
+    const records = this.#readRecords();
+    const ageOf = (proxy: string): number => Date.now() - (records.get(proxy)?.atMs ?? 0);
+    for (const [proxy, { atMs }] of this.#clones) if (Date.now() - atMs > CLONE_MEMORY_MS) this.#clones.delete(proxy);
+    for (const [proxy, stored] of records)
+      if ((ageOf(proxy) > FORGET_AFTER_MS || this.#isRevoked(stored)) && this.#findSession(proxy) === undefined)
+        this.#forget(proxy);
+    this.#askAndSave([...this.#sessions.keys()].filter(({ proxy }) => ageOf(proxy) > REFRESH_MS));
+    this.#requested = 0n;
+    await this.#collect();
+  }
+
+  #askAndSave(sessions: readonly ConfirmingSession[]): void {
+    const { store, flush } = this.#deps;
+    if (sessions.length === 0 || store.mirror.revision === 0n) return;
+    flush();
+    for (const session of sessions) {
+      this.#sessions.set(session, { asked: 0n, revisionToSave: store.mirror.revision });
+      this.#ask(session);
+      if (session.ask === undefined) this.#save(session.proxy, undefined);
+    }
+  }
+
+  /**
+   * Requests confirmation of the mirror's revision. Call `flush` first, so that the root proxy has that revision's
+   * changes.
+   */
+  #ask(session: ConfirmingSession): void {
+    const asked = this.#deps.store.mirror.revision;
+    this.#sessions.set(session, { ...this.#sessions.get(session), asked });
+    session.ask?.(asked);
+  }
+
+  #save(proxy: string, revision: bigint | undefined): void {
+    this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ proxy, atMs: Date.now(), revision: revision?.toString() }));
+  }
+
+  #put(key: string, value: string): void {
+    void this.#deps.store
+      .commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] })
+      .catch(() => undefined);
+  }
+
+  #forget(proxy: string): void {
+    this.#confirmed.delete(proxy);
+    void this.#deps.store.commit(planDeletion(RECORDS_PREFIX + proxy)).catch(() => undefined);
+  }
+}
+
+function describe(unconfirmed: readonly UnconfirmedProxy[]): string {
+  return unconfirmed.map(({ proxy, cause }) => `${proxy} (${CAUSES[cause]})`).join(', ');
+}

@@ -1,0 +1,223 @@
+import { EXTENDED_NAMES, RULE_REQUIREMENTS, selectBasicLabels } from '@xylem/policy';
+import type { Rule } from '@xylem/policy';
+import type { SiteLabelMap } from '@xylem/policy/labels';
+import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/pki';
+import type { registry as wire } from '@xylem/wire/registry';
+import { ACME_KEYS, readAcmeCertificate } from '../../certificates/web/acme/records.ts';
+import type { BrowserKeys } from '../../certificates/ca/browser-keys.ts';
+import { readDistrustedRoots } from '../../certificates/ca/distrusted-roots.ts';
+import { readSelfSigned } from '../../certificates/web/self-signed.ts';
+import type { StoreMirror } from '../../store/mirror.ts';
+import { buildLabelUpdates } from './label-updates.ts';
+
+export type SecurityPolicyFields = Pick<
+  wire.Security,
+  | 'policyVersion'
+  | 'policy'
+  | 'groups'
+  | 'published'
+  | 'keyedHosts'
+  | 'appKeys'
+  | 'passthroughHosts'
+  | 'limitedPublications'
+  | 'appsWithOptions'
+  | 'appPins'
+  | 'http2'
+  | 'approvedRequests'
+  | 'pendingRequests'
+  | 'temporaryRules'
+  | 'labelRules'
+  | 'rules'
+  | 'userLoginsDigest'
+  | 'isOnHold'
+>;
+
+type Listener = (message: wire.SessionResponse) => void;
+
+/** Root proxies without the capability `extended-names` get the `basic` labels. */
+type LabelForm = 'all' | 'basic';
+
+export interface SecurityBroadcasterOptions {
+  readonly mirror: StoreMirror;
+  readonly policy: () => SecurityPolicyFields;
+  /**
+   * Returns the trusted labels, or undefined if they are unreadable. The same map is returned until the labels change.
+   */
+  readonly labels: () => SiteLabelMap | undefined;
+  /** Returns the active rules. The same array is returned until the rules change. */
+  readonly rules: () => readonly Rule[];
+  /** Whether an identity is a user who is disabled or was removed. */
+  readonly isDeactivated: (identity: string) => boolean;
+  readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
+  /** Brings `policy`, `labels` and `rules` up to date with the mirror. Returns false if they already were. */
+  readonly flushPolicy: () => boolean;
+  readonly signCheckpoint: () => string | undefined;
+}
+
+/**
+ * Sends the trusted roots, revocations, policy and labels to each root proxy after the welcome message and after every
+ * change. A label change sends only the labels of the affected leaf clusters.
+ */
+export class SecurityBroadcaster {
+  readonly #options: SecurityBroadcasterOptions;
+  readonly #listeners = new Map<Listener, LabelForm>();
+  readonly #stop: () => void;
+  #last: wire.Security | undefined;
+  #labels: Readonly<Record<LabelForm, SiteLabelMap | undefined>> = { all: undefined, basic: undefined };
+  #rules: readonly Rule[] = [];
+  #changedAt = 0n;
+  #checkedAt = 0n;
+  #checkpoint: string | undefined;
+
+  constructor(options: SecurityBroadcasterOptions) {
+    this.#options = options;
+    this.#stop = options.mirror.onChange(() => this.#changed());
+  }
+
+  /**
+   * Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function.
+   *
+   * @param capabilities What the root proxy announced.
+   */
+  subscribe(listener: Listener, capabilities: readonly string[] = []): () => void {
+    const unused = capabilities.includes(RULE_REQUIREMENTS)
+      ? { policy: '', temporaryRules: undefined, labelRules: undefined }
+      : { rules: undefined };
+    const entry: Listener = ({ kind }) =>
+      listener({ kind: kind?.$case === 'security' ? { ...kind, value: { ...kind.value, ...unused } } : kind });
+    const form = capabilities.includes(EXTENDED_NAMES) ? 'all' : 'basic';
+    this.#listeners.set(entry, form);
+    if (this.#last !== undefined) {
+      this.#sendLabels(form, undefined, [entry]);
+      entry({ kind: { $case: 'security', value: this.#last } });
+    }
+    return () => void this.#listeners.delete(entry);
+  }
+
+  /** Checks for changes that do not come from the store mirror. */
+  refresh(): void {
+    // Send nothing before the initial load, because root proxies would take the empty state as authoritative.
+    if (this.#last !== undefined) this.#changed();
+  }
+
+  /**
+   * Sends pending changes without waiting for the mirror's batched notification. Returns the revision of the last
+   * change sent.
+   */
+  flush(): bigint {
+    this.#options.flushPolicy();
+    if (this.#checkedAt !== this.#options.mirror.revision) this.refresh();
+    return this.#changedAt;
+  }
+
+  close(): void {
+    this.#stop();
+    this.#listeners.clear();
+  }
+
+  #changed(): void {
+    const next = this.#read();
+    const last = this.#last;
+    this.#checkedAt = next.revision;
+    this.#updateLabels(last === undefined);
+    // Most store changes are joins and renewals, which do not affect this message.
+    if (last !== undefined && sameContent(last, next)) return;
+    // If the cached policy lagged behind the store, rebuild the message. Otherwise it would carry an old policy with
+    // the latest revision, and could override a newer message from another registry.
+    if (this.#options.flushPolicy()) return this.#changed();
+    this.#markChange();
+    const value = { ...next, checkpoint: this.#checkpoint };
+    this.#last = value;
+    for (const listener of [...this.#listeners.keys()]) listener({ kind: { $case: 'security', value } });
+  }
+
+  #markChange(): void {
+    this.#changedAt = this.#options.mirror.revision;
+    this.#checkpoint = this.#options.signCheckpoint();
+  }
+
+  #updateLabels(isFirst: boolean): void {
+    const [before, all, rules] = [this.#labels, this.#options.labels(), this.#options.rules()];
+    if (all !== before.all || rules !== this.#rules) this.#labels = { all, basic: selectBasicLabels(all, rules) };
+    this.#rules = rules;
+    if (all !== before.all) this.#markChange();
+    for (const form of ['all', 'basic'] as const) {
+      if (!isFirst && this.#labels[form] === before[form]) continue;
+      const listeners = [...this.#listeners].flatMap(([listener, wanted]) => (wanted === form ? listener : []));
+      if (listeners.length > 0) this.#sendLabels(form, before[form], listeners);
+    }
+  }
+
+  #sendLabels(form: LabelForm, before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
+    for (const value of buildLabelUpdates(before, this.#labels[form], this.#options.mirror.revision))
+      for (const listener of listeners)
+        listener({ kind: { $case: 'labels', value: { ...value, checkpoint: this.#checkpoint } } });
+  }
+
+  #read(): wire.Security {
+    const { mirror, policy, browserKeys, isDeactivated } = this.#options;
+    const trustText = mirror.get(TRUST_KEY);
+    const page = readAcmeCertificate(mirror);
+    const trust = trustText === undefined ? undefined : decodeTrust(trustText);
+    return {
+      ...policy(),
+      revision: mirror.revision,
+      revocations: mirror.under(REVOCATIONS_PREFIX).flatMap((text) => {
+        const record = decodeRevocation(text);
+        if (record === undefined) return [];
+        return {
+          ...record,
+          beforeMs: BigInt(record.beforeMs),
+          ...(isDeactivated(record.identity) && { isDeactivated: true }),
+        };
+      }),
+      trust: trust === undefined ? '' : trustPem(trust),
+      trustGeneration: BigInt(trust?.generation ?? 0),
+      distrustedRoots: readDistrustedRoots(mirror) || undefined,
+      pageCertificate: page && { chain: page.cert, key: page.key },
+      selfSigned: readSelfSigned(mirror),
+      acmeKeyAuthorizations: [...mirror.under(ACME_KEYS.httpChallenge(''))],
+      browserKeys: browserKeys.proxyKeys,
+    };
+  }
+}
+
+/** Compares two messages without serializing the policy, because the policy can be a megabyte and this runs often. */
+function sameContent(a: wire.Security, b: wire.Security): boolean {
+  return (
+    a.rules === b.rules &&
+    a.isOnHold === b.isOnHold &&
+    a.distrustedRoots === b.distrustedRoots &&
+    a.userLoginsDigest === b.userLoginsDigest &&
+    a.policy === b.policy &&
+    a.selfSigned === b.selfSigned &&
+    a.temporaryRules === b.temporaryRules &&
+    a.labelRules === b.labelRules &&
+    a.appsWithOptions === b.appsWithOptions &&
+    serializeContent(a) === serializeContent(b)
+  );
+}
+
+function serializeContent(security: wire.Security): string {
+  const { policyVersion, groups, revocations, trust, trustGeneration } = security;
+  const { pageCertificate, browserKeys, published } = security;
+  return JSON.stringify([
+    String(policyVersion),
+    groups,
+    revocations.map(({ beforeMs, ...rest }) => [String(beforeMs), rest]),
+    trust,
+    String(trustGeneration),
+    pageCertificate,
+    browserKeys?.keySet,
+    published,
+    security.keyedHosts,
+    security.appKeys,
+    security.passthroughHosts,
+    security.limitedPublications,
+    security.appPins,
+    security.http2,
+    security.acmeKeyAuthorizations,
+    security.approvedRequests,
+    security.pendingRequests,
+  ]);
+}

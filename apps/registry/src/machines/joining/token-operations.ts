@@ -1,0 +1,117 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
+import { TOKENS_PREFIX, decodeToken } from '@xylem/pki';
+import type { JoinRole, TokenRecord } from '@xylem/pki';
+import { formatLabels } from '@xylem/policy/labels';
+import { format1TokenSources } from '@xylem/wire';
+import { AdminService, admin, selectPage } from '@xylem/wire/admin';
+import type { Operation } from '../../api/services.ts';
+import { readPage } from '../../store/paging.ts';
+import { isTokenUsable } from './join-tokens.ts';
+import { fleetTokenToWire } from '../fleet/operations.ts';
+
+/** Page token prefix for fleet tokens, which are listed after the join tokens. */
+const FLEET_PAGE = '~fleet-';
+
+export const TOKEN_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.addToken, {
+    route: 'POST /v1/tokens',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    creates: true,
+    needsBuiltInCa: true,
+    // A compromised root proxy must not be able to enrol more root proxies.
+    except: {
+      what: 'create join tokens for root proxies',
+      when: ({ role }) => role !== admin.Role.ROLE_AGENT,
+      viaRootProxy: 'never',
+    },
+    handle: async (request, { caService, actor }) => {
+      const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
+      const { leaf, name, ttlSeconds, unattendedReturn } = request;
+      const terms = {
+        role: roleFromWire(request.role),
+        leaf,
+        name,
+        ttlSeconds,
+        sources,
+        unattendedReturn,
+        renamedFrom: request.renamedFrom,
+        labels: request.labels?.pairs ?? [],
+      };
+      const made = await caService.tokens.add(terms, actor);
+      const { fingerprint, expiresAtMs, ranges } = made;
+      const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
+      const labels = made.labels && { pairs: formatLabels(made.labels) };
+      return {
+        token: made.text.reveal(),
+        fingerprint,
+        expiresAtMs: BigInt(expiresAtMs),
+        sourceRanges,
+        labels,
+        unattendedReturn,
+      };
+    },
+  }),
+  operation(AdminService.listTokens, {
+    route: 'GET /v1/tokens',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    needsBuiltInCa: true,
+    handle: async ({ pageSize, pageToken }, { store, fleet }) => {
+      const filter = (record: TokenRecord): boolean => isTokenUsable(record, Date.now());
+      const isFleetPage = pageToken.startsWith(FLEET_PAGE);
+      const first = isFleetPage
+        ? undefined
+        : await readPage({ store, prefix: TOKENS_PREFIX, decode: decodeToken, filter }, { pageSize, pageToken });
+      const tokens = first?.records.map(tokenToWire) ?? [];
+      if (first !== undefined && first.nextPageToken !== '') return { tokens, nextPageToken: first.nextPageToken };
+      const all = await fleet.tokens.list();
+      if (pageSize > 0 && tokens.length === pageSize)
+        return { tokens, nextPageToken: all.length === 0 ? '' : FLEET_PAGE };
+      const rest = { pageSize: Math.max(0, pageSize - tokens.length), pageToken: isFleetPage ? pageToken : '' };
+      const { records, nextPageToken } = selectPage(all, ({ hash }) => FLEET_PAGE + hash, rest);
+      return { tokens: [...tokens, ...records.map(fleetTokenToWire)], nextPageToken };
+    },
+  }),
+  operation(AdminService.removeToken, {
+    route: 'DELETE /v1/tokens/{fingerprint}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    foundIf: 'removed',
+    needsBuiltInCa: true,
+    handle: async ({ fingerprint }, { caService, fleet, actor }) => ({
+      removed: (await caService.tokens.remove(fingerprint, actor)) || (await fleet.tokens.remove(fingerprint, actor)),
+    }),
+  }),
+];
+
+function tokenToWire(record: TokenRecord): admin.Token {
+  return {
+    fingerprint: record.hash.slice(0, 8),
+    role: ROLES[record.role],
+    leaf: record.leaf,
+    name: record.name,
+    expiresAtMs: BigInt(record.expiresAtMs),
+    createdBy: record.createdBy,
+    unattendedReturn: record.unattendedReturn,
+    sourceRanges: record.sources && { ranges: [...record.sources.ranges] },
+    labels: record.labels && { pairs: formatLabels(record.labels) },
+  };
+}
+
+const ROLES: Readonly<Record<JoinRole, admin.Role>> = {
+  agent: admin.Role.ROLE_AGENT,
+  proxy: admin.Role.ROLE_PROXY,
+};
+
+function roleFromWire(role: admin.Role): JoinRole {
+  switch (role) {
+    case admin.Role.ROLE_AGENT:
+      return 'agent';
+    case admin.Role.ROLE_PROXY:
+      return 'proxy';
+    default:
+      throw new RegistryRequestError('invalid', 'a join token requires a role', 'use agent or proxy');
+  }
+}

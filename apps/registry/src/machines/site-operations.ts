@@ -1,0 +1,150 @@
+import { isName, quote } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { isUnlisted } from '../certificates/identities/identities.ts';
+import { readFinalRemoval, renamedMachineKey, wasActiveSince } from '../certificates/identities/site-removals.ts';
+import type { ActivePolicy } from '../access/policy/active-policy.ts';
+import { labelsKey } from '../store/records/label-record.ts';
+import { describeKnownAgent } from './inventory/inventory.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import type { CallContext, Operation } from '../api/services.ts';
+import { readPage } from '../store/paging.ts';
+
+const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
+const FINGERPRINT_LENGTH = 8;
+
+export const SITE_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.listAgents, {
+    route: 'GET /v1/agents',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { store }) => {
+      const { records, nextPageToken } = await readPage(
+        {
+          store,
+          prefix: request.leaf ? `${AGENTS_PREFIX}${request.leaf}/` : AGENTS_PREFIX,
+          decode: decodeIdentity,
+          filter: isActive,
+        },
+        request,
+      );
+      return { agents: records.map((record) => describeKnownAgent(store.mirror, record)), nextPageToken };
+    },
+  }),
+  operation(AdminService.removeSite, {
+    route: 'DELETE /v1/sites/{leaf}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    handle: removeSite,
+  }),
+];
+
+function isActive({ revoked }: IdentityRecord): boolean {
+  return revoked === undefined;
+}
+
+/**
+ * Removes a leaf cluster, or one of its agents. The revoked identity records stay in the store, because they are what
+ * prevents an expired certificate from being renewed. Repeating the call completes an interrupted removal.
+ */
+async function removeSite(
+  { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
+  { store, identities, caService: { tokens }, access: { activePolicy, requests }, fleet, labels, actor }: CallContext,
+): Promise<admin.RemoveSiteResponse> {
+  if (!isName(leaf) || (agent !== '' && !isName(agent)))
+    throw new RegistryRequestError(
+      'invalid',
+      `invalid site or agent name ${quote(isName(leaf) ? agent : leaf)}`,
+      'see: xylem machines ls',
+    );
+  if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
+  const siteTokens = (await tokens.list()).filter((token) => token.leaf === leaf);
+  const siteFleetTokens = (await fleet.tokens.list()).filter((token) => token.leaf === leaf);
+  const fingerprints = siteTokens
+    .filter((token) => agent === '' || token.name === agent)
+    .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  const fleetFingerprints = (agent === '' ? siteFleetTokens : []).map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  // Delete the join tokens first, so that no agent can join after the list of agents has been read.
+  if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
+  const records = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity)).flatMap(({ record }) => record ?? []);
+  const all = records
+    .filter(isActive)
+    .map((record) => ({ identity: record.identity, ...describeKnownAgent(store.mirror, record) }));
+  const removed = all.filter((each) => agent === '' || each.agent === agent);
+  const remaining = all.filter((each) => agent !== '' && each.agent !== agent);
+  const named = `leaf/${leaf}/agent/${agent}`;
+  const isRenamed = agent !== '' && (await store.read(renamedMachineKey(named), String)).record !== undefined;
+  const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
+  // A site without machines continues while another machine holds a token for it.
+  const isAwaited =
+    agent !== '' &&
+    [
+      ...siteTokens.filter(({ name, used }) => name !== agent && used === undefined),
+      ...siteFleetTokens.filter(({ uses, maxUses }) => uses < maxUses),
+    ].some(({ expiresAtMs }) => expiresAtMs > Date.now());
+  const endsSite = removed.length > 0 && remaining.length === 0 && !isAwaited;
+  const end = { leaf, isReversible: agent !== '' && !isRenamed };
+  // A site without machines still has its SSH keys while a machine could return to it.
+  const finalRemoval = await readFinalRemoval(store, leaf);
+  const former = agent === '' && !endsSite ? records.find((each) => wasActiveSince(each, finalRemoval)) : undefined;
+  // Revoke the last agent last, so that a repeated call still finds a site to end.
+  const revokedRequests = !checkOnly && (endsSite || agent === '') ? await requests.revokeForSite(leaf, actor) : [];
+  for (const each of checkOnly ? [] : removed)
+    await identities.revoke(each.identity, reason, actor, false, endsSite && each === removed.at(-1) ? end : undefined);
+  if (!checkOnly && former !== undefined)
+    await identities.revoke(former.identity, former.revoked?.reason ?? reason, actor, isUnlisted(former), end);
+  // Revoke a named agent even without a record, because the store may have lost the record while the agent's
+  // certificate is still valid. `checkOnly` omits such an agent, so that a typo is noticed.
+  const isUnknown =
+    !checkOnly &&
+    agent !== '' &&
+    fingerprints.length === 0 &&
+    (await store.read(identityKey(named), String)).record === undefined;
+  if (isUnknown) await identities.revoke(named, reason, actor);
+  const hasLabels = (await store.read(labelsKey(leaf), String)).record !== undefined;
+  if (!checkOnly && agent === '') await labels.removeSite(leaf, actor);
+
+  const nodesOf = (agents: typeof all): string[] => agents.flatMap(({ nodes }) => nodes.map(({ name }) => name));
+  const stillOffered = new Set(nodesOf(remaining));
+  const lostNodes =
+    remaining.length === 0 ? undefined : new Set(nodesOf(removed).filter((name) => !stillOffered.has(name)));
+  return {
+    agents: isUnknown ? [agent] : removed.map((each) => each.agent),
+    tokens: [...fingerprints, ...fleetFingerprints],
+    remainingAgents: remaining.length,
+    hasLabels,
+    retiresSshKeys: endsSite || former !== undefined,
+    isReversible: endsSite && end.isReversible,
+    revokedRequests,
+    ...findReferences(activePolicy, leaf, lostNodes),
+  };
+}
+
+/**
+ * Finds the rules, web apps and publications that name a leaf cluster literally.
+ *
+ * @param nodes Restricts the search to references to these nodes.
+ */
+function findReferences(
+  { rules: { policy, published } }: ActivePolicy,
+  leaf: string,
+  nodes: ReadonlySet<string> | undefined,
+): Pick<admin.RemoveSiteResponse, 'rules' | 'apps' | 'published'> {
+  const isLost = (target: Target): boolean => target.leaf === leaf && (nodes?.has(target.node) ?? true);
+  const rules = policy.rules.filter(
+    ({ leaves, targets }) =>
+      leaves.includes(leaf) && (nodes === undefined || targets.some(({ node }) => nodes.has(node))),
+  );
+  return {
+    rules: rules.map(({ name }) => name),
+    apps: [...(policy.apps ?? [])].filter(([, app]) => isLost(app)).map(([host]) => host),
+    published: [...published.values()].filter(isLost).map(({ at }) => at),
+  };
+}

@@ -1,0 +1,270 @@
+import {
+  escapeUserName,
+  isBasicGroupName,
+  isGroupName,
+  isName,
+  isPort,
+  isUserName,
+  unescapeUserName,
+} from '@xylem/base';
+import * as z from 'zod';
+import { findSharedAppHost } from '@xylem/policy';
+import { jsonDecoder } from '../collection.ts';
+import type { PolicyUser } from '@xylem/policy';
+
+const ENCODED_GROUP = 'b64:';
+/** The longest group name whose encoded form is a valid 0.2 group name. */
+export const MAX_ENCODED_GROUP_BYTES = 93;
+/** Every release treats a user record with more publications as invalid. */
+export const MAX_PUBLISHED = 32;
+
+/** Placeholder for the password hash until the user has chosen a password. No password matches it. */
+export const UNUSABLE_HASH = '!';
+
+/** Prefix added to a stored password hash while the user needs a second factor. See `guardPasswords`. */
+const NEEDS_MFA = 'mfa:';
+
+const text = z.string();
+const instant = z.int().nonnegative();
+
+const passwordHash = z.object({
+  /** The salt and the hash are base64-encoded. */
+  salt: text.min(1).max(128),
+  hash: text.min(1).max(256),
+  /** Cost of scrypt (RFC 7914): memory is 128 * N * r bytes. */
+  N: z.int().min(1_024).max(1_048_576),
+  r: z.int().min(1).max(32),
+  p: z.int().min(1).max(16),
+});
+
+const storedPassword = passwordHash.transform((stored): PasswordHash =>
+  stored.hash.startsWith(NEEDS_MFA) ? { ...stored, hash: stored.hash.slice(NEEDS_MFA.length), needsMfa: true } : stored,
+);
+
+const external = z.object({
+  /** The OpenID provider, and the user's stable identifier at that provider. */
+  issuer: text.min(1).max(512),
+  subject: text.min(1).max(512),
+  /** Groups from the last SSO login. They are valid until `untilMs`, when that login's credentials expire. */
+  groups: z.array(text).max(256),
+  untilMs: instant,
+  /**
+   * The entries of `groups` that SCIM has withdrawn since the last SSO login. Like expired groups, they still restrict
+   * access but grant none.
+   */
+  withdrawnGroups: z.array(text).optional(),
+  /**
+   * Whether `groups` is complete. Absent if an older registry recorded the login, because older registries omit group
+   * names that they do not support.
+   */
+  complete: z.boolean().optional(),
+  /** The address that the provider had verified at the last SSO login. */
+  email: text.optional(),
+});
+
+export const passkey = z.object({
+  /** WebAuthn credential ID, encoded as base64url. */
+  id: text.min(1).max(2_048),
+  /** COSE public key, encoded as base64. */
+  publicKey: text.min(1).max(4_096),
+  /** Signature counter at the time of registration. */
+  counter: instant,
+  /** Label chosen by the user. */
+  name: text.max(64),
+  addedAtMs: instant,
+});
+
+/** The networks (CIDR) from which clients may connect. */
+const sources = z.array(text).min(1).optional();
+
+const publicationKey = z.object({
+  name: text.refine(isName),
+  /** SHA-256 of the key, in lower-case hex. */
+  hash: text.regex(/^[0-9a-f]{64}$/),
+  sinceMs: instant,
+  expiresAtMs: instant,
+  pathPrefix: text.optional(),
+  sources,
+  /** Whether `hash` is that of a client certificate's public key. */
+  isCertificate: z.literal(true).optional(),
+  /** Whether this entry makes an app public. It is stored as a key, so that it ends in every way that a key does. */
+  isPublic: z.literal(true).optional(),
+});
+
+const published = z.object({
+  /** The public port (`25565`, `5353/udp`) or host name, or `HOST/USER` for the keys of an app. */
+  at: text.min(1).max(100),
+  leaf: text.refine(isName),
+  node: text.refine(isName),
+  port: z.int().refine(isPort),
+  sinceMs: instant,
+  /** If present, clients must present one of these keys. An empty list admits nobody. */
+  keys: z.array(publicationKey).optional(),
+  /** Whether TLS ends at the node. */
+  passthrough: z.literal(true).optional(),
+  sources,
+});
+
+const invitation = z.object({
+  purpose: z.enum(['invite', 'reset']),
+  /** SHA-256 of the link's secret, in lower-case hex. */
+  hash: text.regex(/^[0-9a-f]{64}$/),
+  expiresAtMs: instant,
+});
+
+const userRecord = z.object({
+  name: text.transform(unescapeUserName).refine(isUserName),
+  groups: z.array(text.transform(decodeGroup).refine(isGroupName)).max(256),
+  password: storedPassword.optional(),
+  external: external.optional(),
+  /** Public keys in `authorized_keys` format, for logins with a standard SSH client. */
+  sshKeys: z.array(text.max(2_048)).max(32).default([]),
+  /** The base64 part of each SSH key that the user added. These keys are removed if the account may be compromised. */
+  selfAddedKeys: z.array(text).optional(),
+  /** Additional SSH account names that `{user}` in a policy rule expands to, besides the user's own name. */
+  logins: z.array(text.min(1).max(256)).optional(),
+  invitation: invitation.optional(),
+  /** Set by an administrator, never by the user, because apps link accounts by it. */
+  email: text.optional(),
+  /** Creation time. Absent if the user was created by an older registry or through single sign-on. */
+  createdAtMs: instant.optional(),
+  passkeys: z.array(passkey).max(16).default([]),
+  published: z.array(published).max(MAX_PUBLISHED).default([]),
+  disabled: z.boolean(),
+  changedBy: text.max(256),
+  changedAtMs: instant,
+});
+
+const keyedHosts = z.array(
+  published
+    .extend({
+      keys: z.array(publicationKey),
+      pathKeys: z.array(publicationKey).default([]),
+      limitedKeys: z.array(publicationKey).default([]),
+    })
+    .transform(({ keys, pathKeys, limitedKeys, ...host }) => ({
+      ...host,
+      keys: [...keys, ...pathKeys, ...limitedKeys].sort((a, b) => a.sinceMs - b.sinceMs),
+    })),
+);
+
+const storedUser = userRecord
+  .extend({
+    keyedHosts: keyedHosts.default([]),
+    appKeys: keyedHosts.default([]),
+    passthroughHosts: z.array(published).default([]),
+    limitedPublications: z.array(published).default([]),
+  })
+  .transform(({ keyedHosts: keyed, appKeys, passthroughHosts, limitedPublications, ...user }) => ({
+    ...user,
+    published: [...user.published, ...keyed, ...appKeys, ...passthroughHosts, ...limitedPublications],
+  }));
+
+/** A stored scrypt hash and its parameters. It is never sent to clients. */
+export type PasswordHash = z.output<typeof passwordHash> & { readonly needsMfa?: boolean };
+
+/** A WebAuthn credential for signing in to the web UI without a password. */
+export type Passkey = z.output<typeof passkey>;
+
+/** A service that a user exposes on a public port or host name. */
+export type PublicationRecord = z.output<typeof published>;
+
+/** An unused invitation or reset link. */
+export type Invitation = z.output<typeof invitation>;
+
+/** A stored user. Timestamps are in Unix milliseconds. */
+export type UserRecord = z.output<typeof userRecord>;
+
+type PublicationList = 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications';
+type SeparateKeys = Partial<Record<'pathKeys' | 'limitedKeys', PublicationRecord['keys']>>;
+
+/**
+ * Splits publications into one list per kind of restriction, for the store and for root proxies. A release that does
+ * not support a restriction then ignores the publication or key, instead of serving it unrestricted.
+ */
+export function splitByRestriction<Publication extends PublicationRecord>(
+  all: readonly Publication[],
+): Partial<Record<PublicationList, (Publication & SeparateKeys)[]>> {
+  const split = all.map((one) => {
+    if (one.keys === undefined || one.sources !== undefined) return one;
+    const lists = Object.groupBy(one.keys, (key) => {
+      if ((key.sources ?? key.isCertificate ?? key.isPublic) !== undefined) return 'limitedKeys';
+      return key.pathPrefix === undefined ? 'keys' : 'pathKeys';
+    });
+    return { ...one, ...lists, keys: lists.keys ?? [] };
+  });
+  return Object.groupBy(split, ({ at, keys, passthrough, sources: networks }): PublicationList => {
+    if (networks !== undefined) return 'limitedPublications';
+    if (keys === undefined) return passthrough === true ? 'passthroughHosts' : 'published';
+    return findSharedAppHost(at) === undefined ? 'keyedHosts' : 'appKeys';
+  });
+}
+
+/** Encodes a user, escaping names so that a 0.2 registry on the same store preserves the record and its groups. */
+export function encodeUser(record: UserRecord): string {
+  const password = record.password && encodePassword(record.password);
+  return JSON.stringify({
+    ...record,
+    name: escapeUserName(record.name),
+    groups: record.groups.map(encodeGroup),
+    password,
+    published: [],
+    ...splitByRestriction(record.published),
+  });
+}
+
+function encodePassword({ needsMfa, ...password }: PasswordHash): PasswordHash {
+  return needsMfa === true ? { ...password, hash: `${NEEDS_MFA}${password.hash}` } : password;
+}
+
+function encodeGroup(group: string): string {
+  return isBasicGroupName(group)
+    ? group
+    : `${ENCODED_GROUP}${Buffer.from(group).toString('base64').replaceAll('=', '')}`;
+}
+
+function decodeGroup(stored: string): string {
+  if (!stored.startsWith(ENCODED_GROUP)) return stored;
+  const group = Buffer.from(stored.slice(ENCODED_GROUP.length), 'base64').toString();
+  return isGroupName(group) && encodeGroup(group) === stored ? group : stored;
+}
+
+/** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
+export const decodeUser = jsonDecoder<UserRecord>(storedUser);
+
+/** Returns the SSO groups that have expired or were withdrawn. */
+export function listLapsedGroups({ external: signOn }: UserRecord, nowMs: number): readonly string[] {
+  if (signOn === undefined) return [];
+  return signOn.untilMs <= nowMs ? signOn.groups : (signOn.withdrawnGroups ?? []);
+}
+
+/** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
+export function getUserGroups(record: UserRecord, nowMs: number): readonly string[] {
+  if (record.disabled) return [];
+  const lapsed = listLapsedGroups(record, nowMs);
+  const from = record.external?.groups.filter((group) => !lapsed.includes(group)) ?? [];
+  return [...new Set([...record.groups, ...from])].sort();
+}
+
+export function getUserEmail(record: UserRecord): string | undefined {
+  return record.email ?? record.external?.email;
+}
+
+/** Accepts only ASCII, so that no app can fold two users' addresses into one. */
+export function isEmailAddress(value: string): boolean {
+  return value.length <= 254 && z.regexes.html5Email.test(value);
+}
+
+/** Includes the groups of an expired sign-on, because they return with the user's next login. */
+export function toPolicyUser(record: UserRecord): PolicyUser {
+  return { name: record.name, groups: getUserGroups(record, 0), disabled: record.disabled };
+}
+
+/** Returns the base64-encoded key from an `authorized_keys` line. */
+export function extractSshKey(line: string): string {
+  return line.split(' ')[1] ?? '';
+}
+
+export function hasUsablePassword({ password }: UserRecord): boolean {
+  return password !== undefined && password.hash !== UNUSABLE_HASH;
+}
