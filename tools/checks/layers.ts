@@ -6,7 +6,7 @@ import { isCode, isTestCode, listFiles, type Project, type Workspace } from './w
 
 /**
  * Inside a project that declares `layers` in its package.json, a layer imports only itself and the layers before it. A
- * layer is a directory or file in `src`, or a pattern that takes its files out of their directories' layers.
+ * layer is a directory or file in `src`, or a subdirectory or pattern that takes its files out of their directory's layer.
  */
 export function layerProblems({ root, projects }: Workspace): readonly Problem[] {
   const sources = listFiles(root).filter((file) => isCode(file) && !isTestCode(file));
@@ -22,7 +22,9 @@ export function layerProblems({ root, projects }: Workspace): readonly Problem[]
 function fileProblems(root: string, { directory, layers }: Project, file: string): readonly Problem[] {
   const layerOf = (path: string): string => {
     const inside = path.slice(`${directory}/src/`.length);
-    return layers.find((layer) => matchesGlob(inside, layer)) ?? inside.split('/')[0] ?? '';
+    const isMatch = (layer: string): boolean =>
+      matchesGlob(inside, layer) || (layer.includes('/') && inside.startsWith(`${layer}/`));
+    return layers.find(isMatch) ?? inside.split('/')[0] ?? '';
   };
   const own = layerOf(file);
   if (!layers.includes(own)) return [{ file, message: `add "${own}" to "layers" in ${directory}/package.json` }];

@@ -2,9 +2,8 @@
  * The registry is the control plane of a Xylem cluster. It runs the CA, stores users and the access policy, handles
  * enrolment and login, and tracks which root proxy holds each leaf cluster's tunnel. Replicas share one store.
  *
- * Each area has a directory, whose `operations.ts` declares its part of the API, and `features.ts` adds the operations of
- * protocols. `api` enforces the declarations, and `server` holds the transports. `layers` in package.json gives the order
- * of imports.
+ * Each area has a directory, whose `operations.ts` files declare its part of the API, and `features.ts` adds the
+ * operations of protocols. `api` enforces the declarations. `layers` in package.json gives the order of imports.
  */
 import { openAudit } from '@xylem/audit';
 import type { AuditLog, AuditSettings } from '@xylem/audit';
@@ -17,7 +16,6 @@ import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import type { RecordStore } from '@xylem/store';
 import type { RegistryServices } from './api/services.ts';
-import type { AccessServices } from './open-access.ts';
 import type { CaService } from './certificates/ca/ca-service.ts';
 import type { RegistrySettings } from './config.ts';
 import { AuditHealth } from './cluster/health/audit-health.ts';
@@ -43,7 +41,7 @@ export interface RunningRegistry extends RunningService {
   readonly opsPort: number;
   readonly enrolPort: number;
   readonly authority: CaService;
-  readonly access: AccessServices;
+  readonly services: RegistryServices;
   status(): RegistryStatus;
   /** Resolves once the replica is serving views. */
   ready(): Promise<void>;
@@ -61,18 +59,18 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
   const closers: Closer[] = [];
   try {
     const context = await openContext({ settings, telemetry, closers, sharedStore: overrides.store });
-    const { services, tls, acme } = await openServices(context, observer, overrides);
-    const { store, caService, replica, access } = services;
+    const { services, tls, acme, storeInitialPolicy } = await openServices(context, observer, overrides);
+    const { store, caService, replica, activePolicy } = services;
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
     services.revoked.attach(servers);
     await services.resources.finishInterruptedRun();
     store.mirror.start();
-    access.start();
+    storeInitialPolicy();
     closers.push(scanClaimsAfterRestore(store));
     await context.maintenance.start(store);
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
-    await access.activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
+    await activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     const ports = await listen(services, servers, closers);
     await services.roster.join(ports.port);
     observer.attach(replica, store.mirror);
@@ -80,7 +78,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     return {
       ...ports,
       authority: caService,
-      access,
+      services,
       status: () => replica.status(),
       ready: () => observer.whenReady(),
       async stop() {
@@ -132,7 +130,7 @@ async function openContext({
 
 /** Opens the enrolment, operations and gRPC listeners, and returns the ports that they are bound to. */
 async function listen(
-  { settings, telemetry, maintenance, replica, caService, access }: RegistryServices,
+  { settings, telemetry, maintenance, replica, caService, activePolicy }: RegistryServices,
   { grpc, enrolment }: RegistryServers,
   closers: Closer[],
 ): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
@@ -141,7 +139,7 @@ async function listen(
   if (usesBuiltInCa) await caService.start(enrolPort);
   const ready = (): readonly string[] => {
     if (!replica.status().ready) return [replica.status().why];
-    return access.activePolicy.known ? [] : ['the records have not been loaded from the store yet'];
+    return activePolicy.known ? [] : ['the records have not been loaded from the store yet'];
   };
   grpc.reportReadiness(() => ready().length === 0);
   const ops = await serveOps({

@@ -28,30 +28,36 @@ import { ServiceAccountStore } from './accounts/workloads/service-accounts.ts';
 import { UserDirectory } from './accounts/users/user-directory.ts';
 import { UserStore } from './accounts/users/users.ts';
 import { WorkloadRuleStore } from './accounts/workloads/workload-rules.ts';
+import type { RegistryServices } from './api/services.ts';
 
-export interface AccessServices {
-  readonly users: UserStore;
-  readonly directory: UserDirectory;
-  readonly passwords: PasswordHasher;
-  readonly invitations: InvitationService;
-  readonly ownCredentials: OwnCredentials;
-  readonly factors: FactorStore;
-  readonly serviceAccounts: ServiceAccountStore;
-  readonly workloadRules: WorkloadRuleStore;
-  readonly scim: ScimService;
-  readonly hasSingleSignOn: boolean;
-  readonly policies: PolicyStore;
-  readonly activePolicy: ActivePolicy;
-  readonly publications: PublicationService;
-  readonly requests: AccessRequestService;
-  readonly receivers: Receivers;
+export type AccessServices = Pick<
+  RegistryServices,
+  | 'users'
+  | 'directory'
+  | 'passwords'
+  | 'invitations'
+  | 'ownCredentials'
+  | 'factors'
+  | 'serviceAccounts'
+  | 'workloadRules'
+  | 'scim'
+  | 'hasSingleSignOn'
+  | 'policies'
+  | 'activePolicy'
+  | 'publications'
+  | 'requests'
+  | 'receivers'
+>;
+
+interface OpenedAccess {
+  readonly services: AccessServices;
   /** Rejects with an OperatingError if the webhook's files are unusable. */
   check(): Promise<void>;
   /**
    * Stores the initial policy in the background, once the store is reachable. An existing policy is kept. Safe to call
    * more than once.
    */
-  start(): void;
+  readonly start: () => void;
   close(): void;
 }
 
@@ -68,7 +74,7 @@ export interface AccessServicesOptions {
 const RETRY_MS = 1_000;
 
 /** Creates the access services. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
-export function openAccess(options: AccessServicesOptions): AccessServices {
+export function openAccess(options: AccessServicesOptions): OpenedAccess {
   const { settings, records, audit, telemetry, passwordCost } = options;
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();
@@ -105,7 +111,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
   });
   const factors = new FactorStore({ store: records, users, audit, now });
   const stopGuard = guardPasswords({ mirror: records.mirror, users, factors, activePolicy });
-  return {
+  const services = {
     users,
     directory,
     factors,
@@ -121,6 +127,9 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     policies,
     activePolicy,
     receivers,
+  };
+  return {
+    services,
     check: () => checkWebhookFiles(settings),
     start() {
       if (first !== undefined) void storeInitialPolicy(policies, first, telemetry, closed.signal);

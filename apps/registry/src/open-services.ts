@@ -33,6 +33,7 @@ import { getServerNameSettings } from './access/policy/server-names.ts';
 import { SshSecrets } from './certificates/ca/ssh-secrets.ts';
 import { getWebUiHostNames } from './config.ts';
 import type { RegistrySettings } from './config.ts';
+import { JoinTokenStore } from './machines/joining/join-tokens.ts';
 import { openFleet } from './machines/fleet/open-fleet.ts';
 import { GrantIssuer } from './access/grants/grant-issuer.ts';
 import { LeafPolicySigner } from './access/grants/leaf-policies.ts';
@@ -44,7 +45,7 @@ import { WorkloadLoginService } from './accounts/login/workload-logins.ts';
 import { RootProxyApiCalls } from './cluster/api-calls.ts';
 import { MembershipSigner, announceAddresses, startReattesting } from './cluster/membership/membership-signer.ts';
 import { ChangeConfirmations } from './cluster/updates/confirmations.ts';
-import { RegistryInventory, describeKnownAgent } from './machines/inventory/inventory.ts';
+import { RegistryInventory, describeKnownAgent, listSshServers } from './machines/inventory/inventory.ts';
 import { scanOfferedNodes } from './machines/inventory/inventory-listing.ts';
 import type { ReplicaObserver } from './cluster/membership/observer.ts';
 import { PublicAddresses } from './cluster/addresses/public-addresses.ts';
@@ -64,6 +65,7 @@ import type { PasswordCost } from './accounts/users/passwords.ts';
 import { encodePublications } from './access/publications/wire.ts';
 import { AppService } from './access/apps/app-service.ts';
 import { buildAppClaims } from './access/grants/app-claims.ts';
+import type { ActivePolicy } from './access/policy/active-policy.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -85,6 +87,7 @@ export interface OpenedServices {
   readonly services: RegistryServices;
   readonly tls: TlsSource;
   readonly acme: AcmeRenewer | undefined;
+  readonly storeInitialPolicy: () => void;
 }
 
 /** The services that `openServices` adds to those of `openFeatures`. */
@@ -92,8 +95,9 @@ type LaterService = 'observer' | 'apps' | 'webCertificate' | 'selfSigned' | 'add
 
 type CoreServices = Pick<
   RegistryServices,
-  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'access' | 'revoked' | 'callers' | 'inventory'
->;
+  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'revoked' | 'callers' | 'inventory'
+> &
+  AccessServices;
 
 export async function openServices(
   context: Context,
@@ -134,11 +138,11 @@ export async function openServices(
   closers.push(() => access.close());
   await access.check();
   const revoked = new RegistryRevocationChecker({ mirror: store.mirror, domain, registry: settings.id, audit });
-  const { directory } = access;
+  const { directory } = access.services;
   const hasExternalCa = external !== undefined;
   const callers = new CallerChecker({ mirror: store.mirror, revoked, directory, hasExternalCa });
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
-  const core = { store, caService, signer, verifier, replica, access, revoked, callers, inventory };
+  const core = { store, caService, signer, verifier, replica, revoked, callers, inventory, ...access.services };
   const features = await openFeatures(context, core);
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, features.rotation));
   const acme = startAcme(context, core);
@@ -163,18 +167,19 @@ export async function openServices(
     },
     tls,
     acme,
+    storeInitialPolicy: access.start,
   };
 }
 
 function openResources(
   { settings, telemetry, audit, closers }: Context,
-  { store, access }: CoreServices,
+  { store, passwords, activePolicy }: CoreServices,
 ): ResourceReconciler {
   const resources = new ResourceReconciler({
     store,
     audit,
-    passwords: access.passwords,
-    activePolicy: access.activePolicy,
+    passwords,
+    activePolicy,
     root: settings.root ?? '',
     ...getServerNameSettings(settings),
     userTtlMs: settings.authority.userTtlMs,
@@ -187,39 +192,30 @@ function openResources(
 
 async function openFeatures(context: Context, core: CoreServices): Promise<Omit<RegistryServices, LaterService>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
-  const { store, caService, signer, verifier, access, callers } = core;
+  const { store, caService, signer, verifier, activePolicy, directory, publications, callers } = core;
   const { domain, root = '', authority } = settings;
-  const [{ keyring }, { activePolicy }, { mirror }] = [caService, access, store];
-  const shared = {
-    ...core,
-    settings,
-    domain,
-    root,
-    telemetry,
-    audit,
-    maintenance,
-    activePolicy,
-    now: () => Date.now(),
-  };
+  const [{ keyring }, { mirror }] = [caService, store];
+  const shared = { ...core, settings, domain, root, telemetry, audit, maintenance, now: () => Date.now() };
   const browserKeys = new BrowserKeys({ keyring, domain, page: root });
-  const standings = new UserStandings({ mirror, activePolicy, directory: access.directory, callers });
+  const standings = new UserStandings({ mirror, activePolicy, directory, callers });
   const logins = openLogins({ ...shared, browserKeys });
   await logins.oidc?.checkCredential();
-  const fleet = openFleet(shared);
-  closers.push(() => fleet.close());
   const identities = new IdentityStore({
     ...shared,
     longestTtlMs: Math.max(authority.certificateTtlMs, authority.userTtlMs),
   });
+  const joinTokens = new JoinTokenStore(shared);
+  const fleet = openFleet({ ...shared, identities, joinTokens });
+  closers.push(() => fleet.close());
   const appPins = new AppPinStore(shared);
   const grants = new GrantIssuer({
     signer,
     verifier,
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
-    findUserState: (user) => access.directory.get(user).state,
+    findUserState: (user) => directory.get(user).state,
     leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror }),
     signAssertion: (user, app, lifetimeMs) => {
-      const { state, record } = access.directory.get(user);
+      const { state, record } = directory.get(user);
       return browserKeys.assertion(
         user,
         app,
@@ -227,7 +223,7 @@ async function openFeatures(context: Context, core: CoreServices): Promise<Omit<
         buildAppClaims(activePolicy.rules.policy, state?.id, record, Date.now()),
       );
     },
-    published: (at) => access.publications.at(at),
+    published: (at) => publications.at(at),
     findApp: (host) => activePolicy.rules.policy.apps?.get(host),
     findSignInLimitMs: (host, expiresAtMs) =>
       findSignInLimitMs(mirror.decode(POLICY_KEY, decodePolicyRecord)?.signInLimits, host, expiresAtMs),
@@ -236,13 +232,16 @@ async function openFeatures(context: Context, core: CoreServices): Promise<Omit<
     ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),
     onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
   });
+  const listLogins = () => logins.loginStore.all();
   const own = { standings, logins, fleet, identities, appPins, grants, http2: new Http2SettingStore(shared) };
   return {
     ...shared,
     ...own,
     ...openUpdates(context, core, own, browserKeys),
     pin: () => formatCaPin(keyring.rootPem),
-    rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent }),
+    rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent, listLogins }),
+    listSshServers: () => listSshServers(mirror),
+    joinTokens,
     sshSecrets: new SshSecrets(store),
     apiCalls: new RootProxyApiCalls(),
     labels: new LabelStore(store, audit),
@@ -260,15 +259,17 @@ type AppStores = Pick<RegistryServices, 'appPins' | 'http2'>;
 /** Creates the services that send changes to root proxies, collect their confirmations and detect store rollbacks. */
 function openUpdates(
   { settings, telemetry, audit, closers }: Context,
-  { store, caService, replica, access, callers }: CoreServices,
+  { store, caService, replica, activePolicy, callers }: CoreServices,
   apps: AppStores,
   browserKeys: BrowserKeys,
 ): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'roster' | 'rollbacks'> {
-  const { activePolicy } = access;
   const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring: caService.keyring, replica });
   const broadcaster = new SecurityBroadcaster({
     mirror: store.mirror,
-    policy: () => ({ ...encodePolicy(access, apps), isOnHold: store.mirror.get(HOLD_KEY) !== undefined || undefined }),
+    policy: () => ({
+      ...encodePolicy(activePolicy, apps),
+      isOnHold: store.mirror.get(HOLD_KEY) !== undefined || undefined,
+    }),
     labels: () => activePolicy.rules.policy.siteLabels,
     rules: () => activePolicy.rules.policy.rules,
     isDeactivated: (identity) => callers.isDeactivated(identity),
@@ -289,7 +290,7 @@ function openUpdates(
 }
 
 /** Returns the host names of the policy's apps, followed by the published ones whose TLS ends at a root proxy. */
-function listAppHosts({ activePolicy: { rules, servedPublications } }: AccessServices): readonly string[] {
+function listAppHosts({ rules, servedPublications }: ActivePolicy): readonly string[] {
   return [
     ...(rules.policy.apps?.keys() ?? []),
     ...servedPublications
@@ -301,7 +302,7 @@ function listAppHosts({ activePolicy: { rules, servedPublications } }: AccessSer
 
 async function openSelfSigned(
   { settings, telemetry, closers }: Context,
-  { store, access }: CoreServices,
+  { store, activePolicy }: CoreServices,
   addresses: PublicAddresses,
 ): Promise<SelfSignedCertificates> {
   // With an external CA, browsers may already trust the root proxies' own certificates.
@@ -311,12 +312,12 @@ async function openSelfSigned(
     store,
     domain: settings.domain,
     names: () => (isUsed ? [...getWebUiHostNames(settings), ...listAnnounced()] : []),
-    apps: () => (isUsed && settings.acme === undefined ? listAppHosts(access) : []),
+    apps: () => (isUsed && settings.acme === undefined ? listAppHosts(activePolicy) : []),
     onProblem: (detail) => telemetry.log.warn(EVENT.pageCertificateFailed, { detail }),
   });
   closers.push(
     () => certificates.close(),
-    access.activePolicy.onChange(() => void certificates.reconcile()),
+    activePolicy.onChange(() => void certificates.reconcile()),
   );
   await certificates.reconcile();
   return certificates;
@@ -324,16 +325,15 @@ async function openSelfSigned(
 
 function startAcme(
   { settings, telemetry: { log, metrics }, closers }: Context,
-  { caService, replica, access }: CoreServices,
+  { caService, replica, activePolicy }: CoreServices,
 ): AcmeRenewer | undefined {
   const { acme } = settings;
   if (acme === undefined) return undefined;
   const certificates = new AcmeRenewer({
     ...acme,
     names: getWebUiHostNames(settings),
-    apps: () => listAppHosts(access),
-    excludedNames: () =>
-      access.activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
+    apps: () => listAppHosts(activePolicy),
+    excludedNames: () => activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,
     onHintProblem: (detail) => log.warn(EVENT.pageCertificateHintFailed, { detail }),
@@ -344,7 +344,7 @@ function startAcme(
   });
   closers.push(
     () => certificates.close(),
-    access.activePolicy.onChange(() => certificates.checkNames()),
+    activePolicy.onChange(() => certificates.checkNames()),
   );
   observeAcme(metrics, certificates);
   certificates.start();
@@ -355,7 +355,7 @@ function startAcme(
  * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
  * has been set the text is empty, which denies everything.
  */
-function encodePolicy({ activePolicy }: AccessServices, { appPins, http2 }: AppStores): SecurityPolicyFields {
+function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores): SecurityPolicyFields {
   const { version, distributed, userLogins, canonical, temporaryRules, labelRules, appsWithOptions, groups } =
     activePolicy.rules;
   return {

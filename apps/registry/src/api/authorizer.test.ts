@@ -40,7 +40,7 @@ function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuth
   };
   return new RegistryAuthorizer({
     domain: DOMAIN,
-    access: { activePolicy },
+    activePolicy,
     callers: { refusal: () => refusal, issuerRefusal: () => undefined, isDeactivated: () => false },
     audit: { record: (entry) => void entries.push(entry) },
   });

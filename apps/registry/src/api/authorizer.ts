@@ -13,7 +13,7 @@ import type { CallerChecker } from '../accounts/users/callers.ts';
 
 export interface AuthorizerDeps {
   readonly domain: string;
-  readonly access: { readonly activePolicy: Pick<ActivePolicy, 'isAdmin' | 'mayAudit'> };
+  readonly activePolicy: Pick<ActivePolicy, 'isAdmin' | 'mayAudit'>;
   readonly callers: Pick<CallerChecker, 'refusal' | 'issuerRefusal' | 'isDeactivated'>;
   readonly audit: Pick<AuditLog, 'record'>;
 }
@@ -100,7 +100,7 @@ export class RegistryAuthorizer {
     if (identity.kind !== 'user') return undefined;
     const { user } = identity;
     if (user.startsWith(ADMIN_PREFIX)) return role === 'user' ? undefined : user;
-    const { activePolicy } = this.#deps.access;
+    const { activePolicy } = this.#deps;
     const hasRole =
       role === 'user' ||
       (role === 'auditor' && activePolicy.mayAudit(user)) ||

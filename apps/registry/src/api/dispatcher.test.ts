@@ -52,8 +52,9 @@ async function administer(
     confirmations: { wait: () => undefined },
     domain: DOMAIN,
     verifier,
-    access: { activePolicy, policies },
-    caService: { tokens },
+    activePolicy,
+    policies,
+    joinTokens: tokens,
     callers: { refusal: () => undefined, issuerRefusal: () => undefined },
     audit: { record: () => undefined },
   };
@@ -104,7 +105,7 @@ test("an auditor's large bodies do not block an administrator's diff", async () 
     revoked: { keepConnected: (_, response) => response },
     confirmations: { wait: () => undefined },
     domain: DOMAIN,
-    access: { activePolicy: { isAdmin: (name: string) => name === 'root' } },
+    activePolicy: { isAdmin: (name: string) => name === 'root' },
   };
   const dispatcher = new Dispatcher(OPERATIONS, services as never, {
     onError: assert.ifError,

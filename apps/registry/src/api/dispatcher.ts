@@ -24,7 +24,7 @@ import { isRecentLogin } from '../accounts/users/login-times.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type { CallTracer } from './call-tracer.ts';
-import { LargeBodyQuota } from '../config/request-sizes.ts';
+import { LargeBodyQuota } from './large-body-quota.ts';
 import type { CallContext, Operation, RegistryServices } from './services.ts';
 
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */

@@ -20,12 +20,14 @@ import { PRESENT_FACTOR } from '../accounts/mfa/operations.ts';
 import { NOTIFICATION_OPERATIONS } from '../cluster/notifications/operations.ts';
 import { POLICY_OPERATIONS } from '../access/policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../access/publications/operations.ts';
+import { APP_OPERATIONS } from '../access/apps/operations.ts';
 import { SCIM_OPERATIONS } from '../accounts/scim/operations.ts';
 import { RESOURCE_OPERATIONS } from '../resources/operations.ts';
 import { ACCOUNT_OPERATIONS } from '../accounts/users/account-operations.ts';
 import { USER_OPERATIONS } from '../accounts/users/operations.ts';
 import { WORKLOAD_LOGIN_OPERATIONS } from '../accounts/workloads/login-operations.ts';
 import { WORKLOAD_OPERATIONS } from '../accounts/workloads/operations.ts';
+import { IDENTITY_OPERATIONS } from './identity-operations.ts';
 import type { Operation } from './services.ts';
 import { USER_ROUTES } from './user-routes.ts';
 
@@ -34,6 +36,7 @@ export const OPERATIONS: readonly Operation[] = [
   GET_ACCESS_REPORT,
   ...ACCESS_REQUEST_OPERATIONS,
   BACKUP,
+  ...IDENTITY_OPERATIONS,
   ...CA_OPERATIONS,
   JOIN_FLEET,
   ...FLEET_OPERATIONS,
@@ -52,6 +55,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...NOTIFICATION_OPERATIONS,
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,
+  ...APP_OPERATIONS,
   ...SCIM_OPERATIONS,
   ...RESOURCE_OPERATIONS,
   ...ACCOUNT_OPERATIONS,

@@ -146,8 +146,8 @@ export const USER_ROUTES: readonly Operation[] = [
       proof: authenticateSignature,
       // An empty request only lists the publications.
       mayRemoveAccess: ({ request }) => request !== '{}',
-      handle: ({ request }, { access }, { user, issuedAtMs }) =>
-        access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
+      handle: ({ request }, { publications }, { user, issuedAtMs }) =>
+        publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
     },
   ),
   enrolmentOperation(

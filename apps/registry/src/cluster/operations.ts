@@ -14,8 +14,8 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.getUserId, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: ({ user }, { access }) => {
-      const { state } = access.directory.get(user);
+    handle: ({ user }, { directory }) => {
+      const { state } = directory.get(user);
       return { userId: state?.id, createdAtMs: BigInt(state?.createdAtMs ?? 0) };
     },
   }),
@@ -118,7 +118,7 @@ function listProblems({
 function listWarnings({
   confirmations,
   maintenance,
-  access: { receivers },
-}: Pick<RegistryServices, 'confirmations' | 'maintenance' | 'access'>): access.HealthProblem[] {
+  receivers,
+}: Pick<RegistryServices, 'confirmations' | 'maintenance' | 'receivers'>): access.HealthProblem[] {
   return [...confirmations.listWarnings(), ...maintenance.warnings(), ...receivers.listWarnings()];
 }

@@ -55,7 +55,7 @@ function isActive({ revoked }: IdentityRecord): boolean {
  */
 async function removeSite(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
-  { store, identities, caService: { tokens }, access: { activePolicy, requests }, fleet, labels, actor }: CallContext,
+  { store, identities, joinTokens: tokens, activePolicy, requests, fleet, labels, actor }: CallContext,
 ): Promise<admin.RemoveSiteResponse> {
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError(

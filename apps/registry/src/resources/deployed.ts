@@ -23,9 +23,9 @@ import type { UserView } from '../accounts/users/user-transaction.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../store/records/workload-records.ts';
 import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
 import { createPacer } from '../store/pacer.ts';
-import { getResourceId, sortUnique } from './resource.ts';
+import { sortUnique } from './resource.ts';
 import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
-import { OWNERS_PREFIX, decodeOwner } from '../store/records/apply-records.ts';
+import { OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { StoreSnapshot } from './snapshot.ts';
 

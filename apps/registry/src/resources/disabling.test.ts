@@ -96,12 +96,12 @@ for (const order of [
     const { apply, scim, path, registry, isDisabled } = await open(t);
     await apply(sam());
     for (const step of order)
-      await (step === 'delete' ? scim.send('DELETE', path) : registry.access.users.remove('sam', 'tester'));
+      await (step === 'delete' ? scim.send('DELETE', path) : registry.services.users.remove('sam', 'tester'));
     assert.match((await apply(sam())).warnings.join(), /sam is created disabled/);
     assert.equal(await isDisabled(), true);
     await scim.create('/Users', { userName: 'sam' });
     assert.equal(await isDisabled(), false);
-    await registry.access.users.remove('sam', 'tester');
+    await registry.services.users.remove('sam', 'tester');
     await apply(sam());
     assert.equal(await isDisabled(), false);
   });
@@ -118,11 +118,11 @@ for (const fields of [`sshKeys: [${createSshKey()}]`, 'disabled: true'])
 
 test('the files and SCIM each withdraw only their own groups from a user who signs on', async (t) => {
   const { apply, diff, scim, path, registry } = await open(t);
-  const listGroups = async () => getUserGroups((await registry.access.users.find('sam')).record, Date.now());
+  const listGroups = async () => getUserGroups((await registry.services.users.find('sam')).record, Date.now());
   const files = sam('groups: [both, files]');
   await apply(files);
   const login = { user: 'sam', issuer: 'https://id.example', subject: 's', groups: ['both', 'kept', 'provider'] };
-  await registry.access.users.recordExternal(login);
+  await registry.services.users.recordExternal(login);
   assert.deepEqual(listChanges(await diff(files)), []);
   for (const displayName of ['both', 'provider'])
     await scim.send('DELETE', await scim.create('/Groups', { displayName, members: [{ value: path.split('/')[2] }] }));
@@ -147,7 +147,7 @@ test('after a restore, the files do not enable a user whom SCIM deactivated or d
   await bench.stop();
   const restored = await bench.restore(backup, [bench.logs]);
   assert.equal((await apply(restored, `${sam()}${kim}---\nkind: User\nname: lee\n`)).finished, true);
-  const users = await restored.registry.access.users.list();
+  const users = await restored.registry.services.users.list();
   assert.deepEqual(
     users.map(({ name, disabled }) => `${name} ${disabled}`),
     ['kim true', 'lee true', 'sam true'],

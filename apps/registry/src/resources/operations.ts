@@ -6,8 +6,7 @@ import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { readPage } from '../store/paging.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { choosePolicyView } from '../access/policy/policy-view.ts';
-import { getResourceId } from './resource.ts';
-import { OWNERS_PREFIX, decodeOwner } from '../store/records/apply-records.ts';
+import { OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 
 /** Rate-limited because each call reads all records and parses up to two policies. */
@@ -23,8 +22,8 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'never',
     rateLimit,
-    handle: (request, { resources, callerName, access }) =>
-      resources.export(request, choosePolicyView(callerName, access.activePolicy)),
+    handle: (request, { resources, callerName, activePolicy }) =>
+      resources.export(request, choosePolicyView(callerName, activePolicy)),
   }),
   operation(ResourceService.diffResources, {
     route: 'POST /v1/resources/diff',
@@ -33,8 +32,8 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     rateLimit,
     ...FILE_LIMITS,
-    handle: async ({ desired = NOTHING }, { resources, actor, callerName, access }) => ({
-      plan: await resources.diff(desired, actor, choosePolicyView(callerName, access.activePolicy)),
+    handle: async ({ desired = NOTHING }, { resources, actor, callerName, activePolicy }) => ({
+      plan: await resources.diff(desired, actor, choosePolicyView(callerName, activePolicy)),
     }),
   }),
   operation(ResourceService.applyResources, {
@@ -64,8 +63,8 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-function checkStillAdmin({ actor, callerName, issuedAtMs, callers, access }: CallContext): void {
-  const isAdmin = callerName.startsWith(ADMIN_PREFIX) || access.activePolicy.isAdmin(callerName);
+function checkStillAdmin({ actor, callerName, issuedAtMs, callers, activePolicy }: CallContext): void {
+  const isAdmin = callerName.startsWith(ADMIN_PREFIX) || activePolicy.isAdmin(callerName);
   if (isAdmin && callers.refusal(actor, issuedAtMs) === undefined) return;
   throw new RegistryRequestError(
     'denied',

@@ -11,11 +11,12 @@ import type { RuleDefaults } from '../accounts/workloads/workload-rules.ts';
 import type { DeployedResource, Deployment } from './deployed.ts';
 import { normalizeText } from './read-files.ts';
 import type { Declaration } from './read-files.ts';
-import { NO_SOURCE, formatResource, getResourceId, isUserResource } from './resource.ts';
+import { NO_SOURCE, formatResource, isUserResource } from './resource.ts';
 import { markLimited } from '../accounts/users/keyed-hosts.ts';
 import { withSources } from '../accounts/users/publication-sources.ts';
 import type { Problem, Resource, Source, PublicationResource } from './resource.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
+import { getResourceId } from '../store/records/apply-records.ts';
 import { readApps } from '../access/policy/host-names.ts';
 
 export interface PlanOptions {

@@ -5,11 +5,12 @@ import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
 import type * as z from 'zod';
 import { createPacer } from '../store/pacer.ts';
-import { NO_SOURCE, formatResource, getResourceId, isUserResource, sortUnique } from './resource.ts';
+import { NO_SOURCE, formatResource, isUserResource, sortUnique } from './resource.ts';
 import type { Problem, Resource, Source } from './resource.ts';
 import { SCHEMAS } from './schema.ts';
 import type { GroupDeclaration } from './schema.ts';
 import type { DeploymentDeclaration } from './scope.ts';
+import { getResourceId } from '../store/records/apply-records.ts';
 
 export interface ResourceFile {
   readonly path: string;

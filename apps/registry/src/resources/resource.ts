@@ -1,7 +1,6 @@
 /** The resources that can be kept in files, in a normalized form in which equal resources are deeply equal. */
 import type { EncodedSiteLabels } from '@xylem/policy/labels';
 import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
-import type { ResourceKind } from '../store/records/apply-records.ts';
 
 export interface PolicyResource {
   readonly kind: 'Policy';
@@ -64,11 +63,6 @@ export interface Problem extends Source {
 
 /** The position of a problem that concerns no file. */
 export const NO_SOURCE: Source = { path: '', line: 0 };
-
-/** Identifies a resource. Users and service accounts share one namespace. */
-export function getResourceId({ kind, name }: { readonly kind: ResourceKind; readonly name: string }): string {
-  return `${kind === 'ServiceAccount' ? 'User' : kind}/${name}`;
-}
 
 export function formatResource({ kind, name }: Pick<Resource, 'kind' | 'name'>): string {
   return kind === 'Policy' ? 'the policy' : `${kind} ${name}`;

@@ -14,7 +14,7 @@ export const DOMAIN = 'xylem.internal';
 
 export async function makeToken(registry: TestRegistry, update: Partial<JoinTokenOptions> = {}): Promise<JoinToken> {
   const all = { role: 'agent', leaf: 'berlin', name: '', ttlSeconds: 0 } as const;
-  const made = await registry.authority.tokens.add({ ...all, ...update }, 'user/admin@r1');
+  const made = await registry.services.joinTokens.add({ ...all, ...update }, 'user/admin@r1');
   const token = parseJoinToken(made.text.reveal());
   assert.ok(token !== undefined);
   return token;

@@ -9,23 +9,26 @@ import type { access } from '@xylem/wire/access';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { RegistryRunner } from '@xylem/discovery';
-import type { AccessServices } from '../../open-access.ts';
 import type { AcmeRenewer } from '../../certificates/web/acme/renewer.ts';
 import { ORDER_FAILURE_NAME, isRetryingEarly } from '../../certificates/web/acme/schedule.ts';
 import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent } from '../../machines/inventory/inventory.ts';
-import { getResourceId } from '../../resources/resource.ts';
-import { decodeOwner, ownerKey } from '../../store/records/apply-records.ts';
+import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
 import { describePublishedHost, listPublications, readApps } from '../policy/host-names.ts';
+import type { PolicyStore } from '../policy/policies.ts';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+import type { PublicationService } from '../publications/publications.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
   readonly settings: RegistrySettings;
-  readonly access: AccessServices;
+  readonly policies: PolicyStore;
+  readonly activePolicy: ActivePolicy;
+  readonly publications: PublicationService;
   readonly replica: RegistryRunner;
   readonly acme: AcmeRenewer | undefined;
 }
@@ -42,18 +45,15 @@ export class AppService {
   }
 
   list(request: admin.ListAppsRequest): admin.ListAppsResponse {
-    const all = [...(this.#deps.access.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
+    const all = [...(this.#deps.activePolicy.rules.policy.apps ?? [])].sort(([a], [b]) => (a < b ? -1 : 1));
     const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
     const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
-    const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.access.activePolicy.rules.policy);
+    const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.activePolicy.rules.policy);
     return { apps: records.map(([host, app]) => this.#describe(host, app, agents, old.get(host))), nextPageToken };
   }
 
   async get(text: string): Promise<admin.GetAppResponse> {
-    const {
-      access: { activePolicy },
-      settings,
-    } = this.#deps;
+    const { activePolicy, settings } = this.#deps;
     await activePolicy.catchUp();
     const host = readHost(text);
     const app = activePolicy.rules.policy.apps?.get(host);
@@ -90,7 +90,7 @@ export class AppService {
       if (!request.isUpdate) this.#assertFree(host, exists);
       return putApp(policy, { ...request, host });
     });
-    const { apps = new Map<string, WebApp>() } = this.#deps.access.activePolicy.rules.policy;
+    const { apps = new Map<string, WebApp>() } = this.#deps.activePolicy.rules.policy;
     return {
       ...change,
       warnings: [...change.warnings, ...(request.allow.length > 0 ? warnOfPortRule(apps, host) : [])],
@@ -98,10 +98,10 @@ export class AppService {
   }
 
   async retryCertificate(text: string): Promise<admin.RetryAppCertificateResponse> {
-    const { acme, access } = this.#deps;
-    await access.activePolicy.catchUp();
+    const { acme, activePolicy } = this.#deps;
+    await activePolicy.catchUp();
     const host = readHost(text);
-    if (access.activePolicy.rules.policy.apps?.has(host) !== true) throw missingAppError(host);
+    if (activePolicy.rules.policy.apps?.has(host) !== true) throw missingAppError(host);
     return { isRetrying: (await acme?.retryEarly(host)) ?? false };
   }
 
@@ -114,10 +114,7 @@ export class AppService {
   }
 
   #assertFree(host: string, isApp: boolean): void {
-    const {
-      settings,
-      access: { activePolicy },
-    } = this.#deps;
+    const { settings, activePolicy } = this.#deps;
     const publisher = activePolicy.rules.published.get(host)?.user;
     if (isApp)
       throw new RegistryRequestError(
@@ -133,7 +130,7 @@ export class AppService {
   }
 
   async #edit(host: string, actor: string, change: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
-    const { policies, activePolicy, publications } = this.#deps.access;
+    const { policies, activePolicy, publications } = this.#deps;
     await activePolicy.catchUp();
     const { version, yaml } = await policies.get();
     const { text } = change(new YamlText(yaml || 'rules: []\n'));
@@ -177,11 +174,7 @@ export class AppService {
   }
 
   #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[], rulesProblem = ''): admin.App {
-    const {
-      settings,
-      acme,
-      access: { publications },
-    } = this.#deps;
+    const { settings, acme, publications } = this.#deps;
     const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
     return {
       host,

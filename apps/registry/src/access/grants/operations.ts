@@ -42,8 +42,8 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
       caller: 'user',
       viaRootProxy: 'never',
       proof: (body, context) => requireLogin(verifySignature(body, context), context),
-      handle: ({ request }, { access }, { user }) => ({
-        rule: access.activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
+      handle: ({ request }, { activePolicy }, { user }) => ({
+        rule: activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
       }),
     },
   ),

@@ -16,7 +16,6 @@ import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
 import type { SetPolicyResult } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
-import { RESERVED_NAMES } from '../../accounts/users/users.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
@@ -24,15 +23,16 @@ import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import type { Operation } from '../../api/services.ts';
 import { MIB } from '../../config/request-sizes.ts';
 import { findMeantApp, findReservation } from './listed-nodes.ts';
+import { RESERVED_NAMES } from '../../store/records/user-record.ts';
 
 export const POLICY_OPERATIONS: readonly Operation[] = [
   operation(AdminService.getPolicy, {
     route: 'GET /v1/policy',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { access, callerName }) => {
-      const { version, yaml, setBy, setAtMs } = await access.policies.get(Number(request.version));
-      const view = choosePolicyView(callerName, access.activePolicy);
+    handle: async (request, { policies, activePolicy, callerName }) => {
+      const { version, yaml, setBy, setAtMs } = await policies.get(Number(request.version));
+      const view = choosePolicyView(callerName, activePolicy);
       return { version: BigInt(version), yaml: view(yaml), setBy, setAtMs: BigInt(setAtMs) };
     },
   }),
@@ -46,7 +46,7 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     rateLimit: { perSecond: 1, burst: 60 },
     // Fits the largest policy with JSON escapes.
     maxBodyBytes: 4 * MIB,
-    handle: async ({ yaml, expectedVersion, checkOnly }, { access: { policies, activePolicy }, actor }) => {
+    handle: async ({ yaml, expectedVersion, checkOnly }, { policies, activePolicy, actor }) => {
       const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
       if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
       return outcomeToWire(outcome);
@@ -56,8 +56,8 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/policy/versions',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { access }) => {
-      const page = selectPage(await access.policies.history(), ({ version }) => descendingKey(version), request);
+    handle: async (request, { policies }) => {
+      const page = selectPage(await policies.history(), ({ version }) => descendingKey(version), request);
       const versions = page.records.map(({ version, setBy, setAtMs }) => ({
         version: BigInt(version),
         setBy,
@@ -70,13 +70,13 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/policy/check',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (asked, { access, store }) => {
-      const { policy } = access.activePolicy.rules;
+    handle: (asked, { activePolicy, store }) => {
+      const { policy } = activePolicy.rules;
       const app = asked.app ?? findMeantApp(store.mirror, policy, { ...asked, port: 0 });
-      if (app !== undefined && access.activePolicy.known && policy.apps?.has(app) !== true)
+      if (app !== undefined && activePolicy.known && policy.apps?.has(app) !== true)
         throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
-      const answer = { ...checkPolicy(access.activePolicy, request), app };
+      const answer = { ...checkPolicy(activePolicy, request), app };
       const closing = answer.allowed && app === undefined ? findReservation(store.mirror, policy, request) : undefined;
       if (closing !== undefined) {
         const reason = `${formatTarget(request)} is closed to direct connections, because it leads to the upstream of the exclusive app ${closing.reservedFor?.[0]?.host}`;

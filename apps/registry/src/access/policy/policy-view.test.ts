@@ -20,7 +20,7 @@ test('auditors see no value of a request header, and their copy cannot overwrite
   for (const name of ['ada', 'eve']) await bench.putUser(name);
   await bench.setPolicy(policyWith('secret-1'));
   await bench.call(AdminService.setPolicy, { yaml: policyWith('secret-2'), expectedVersion: 1n, checkOnly: false });
-  await eventually(() => bench.registry.access.activePolicy.mayAudit('eve'));
+  await eventually(() => bench.registry.services.activePolicy.mayAudit('eve'));
   const readAs = async (user: string) => {
     const { trust: ca, certificate: cert, key } = await bench.logIn(user);
     const tls = memoryTlsSource({ ca, cert, key: key.reveal() });

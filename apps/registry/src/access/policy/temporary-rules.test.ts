@@ -66,7 +66,8 @@ test('an SSH certificate expires with the temporary rule that grants one of its 
   await policy.until(({ version }) => version === 1);
   const issuer = new SshCertificateIssuer({
     sshSecrets: { ofSite: () => [randomBytes(32)] },
-    access: { activePolicy: policy, directory: { findId: () => undefined } },
+    activePolicy: policy,
+    directory: { findId: () => undefined },
     audit,
   });
   const { publicKey: key } = generateKeyPairSync('ed25519');

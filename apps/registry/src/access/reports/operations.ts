@@ -12,8 +12,8 @@ export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessRepo
   route: 'GET /v1/access-report',
   caller: 'auditor',
   viaRootProxy: 'any-login',
-  handle: async (request, { accessReports, access, store }) => {
-    const [{ policy }, parsed] = [access.activePolicy.rules, parseTarget(request.target, 'optional')];
+  handle: async (request, { accessReports, activePolicy, store }) => {
+    const [{ policy }, parsed] = [activePolicy.rules, parseTarget(request.target, 'optional')];
     // An app's host name selects its upstream, because a rule for that port also leads to the app.
     const host = parsed.ok ? findMeantApp(store.mirror, policy, parsed.target) : undefined;
     const app = policy.apps?.get(host ?? '');

@@ -20,11 +20,11 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'any-login',
     handle: async (request, context) => {
-      await context.access.activePolicy.catchUp();
-      const all = context.access.requests.listVisible(context.callerName);
+      await context.activePolicy.catchUp();
+      const all = context.requests.listVisible(context.callerName);
       const page = selectPage(all, ({ requestedAtMs, id }) => `${descendingKey(requestedAtMs)}-${id}`, request);
       const requests = page.records.map((each) =>
-        toWire(describeRequest(each, context.callerName, context.access.activePolicy.requestContext)),
+        toWire(describeRequest(each, context.callerName, context.activePolicy.requestContext)),
       );
       return { requests, nextPageToken: page.nextPageToken };
     },
@@ -76,9 +76,9 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'any-login',
     handle: async (request, context) => {
-      await context.access.activePolicy.catchUp();
-      const { callerName, access } = context;
-      const all = listRequestableNodes(access.requests.listAgents, callerName, access.activePolicy.requestContext);
+      await context.activePolicy.catchUp();
+      const { callerName, requests, activePolicy } = context;
+      const all = listRequestableNodes(requests.listAgents, callerName, activePolicy.requestContext);
       const { records, nextPageToken } = selectPage(all, ({ name }) => name, request);
       return { nodes: records, nextPageToken };
     },
@@ -108,7 +108,7 @@ function toWire(view: AccessRequestView): wire.AccessRequest {
 }
 
 export async function runAccessCommand(
-  { access: { requests, activePolicy } }: RegistryServices,
+  { requests, activePolicy }: RegistryServices,
   user: string,
   command: AccessCommand,
 ): Promise<AccessRequestList | AccessSummary> {

@@ -13,15 +13,11 @@ import {
   listRuleApps,
   toAppHost,
 } from '@xylem/policy';
-import type { OfferedPorts, Policy, PolicyDecision, PolicyQuery, RequestableRule, Rule } from '@xylem/policy';
+import type { Policy, PolicyDecision, PolicyQuery, RequestableRule, Rule } from '@xylem/policy';
 import type { RequestContext } from '../policy/temporary-rules.ts';
 import { listRequestParts } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
-
-export interface OfferedNodes {
-  readonly leaf: string;
-  readonly nodes: readonly (OfferedPorts & { readonly name: string; readonly databaseProtocol?: string | undefined })[];
-}
+import type { OfferedNodes } from '../../machines/inventory/inventory-listing.ts';
 
 /** Lists the agents of the leaf clusters that `isWanted` selects. Rejecting a leaf cluster is far cheaper than listing it. */
 export type ListAgents = (isWanted: (leaf: string) => boolean) => Iterable<OfferedNodes>;

@@ -322,8 +322,8 @@ function resolveTarget(
   wanted: DelegationCreation['scope'][number],
   context: RequestContext,
 ): DelegatedTarget {
-  const { access, store } = context;
-  const policy = access.activePolicy;
+  const { activePolicy, store } = context;
+  const policy = activePolicy;
   const { leaf, node, databases } = wanted;
   const app = findMeantApp(store.mirror, policy.rules.policy, wanted);
   if (app !== undefined)
@@ -363,11 +363,11 @@ function resolveTarget(
 /** Returns which component enforces a restriction to certain accounts or roles on the target. */
 function findEnforcer(
   target: Target,
-  { access, store: { mirror } }: RegistryServices,
+  { activePolicy, store: { mirror } }: RegistryServices,
 ): 'agent' | 'kubernetes' | 'nothing' | 'unknown' {
   const { port } = target;
   const { ports = [], sshPorts = [] } = findReportedPorts(mirror, target) ?? {};
-  if (port === SSH_PORT || sshPorts.includes(port) || access.activePolicy.isDatabase(target)) return 'agent';
+  if (port === SSH_PORT || sshPorts.includes(port) || activePolicy.isDatabase(target)) return 'agent';
   if (isClusterTarget({ ...target, isCluster: findIsCluster(mirror, target) })) return 'kubernetes';
   // Agents report SSH ports only for listed nodes with several ports, so on any other node a TCP port may still be SSH.
   return isUdp(port) || new Set(ports).size > 1 ? 'nothing' : 'unknown';
@@ -379,8 +379,8 @@ function warnOfLimit(target: Target, context: RegistryServices): readonly string
   return enforcer === 'unknown' ? [`the limit to an account applies only if ${name} is an SSH server`] : [];
 }
 
-function warnOfSharedAccount(target: Target, { access, store }: RegistryServices): readonly string[] {
-  if (!access.activePolicy.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
+function warnOfSharedAccount(target: Target, { activePolicy, store }: RegistryServices): readonly string[] {
+  if (!activePolicy.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
   return [
     `on ${formatTarget(target)}, the delegated login shares your database account and can affect your sessions; upgrade the agent that offers this database`,
   ];
@@ -395,9 +395,9 @@ function checkTarget(
   delegation: Delegation,
   mfaAtMs: number,
   mfaRemedy: string,
-  { access }: RequestContext,
+  { activePolicy }: RequestContext,
 ): number {
-  const grant = access.activePolicy.decideDelegation(question, delegation);
+  const grant = activePolicy.decideDelegation(question, delegation);
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, '');
   const stale = findMfaDenial(grant.mfa, question, mfaAtMs, Date.now());
   if (stale !== undefined) throw new RegistryRequestError('denied', stale, mfaRemedy);

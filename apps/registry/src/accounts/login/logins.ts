@@ -39,11 +39,11 @@ import { OidcError } from '../sso/oidc-error.ts';
 import type { ExternalIdentity, ProviderAuthentication } from '../sso/oidc-identity.ts';
 import { PasskeyService } from '../mfa/passkeys.ts';
 import { PendingPasskeys } from '../mfa/pending-passkeys.ts';
-import type { AccessServices } from '../../open-access.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
 import type { RegistrySettings } from '../../config.ts';
 import type { BrowserKeys } from '../../certificates/ca/browser-keys.ts';
 import { hashSecret } from '../../store/secrets.ts';
+import type { FactorStore } from '../mfa/factors.ts';
 
 export interface LoginServiceDeps {
   readonly store: RegistryStore;
@@ -481,37 +481,27 @@ function userRemovedError(): RegistryRequestError {
 interface LoginOptions {
   readonly settings: Pick<RegistrySettings, 'domain' | 'root' | 'authority' | 'oidc'>;
   readonly caService: CaService;
-  readonly access: AccessServices;
+  readonly users: UserStore;
+  readonly passwords: PasswordHasher;
+  readonly factors: FactorStore;
+  readonly activePolicy: ActivePolicy;
   readonly audit: AuditLog;
   readonly browserKeys: BrowserKeys;
   readonly signer: StatementSigner;
 }
 
-export function openLogins({ settings, caService, access, audit, browserKeys, signer }: LoginOptions): LoginService {
+export function openLogins(options: LoginOptions): LoginService {
+  const { settings, caService, users, browserKeys } = options;
   const { domain, root: page = '', authority, oidc } = settings;
-  const { users, passwords } = access;
   const { store, enrolments } = caService;
   const relyingParty = oidc === undefined ? undefined : new OidcRelyingParty(oidc, settings.root);
   const passkeys = new PasskeyService({ users, pending: new PendingPasskeys(store), keys: browserKeys, page });
   const loginStore = new LoginStore(store);
   const { userTtlMs } = authority;
   const canReauthenticate = oidc === undefined || supportsReauthentication(oidc);
-  const deps = {
-    store,
-    users,
-    activePolicy: access.activePolicy,
-    passwords,
-    enrolments,
-    signer,
-    domain,
-    userTtlMs,
-    audit,
-    oidc: relyingParty,
-    passkeys,
-    loginStore,
-    mfa: new MfaService({ store, access, passkeys, signer, audit, page, canReauthenticate }),
-  };
-  return new LoginService(deps);
+  const mfa = new MfaService({ ...options, store, passkeys, page, canReauthenticate });
+  const deps = { ...options, store, enrolments, domain, userTtlMs, passkeys, loginStore, mfa };
+  return new LoginService({ ...deps, oidc: relyingParty });
 }
 
 function differsOnlyInMfaMark(before: UserRecord, after: UserRecord): boolean {

@@ -8,7 +8,6 @@ import { Secret, compareUnchanged, loginId } from '@xylem/pki';
 import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
 import { MAX_ACCESS_LIFETIME_MS } from '@xylem/pki/statements';
 import type { StatementSigner } from '@xylem/pki/statements';
-import type { AccessServices } from '../../open-access.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../../certificates/identities/enrolments.ts';
 import { planTokenLabels } from '../../machines/joining/token-labels.ts';
@@ -20,11 +19,18 @@ import type { UserLoginResult } from './logins.ts';
 import { WorkloadTokenVerifier } from '../workloads/workload-tokens.ts';
 import type { MatchedIdToken } from '../workloads/workload-tokens.ts';
 import { mergeTransactions } from '../../store/transaction.ts';
+import type { UserStore } from '../users/users.ts';
+import type { ServiceAccountStore } from '../workloads/service-accounts.ts';
+import type { WorkloadRuleStore } from '../workloads/workload-rules.ts';
+import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 
 export interface WorkloadLoginDeps {
   readonly domain: string;
   readonly caService: Pick<CaService, 'store' | 'enrolments'>;
-  readonly access: Pick<AccessServices, 'users' | 'serviceAccounts' | 'workloadRules' | 'activePolicy'>;
+  readonly users: UserStore;
+  readonly serviceAccounts: ServiceAccountStore;
+  readonly workloadRules: WorkloadRuleStore;
+  readonly activePolicy: ActivePolicy;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
   readonly audit: AuditLog;
   /** The longest lifetime of a login. */
@@ -73,7 +79,7 @@ export class WorkloadLoginService {
   }
 
   logInWithApiKey(text: string, input: Pick<WorkloadRequest, 'request' | 'address'>): Promise<UserLoginResult> {
-    const { users, serviceAccounts } = this.#deps.access;
+    const { users, serviceAccounts } = this.#deps;
     const verify = async (): Promise<NonNullable<Awaited<ReturnType<typeof serviceAccounts.findKey>>>> => {
       const read = await serviceAccounts.findKey(text);
       if (
@@ -124,7 +130,7 @@ export class WorkloadLoginService {
     grant: 'account' | 'leaf',
     wanted: string | undefined,
   ): Promise<{ readonly token: MatchedIdToken; readonly rule: WorkloadRuleRecord }> {
-    const { workloadRules, activePolicy } = this.#deps.access;
+    const { workloadRules, activePolicy } = this.#deps;
     if (!(await activePolicy.waitUntilLoaded(1_000)))
       throw new RegistryRequestError('unavailable', 'the registry has not loaded its rules yet', 'try again', {
         retryAfter: 1,
@@ -154,8 +160,8 @@ export class WorkloadLoginService {
     key: string,
     previousKey: string | undefined,
   ): Promise<TransactionPlan> {
-    const { caService, access } = this.#deps;
-    const current = await access.workloadRules.read(rule.name);
+    const { caService, workloadRules } = this.#deps;
+    const current = await workloadRules.read(rule.name);
     if (!isDeepStrictEqual(current.record, rule))
       throw new RegistryRequestError('unavailable', 'the workload rule has just changed', 'try again', {
         retryAfter: 1,
@@ -180,7 +186,7 @@ export class WorkloadLoginService {
     details: WorkloadIssuance['details'],
     authorize: (key: string) => Promise<TransactionPlan>,
   ): Promise<UserLoginResult> {
-    const { domain, caService, access, signer, userTtlMs } = this.#deps;
+    const { domain, caService, users, activePolicy, signer, userTtlMs } = this.#deps;
     const ttlMs = Math.min(lifetimeMs, userTtlMs);
     let issueTime: Promise<number> | undefined;
     const enrolled = await caService.enrolments.issueToWorkload({
@@ -191,12 +197,12 @@ export class WorkloadLoginService {
       chooseIssueTime: () => (issueTime ??= this.#loginTimes.reserve(user)),
       details,
       authorize: async (key) => {
-        const read = await access.users.find(user);
+        const read = await users.find(user);
         if (getServiceAccountId(read.record) === undefined || read.record?.disabled !== false) {
           const message = toPrintableAscii(`service account ${user} was removed or disabled`, 300);
           throw new RegistryRequestError('user-disabled', message, 'ask an administrator');
         }
-        access.activePolicy.checkNotHeldBack(read.record);
+        activePolicy.checkNotHeldBack(read.record);
         // The login's calls are checked against the mirror, which may not have a new account yet.
         await caService.store.mirror.reach(read.modRevision);
         return mergeTransactions(await authorize(key), { compares: [compareUnchanged(read)], steps: [] });

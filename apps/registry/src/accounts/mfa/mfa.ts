@@ -26,7 +26,9 @@ import { RECENT_LOGIN_MS } from '../users/login-times.ts';
 
 export interface MfaServiceDeps {
   readonly store: RegistryStore;
-  readonly access: { readonly users: UserStore; readonly factors: FactorStore; readonly activePolicy: ActivePolicy };
+  readonly users: UserStore;
+  readonly factors: FactorStore;
+  readonly activePolicy: ActivePolicy;
   readonly passkeys: PasskeyService;
   readonly signer: Pick<StatementSigner, 'mfa'>;
   readonly audit: AuditLog;
@@ -76,7 +78,7 @@ export class MfaService {
   }
 
   isRequired(record: UserRecord): boolean {
-    return isMfaRequiredFor(this.#deps.access.activePolicy.rules.policy, record);
+    return isMfaRequiredFor(this.#deps.activePolicy.rules.policy, record);
   }
 
   /**
@@ -89,7 +91,7 @@ export class MfaService {
     purpose: ChallengePurpose,
     address: string,
   ): Promise<MfaChallenge | undefined> {
-    const { activePolicy, factors } = this.#deps.access;
+    const { activePolicy, factors } = this.#deps;
     if (!(await activePolicy.waitUntilLoaded(1_000)))
       throw new RegistryRequestError('unavailable', 'the registry has not loaded the policy yet', 'try again', {
         retryAfter: 1,
@@ -111,7 +113,7 @@ export class MfaService {
    */
   async challengeSession(token: PresentedToken, address: string, isEnrolment = false): Promise<MfaChallenge> {
     const { content, issuedAtMs, expiresAtMs: notAfterMs } = token;
-    const { record } = await this.#deps.access.users.find(content.user);
+    const { record } = await this.#deps.users.find(content.user);
     if (record?.disabled !== false) throw challengeExpiredError();
     const isFirst = !isEnrolment && !(await this.#hasFactor(record));
     const usesProvider = record.external !== undefined && this.#deps.canReauthenticate;
@@ -143,8 +145,7 @@ export class MfaService {
     const user = await this.#userOf(challenge);
     if (challenge.enrolment !== undefined || challenge.approvedAtMs !== undefined) throw challengeExpiredError();
     const { purpose, startedAtMs } = challenge;
-    const acceptsCode =
-      purpose.kind === 'session' && (await this.#deps.access.factors.of(user.name)).totp !== undefined;
+    const acceptsCode = purpose.kind === 'session' && (await this.#deps.factors.of(user.name)).totp !== undefined;
     if (response.code !== undefined && !acceptsCode)
       throw new RegistryRequestError(
         'invalid',
@@ -178,7 +179,7 @@ export class MfaService {
    * authenticator app and the policy requires a second factor nowhere.
    */
   async authorizeFactorChange(user: string, accessToken: string, factor: 'totp' | 'passkey'): Promise<void> {
-    const { users, factors, activePolicy } = this.#deps.access;
+    const { users, factors, activePolicy } = this.#deps;
     const hasTotp = (await factors.of(user)).totp !== undefined;
     const hasPasskey = ((await users.find(user)).record?.passkeys.length ?? 0) > 0;
     const passkeysCount = factor === 'totp' || usesMfa(activePolicy.rules.policy);
@@ -189,7 +190,7 @@ export class MfaService {
   }
 
   async #hasFactor({ name, passkeys }: UserRecord): Promise<boolean> {
-    return passkeys.length > 0 || (await this.#deps.access.factors.of(name)).totp !== undefined;
+    return passkeys.length > 0 || (await this.#deps.factors.of(name)).totp !== undefined;
   }
 
   async #start(
@@ -198,12 +199,12 @@ export class MfaService {
     address: string,
     isEnrolment: boolean,
   ): Promise<MfaChallenge> {
-    const { access, page } = this.#deps;
+    const { factors, page } = this.#deps;
     if (purpose.kind !== 'login') {
       const permit = this.#rate.take(purpose.kind === 'session' ? purpose.tokenHash : purpose.key, performance.now());
       if (permit.kind !== 'granted') throw throttledError('requests for a second factor', permit.retryAfterMs);
     }
-    const { totp, recoveryCodes } = await access.factors.of(user.name);
+    const { totp, recoveryCodes } = await factors.of(user.name);
     const issuer = `Xylem ${page.replace(/:\d+$/, '').replaceAll(':', '-')}`.trim();
     const enrolment = isEnrolment ? createTotpEnrolment(user.name, issuer) : undefined;
     const nonce = randomBytes(32).toString('base64url');
@@ -241,7 +242,7 @@ export class MfaService {
    * change) after the challenge started.
    */
   async #userOf({ user, startedAtMs }: ChallengeRecord): Promise<UserRecord> {
-    const read = await this.#deps.access.users.read(user);
+    const read = await this.#deps.users.read(user);
     const { record } = read;
     if (record === undefined || findUserRefusal(read, startedAtMs) !== undefined) throw challengeExpiredError();
     return record;
@@ -253,7 +254,7 @@ export class MfaService {
     { code, passkey }: FactorResponse,
     address: string,
   ): Promise<AcceptedFactor> {
-    const { access, passkeys, audit } = this.#deps;
+    const { factors, passkeys, audit } = this.#deps;
     const { enrolment, purpose } = challenge;
     const refuse = (error: RegistryRequestError): never => {
       const [identity, details] = [`user/${user.name}`, { address, purpose: purpose.kind, cause: error.message }];
@@ -261,13 +262,7 @@ export class MfaService {
       throw error;
     };
     if (enrolment !== undefined) {
-      const recoveryCodes = await access.factors.enrol(
-        user.name,
-        enrolment.secret,
-        code ?? '',
-        enrolment.replaces,
-        address,
-      );
+      const recoveryCodes = await factors.enrol(user.name, enrolment.secret, code ?? '', enrolment.replaces, address);
       return recoveryCodes === undefined ? refuse(codeError({ kind: 'wrong' })) : { method: 'totp', recoveryCodes };
     }
     if (challenge.approvedAtMs !== undefined) return { method: challenge.approvedWith ?? 'passkey' };
@@ -275,7 +270,7 @@ export class MfaService {
       if (await passkeys.verifyAssertion(user, passkey, challenge.nonce)) return { method: 'passkey' };
       return refuse(new RegistryRequestError('mfa-refused', 'the passkey was not recognized', 'try again'));
     }
-    const verdict = await access.factors.spend(user.name, code ?? '', purpose.kind);
+    const verdict = await factors.spend(user.name, code ?? '', purpose.kind);
     if (verdict.kind === 'totp') return { method: 'totp' };
     if (verdict.kind === 'recovery-code') return { method: 'recovery-code', recoveryCodesLeft: verdict.left };
     return refuse(codeError(verdict));

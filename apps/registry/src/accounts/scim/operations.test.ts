@@ -25,8 +25,8 @@ rules:
   - { name: no-db, deny: [group:contractors], leaves: ['*'], nodes: [db] }`;
 
 const signOn = ({ registry }: Registry, user: string, groups: readonly string[] = [], subject = `sub-${user}`) =>
-  registry.access.users.recordExternal({ user, issuer: 'https://id.example', subject, groups });
-const readUser = async ({ registry }: Registry, name = SAM) => (await registry.access.users.find(name)).record;
+  registry.services.users.recordExternal({ user, issuer: 'https://id.example', subject, groups });
+const readUser = async ({ registry }: Registry, name = SAM) => (await registry.services.users.find(name)).record;
 const groupsOf = async (at: Registry, name = SAM) => getUserGroups(await readUser(at, name), Date.now());
 const member = (path: string) => ({ value: path.split('/')[2] });
 
@@ -43,7 +43,7 @@ describe('deactivating a user', () => {
       const { r1, r2 } = await openRestoreBench(t, kind);
       const scim = await connectScim(t, r1);
       await r1.putUser('sam', { password: PASSWORD, sshKeys: { lines: [SSH_KEY] } });
-      await r1.registry.access.users.changePasskeys('sam', () => [PASSKEY]);
+      await r1.registry.services.users.changePasskeys('sam', () => [PASSKEY]);
       const { accessToken } = await r2.logIn('sam');
       const path = await scim.create('/Users', { userName: 'Sam', active: true });
       assert.equal((await r2.send(LOGINS_PATH, { accessToken })).status, 200);
@@ -93,7 +93,7 @@ describe('deactivating a user', () => {
     await signOn(at, 'forgotten');
     assert.deepEqual((await at.call(ScimService.getScimStatus, {})).unmatchedUsers, ['forgotten']);
     for (const path of paths) await setActive(path, false);
-    const disabled = (await at.registry.access.users.list()).filter((user) => user.disabled).map(({ name }) => name);
+    const disabled = (await at.registry.services.users.list()).filter((user) => user.disabled).map(({ name }) => name);
     assert.deepEqual(disabled, ['nickname', 'old', SAM]);
   });
 
@@ -223,12 +223,12 @@ test("A131: reactivation lifts only SCIM's own block, and restores no credential
   await at.putUser(SAM, { sshKeys: { lines: [SSH_KEY] } });
   await at.putUser('password');
   await at.putUser('earlier', { disabled: true });
-  await at.registry.access.users.changePasskeys('passkey', () => [PASSKEY]);
+  await at.registry.services.users.changePasskeys('passkey', () => [PASSKEY]);
   const paths = await Promise.all([...names, 'password'].map((userName) => create('/Users', { userName })));
   for (const path of paths) await setActive(path, false);
   await at.putUser('later', { disabled: true });
   for (const path of paths) await setActive(path, true);
-  const enabled = (await at.registry.access.users.list()).filter(({ disabled }) => !disabled);
+  const enabled = (await at.registry.services.users.list()).filter(({ disabled }) => !disabled);
   assert.deepEqual(
     enabled.map(({ name, sshKeys }) => [name, sshKeys]),
     [[SAM, []]],
@@ -239,7 +239,7 @@ test("A131: reactivation lifts only SCIM's own block, and restores no credential
 
 test('A132: removing a user from a group lifts no deny rule, and adding them again restores nothing', async (t) => {
   const at = await open(t);
-  const { activePolicy } = at.registry.access;
+  const { activePolicy } = at.registry.services;
   const isAllowed = (node: string) => activePolicy.decide({ user: SAM, leaf: 'berlin', node, port: 22 }).allowed;
   await signOn(at, SAM, ['dev', 'contractors', 'admins']);
   const members = [member(await at.scim.create('/Users', { userName: SAM }))];

@@ -18,15 +18,15 @@ export const SCIM_OPERATIONS: readonly Operation[] = [
     caller: 'root-proxy',
     // Fits the largest body that a root proxy forwards.
     maxBodyBytes: 4 * MIB + 128 * KIB,
-    handle: (request, { access }) => access.scim.answer(request),
+    handle: (request, { scim }) => scim.answer(request),
   }),
   operation(ScimService.addScimToken, {
     ...SCIM,
     route: 'POST /v1/scim-tokens',
     creates: true,
     caller: 'admin',
-    handle: async ({ name }, { access, root, actor }) => {
-      const { record, text } = await access.scim.tokens.add(name, actor);
+    handle: async ({ name }, { scim, root, actor }) => {
+      const { record, text } = await scim.tokens.add(name, actor);
       return { token: describeToken(record), secret: text.reveal(), url: root && `https://${root}/scim/v2` };
     },
   }),
@@ -34,8 +34,8 @@ export const SCIM_OPERATIONS: readonly Operation[] = [
     ...SCIM,
     route: 'GET /v1/scim-tokens',
     caller: 'auditor',
-    handle: async (request, { access }) => {
-      const { records, nextPageToken } = selectPage(await access.scim.tokens.list(), ({ name }) => name, request);
+    handle: async (request, { scim }) => {
+      const { records, nextPageToken } = selectPage(await scim.tokens.list(), ({ name }) => name, request);
       return { tokens: records.map(describeToken), nextPageToken };
     },
   }),
@@ -44,13 +44,13 @@ export const SCIM_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/scim-tokens/{name}',
     foundIf: 'removed',
     caller: 'admin',
-    handle: async ({ name }, { access, actor }) => ({ removed: await access.scim.tokens.remove(name, actor) }),
+    handle: async ({ name }, { scim, actor }) => ({ removed: await scim.tokens.remove(name, actor) }),
   }),
   operation(ScimService.getScimStatus, {
     ...SCIM,
     route: 'GET /v1/scim-status',
     caller: 'auditor',
-    handle: (_request, { access }) => access.scim.status(),
+    handle: (_request, { scim }) => scim.status(),
   }),
 ];
 

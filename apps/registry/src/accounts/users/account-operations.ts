@@ -68,7 +68,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     {
       caller: 'anyone',
       viaRootProxy: 'any-login',
-      handle: async (input, { access: { invitations, users }, logins, root, domain, pin, address }) => {
+      handle: async (input, { invitations, users, logins, root, domain, pin, address }) => {
         const { passkeys } = logins;
         const invitation = await invitations.verify(input.token, address);
         const { user, purpose, expiresAtMs } = invitation;
@@ -215,7 +215,7 @@ async function accountToWire(services: RegistryServices, record: UserRecord): Pr
     hasTotp: (mfa?.totpAddedAtMs ?? 0) > 0,
     isMfaRequired: mfa?.isRequired === true,
   };
-  const isAuditor = services.access.activePolicy.mayAudit(record.name) && !account.isAdmin;
+  const isAuditor = services.activePolicy.mayAudit(record.name) && !account.isAdmin;
   return { account: { ...account, sshAccounts, isAuditor, ...factors } };
 }
 
@@ -250,7 +250,7 @@ async function changeCredential(
   currentPassword: string | undefined,
 ): Promise<UserRecord> {
   await authorizeChange(services, owner, login, change.action, currentPassword);
-  const { ownCredentials } = services.access;
+  const { ownCredentials } = services;
   if (change.action === 'set-password') return ownCredentials.setPassword(owner, change.password);
   if (change.action === 'add-ssh-key') return ownCredentials.addSshKeys(owner, change.key);
   return ownCredentials.removeSshKey(owner, change.fingerprint);
@@ -264,7 +264,7 @@ async function changeFactor(
   change: FactorChange,
   currentPassword: string | undefined,
 ): Promise<ChangeResult> {
-  const [{ logins }, { factors }, { record, address }] = [services, services.access, owner];
+  const [{ logins }, { factors }, { record, address }] = [services, services, owner];
   const isPasskey = change.action === 'add-passkey' || change.action === 'remove-passkey';
   await logins.mfa.authorizeFactorChange(token.content.user, token.text, isPasskey ? 'passkey' : 'totp');
   await authorizeChange(services, owner, token, change.action, currentPassword);
@@ -289,10 +289,13 @@ async function changeFactor(
 /** Keeps the response below the clients' size limit, however large the policy is. */
 const MAX_LISTED_ACCOUNTS = 100;
 
-async function describeAccount({ access, logins }: RegistryServices, record: UserRecord): Promise<AccountSummary> {
-  const { totp, recoveryCodes } = await access.factors.of(record.name);
+async function describeAccount(
+  { factors, activePolicy, logins }: RegistryServices,
+  record: UserRecord,
+): Promise<AccountSummary> {
+  const { totp, recoveryCodes } = await factors.of(record.name);
   const nowMs = Date.now();
-  const { policy } = access.activePolicy.rules;
+  const { policy } = activePolicy.rules;
   const policyGroups = [...policy.groups].flatMap(([group, members]) => (members.includes(record.name) ? [group] : []));
   return {
     user: record.name,

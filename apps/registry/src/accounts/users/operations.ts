@@ -7,7 +7,6 @@ import type { admin } from '@xylem/wire/admin';
 import { mayAudit } from '@xylem/policy';
 import type { IssuedInvitation } from './invitations.ts';
 import { creationWarnings, removalWarnings } from '../../access/policy/name-reuse.ts';
-import type { AccessServices } from '../../open-access.ts';
 import { isMfaRequiredFor } from '../../access/policy/unconfirmed-groups.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import type { UserEdit } from './user-edit.ts';
@@ -15,7 +14,6 @@ import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from './user-
 import type { UserWarningContext } from './user-warnings.ts';
 import { describePublications, trackLosses } from './user-losses.ts';
 import { readLastLogin } from './last-login.ts';
-import type { RegistryStore } from '../../store/registry-store.ts';
 import { decodeUser, getUserGroups, hasUsablePassword, getUserEmail } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { MAX_USER_BYTES } from '../../config/request-sizes.ts';
@@ -30,12 +28,12 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
-    handle: async (request, { access, root, pin, actor }) => {
+    handle: async (request, context) => {
       const { password, replace, keepGroups, sshKeys, logins, keepPublications: keepsPublications } = request;
       const disabled = request.keepDisabled === true ? undefined : request.disabled;
       const name = normalizeName(request.name);
       const groups = keepGroups ? undefined : normalizeGroups(request.groups);
-      const isNew = !replace || (await access.users.find(name)).record === undefined;
+      const isNew = !replace || (await context.users.find(name)).record === undefined;
       const update = {
         name,
         groups,
@@ -46,10 +44,13 @@ export const USER_OPERATIONS: readonly Operation[] = [
         replace,
         keepsPublications,
       };
-      const listLosses = isNew ? undefined : await trackLosses(access, name);
-      const record = await access.users.put({ ...update, password: password === '' ? undefined : password }, actor);
-      const warnings = [...((await listLosses?.()) ?? []), ...(await warningsAfterChange(access, record, isNew))];
-      return { pin: pin(), root, warnings, logins: { names: record.logins ?? [] } };
+      const listLosses = isNew ? undefined : await trackLosses(context, name);
+      const record = await context.users.put(
+        { ...update, password: password === '' ? undefined : password },
+        context.actor,
+      );
+      const warnings = [...((await listLosses?.()) ?? []), ...(await warningsAfterChange(context, record, isNew))];
+      return { pin: context.pin(), root: context.root, warnings, logins: { names: record.logins ?? [] } };
     },
   }),
   operation(AdminService.updateUser, {
@@ -58,24 +59,27 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
-    handle: async (request, { store, access, actor }) => {
-      const listLosses = await trackLosses(access, normalizeName(request.name));
-      const record = await access.users.edit(editFromWire(request), actor);
-      const warnings = [...(await listLosses()), ...(await warningsAfterChange(access, record, false))];
-      return { user: userToWire(record, store, access), warnings };
+    handle: async (request, context) => {
+      const listLosses = await trackLosses(context, normalizeName(request.name));
+      const record = await context.users.edit(editFromWire(request), context.actor);
+      const warnings = [...(await listLosses()), ...(await warningsAfterChange(context, record, false))];
+      return { user: userToWire(record, context), warnings };
     },
   }),
   operation(AdminService.listUsers, {
     route: 'GET /v1/users',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { store, access }) => {
-      const toWire = (record: UserRecord): admin.User => userToWire(record, store, access);
+    handle: async (request, context) => {
+      const toWire = (record: UserRecord): admin.User => userToWire(record, context);
       if (request.name !== '') {
-        const { record } = await access.users.find(normalizeName(request.name));
+        const { record } = await context.users.find(normalizeName(request.name));
         return { users: record === undefined ? [] : [toWire(record)], nextPageToken: '' };
       }
-      const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
+      const { records, nextPageToken } = await readPage(
+        { store: context.store, prefix: USERS_PREFIX, decode: decodeUser },
+        request,
+      );
       return { users: records.map(toWire), nextPageToken };
     },
   }),
@@ -83,10 +87,10 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/users/{name}',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async ({ name }, { store, access }) => {
-      const { record } = await access.users.find(normalizeName(name));
+    handle: async ({ name }, context) => {
+      const { record } = await context.users.find(normalizeName(name));
       if (record === undefined) throw notFoundError('absent', 'user not found', 'see: xylem users ls');
-      return { user: userToWire(record, store, access) };
+      return { user: userToWire(record, context) };
     },
   }),
   operation(AdminService.removeUser, {
@@ -95,11 +99,11 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     foundIf: 'removed',
-    handle: async (request, { access, actor }) => {
+    handle: async (request, context) => {
       const name = normalizeName(request.name);
-      const listLosses = await trackLosses(access, name);
-      const removed = await access.users.remove(name, actor);
-      const warnings = removed ? removalWarnings(access.activePolicy.rules.policy, name) : [];
+      const listLosses = await trackLosses(context, name);
+      const removed = await context.users.remove(name, context.actor);
+      const warnings = removed ? removalWarnings(context.activePolicy.rules.policy, name) : [];
       return { removed, warnings: [...warnings, ...(await listLosses())] };
     },
   }),
@@ -107,13 +111,13 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/users/{name}/check-change',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async ({ name, deactivate, groups }, { access }) => {
-      const { record } = await access.users.read(normalizeName(name));
+    handle: async ({ name, deactivate, groups }, context) => {
+      const { record } = await context.users.read(normalizeName(name));
       const held = { publications: describePublications(record), canKeepPublications: true };
-      const context = warningContext(access);
-      if (record === undefined || !isEnabledAdmin(record, context)) return { ...held, warnings: [] };
+      const facts = warningContext(context);
+      if (record === undefined || !isEnabledAdmin(record, facts)) return { ...held, warnings: [] };
       const after = deactivate ? undefined : { ...record, groups: normalizeGroups(groups) };
-      return { ...held, warnings: findLastAdminWarnings(record, after, await access.users.list(), context) };
+      return { ...held, warnings: findLastAdminWarnings(record, after, await context.users.list(), facts) };
     },
   }),
   operation(AdminService.resetUserMfa, {
@@ -121,9 +125,9 @@ export const USER_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
-    handle: async ({ name, keepPublications }, { access, actor }) => {
-      const listLosses = await trackLosses(access, normalizeName(name));
-      await access.factors.reset(normalizeName(name), actor, keepPublications);
+    handle: async ({ name, keepPublications }, context) => {
+      const listLosses = await trackLosses(context, normalizeName(name));
+      await context.factors.reset(normalizeName(name), context.actor, keepPublications);
       return { warnings: await listLosses() };
     },
   }),
@@ -141,7 +145,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
         email,
         ttlSeconds,
       };
-      return { link: await linkToWire(await context.access.invitations.invite(request, context.actor), true, context) };
+      return { link: await linkToWire(await context.invitations.invite(request, context.actor), true, context) };
     },
   }),
   operation(AdminService.resetUser, {
@@ -150,9 +154,9 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     handle: async ({ name, ttlSeconds, keepPublications }, context) => {
-      const { access, actor } = context;
-      const listLosses = await trackLosses(access, normalizeName(name));
-      const issued = await access.invitations.reset(normalizeName(name), ttlSeconds, actor, keepPublications);
+      const { invitations, actor } = context;
+      const listLosses = await trackLosses(context, normalizeName(name));
+      const issued = await invitations.reset(normalizeName(name), ttlSeconds, actor, keepPublications);
       const link = await linkToWire(issued, false, context);
       return { link: { ...link, warnings: [...(await listLosses()), ...link.warnings] } };
     },
@@ -162,10 +166,10 @@ export const USER_OPERATIONS: readonly Operation[] = [
 async function linkToWire(
   { token, expiresAtMs, record }: IssuedInvitation,
   isNew: boolean,
-  { access, root }: RegistryServices,
+  services: RegistryServices,
 ): Promise<admin.InvitationLink> {
-  const warnings = await warningsAfterChange(access, record, isNew);
-  return { path: `/invite#${token}`, root, expiresAtMs: BigInt(expiresAtMs), warnings };
+  const warnings = await warningsAfterChange(services, record, isNew);
+  return { path: `/invite#${token}`, root: services.root, expiresAtMs: BigInt(expiresAtMs), warnings };
 }
 
 function editFromWire(request: admin.UpdateUserRequest): UserEdit {
@@ -190,26 +194,28 @@ function normalizeGroups(groups: readonly string[]): string[] {
   return groups.map((group) => normalizeGroupName(group) ?? group);
 }
 
-function warningContext({ activePolicy, hasSingleSignOn }: AccessServices): UserWarningContext {
+function warningContext({ activePolicy, hasSingleSignOn }: RegistryServices): UserWarningContext {
   return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
 }
 
-async function warningsAfterChange(access: AccessServices, record: UserRecord, isNew: boolean): Promise<string[]> {
-  const context = warningContext(access);
+async function warningsAfterChange(services: RegistryServices, record: UserRecord, isNew: boolean): Promise<string[]> {
+  const context = warningContext(services);
   const ofName = isNew
-    ? creationWarnings(context.policy, record.name, await access.users.hadEarlierHolder(record.name))
+    ? creationWarnings(context.policy, record.name, await services.users.hadEarlierHolder(record.name))
     : [];
   const email = record.email?.toLowerCase();
   const other =
     email &&
-    access.activePolicy.users.find((each) => each.name !== record.name && getUserEmail(each)?.toLowerCase() === email);
+    services.activePolicy.users.find(
+      (each) => each.name !== record.name && getUserEmail(each)?.toLowerCase() === email,
+    );
   const ofEmail = other ? [`${other.name} has the same email address, so an app may give both users one account`] : [];
   return [...ofName, ...ofEmail, ...findUserWarnings(record, context)];
 }
 
-function userToWire(record: UserRecord, { mirror }: RegistryStore, access: AccessServices): admin.User {
-  const context = warningContext(access);
-  const { totp, recoveryCodes } = access.factors.peek(record.name);
+function userToWire(record: UserRecord, services: RegistryServices): admin.User {
+  const context = warningContext(services);
+  const { totp, recoveryCodes } = services.factors.peek(record.name);
   const { name, groups, external, sshKeys, disabled, logins = [], passkeys, invitation } = record;
   const all = getUserGroups({ ...record, disabled: false }, context.nowMs);
   return {
@@ -221,7 +227,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
     issuer: external?.issuer ?? '',
     sshKeys: [...sshKeys],
     details: {
-      id: access.directory.get(name).state?.id,
+      id: services.directory.get(name).state?.id,
       email: getUserEmail(record),
       publications: listPublications([record]),
       logins,
@@ -231,7 +237,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
       isMfaRequired: getServiceAccountId(record) === undefined && isMfaRequiredFor(context.policy, record),
       isAdmin: isEnabledAdmin(record, context),
       isAuditor: !disabled && !isEnabledAdmin(record, context) && mayAudit(context.policy, name, all),
-      lastLoginMs: BigInt(readLastLogin(mirror, record)),
+      lastLoginMs: BigInt(readLastLogin(services.store.mirror, record)),
       linkExpiresAtMs: BigInt(invitation?.expiresAtMs ?? 0),
       warnings: findUserWarnings(record, context),
     },

@@ -18,7 +18,7 @@ import type { UserRevocation, UserTransaction, UserView } from './user-transacti
 import { describeWithdrawals } from './user-withdrawals.ts';
 import { DISABLING_REASON, REMOVAL_REASON, isFirstHolder } from '../../store/records/user-state-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
-import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
+import { MAX_ENCODED_GROUP_BYTES, RESERVED_NAMES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
 import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
@@ -86,8 +86,6 @@ const MAX_PASSWORD_BYTES = 1_024;
 export const MAX_GROUPS = 256;
 export const MAX_SSH_KEYS = 32;
 const MAX_LOGINS = 32;
-/** Current and former policy keywords, which cannot be used as user names. */
-export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
 /** Manages user records. Every method rejects with a RegistryRequestError or a StoreDownError. */
 export class UserStore {

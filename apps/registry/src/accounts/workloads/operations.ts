@@ -22,7 +22,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     creates: true,
     needsBuiltInCa: true,
     maxBodyBytes: MAX_USER_BYTES,
-    handle: async ({ name, groups }, { access: { serviceAccounts, users, activePolicy, hasSingleSignOn }, actor }) => {
+    handle: async ({ name, groups }, { serviceAccounts, users, activePolicy, hasSingleSignOn, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
       const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor);
       const context = { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
@@ -39,8 +39,8 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
-    handle: async (request, { access }) => {
-      const { records, nextPageToken } = selectPage(await access.serviceAccounts.list(), ({ name }) => name, request);
+    handle: async (request, { serviceAccounts }) => {
+      const { records, nextPageToken } = selectPage(await serviceAccounts.list(), ({ name }) => name, request);
       return { accounts: records.map(accountToWire), nextPageToken };
     },
   }),
@@ -51,12 +51,12 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     foundIf: 'removed',
     needsBuiltInCa: true,
-    handle: async (request, { access, actor }) => {
-      const { serviceAccounts, activePolicy } = access;
+    handle: async (request, context) => {
+      const { serviceAccounts, workloadRules, activePolicy, actor } = context;
       const name = normalizeAccount(request.name);
-      const listLosses = await trackLosses(access, name);
+      const listLosses = await trackLosses(context, name);
       const removed = await serviceAccounts.remove(name, actor);
-      const ruleWarnings = access.workloadRules.cached
+      const ruleWarnings = workloadRules.cached
         .filter(({ account }) => account === name)
         .map((rule) => `a workload rule still names ${name}; remove it: xylem workload-rules rm ${rule.name}`);
       return {
@@ -74,10 +74,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     creates: true,
     needsBuiltInCa: true,
     handle: async ({ account, ttlSeconds }, context) =>
-      addedToWire(
-        await context.access.serviceAccounts.addKey(normalizeAccount(account), ttlSeconds, context.actor),
-        context,
-      ),
+      addedToWire(await context.serviceAccounts.addKey(normalizeAccount(account), ttlSeconds, context.actor), context),
   }),
   operation(WorkloadService.rotateApiKey, {
     route: 'POST /v1/api-keys/{id}/rotate',
@@ -86,7 +83,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     needsBuiltInCa: true,
     handle: async (request, context) => {
-      const rotated = await context.access.serviceAccounts.rotateKey(request.id, request, context.actor);
+      const rotated = await context.serviceAccounts.rotateKey(request.id, request, context.actor);
       return { added: addedToWire(rotated, context), previous: keyToWire(rotated.previous) };
     },
   }),
@@ -95,8 +92,8 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
-    handle: async (request, { access }) => {
-      const all = await access.serviceAccounts.listKeys(normalizeAccount(request.account));
+    handle: async (request, { serviceAccounts }) => {
+      const all = await serviceAccounts.listKeys(normalizeAccount(request.account));
       const { records, nextPageToken } = selectPage(all, ({ createdAtMs, id }) => `${createdAtMs} ${id}`, request);
       return { keys: records.map(keyToWire), nextPageToken };
     },
@@ -108,7 +105,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     foundIf: 'revoked',
     needsBuiltInCa: true,
-    handle: async ({ id }, { access, actor }) => ({ revoked: await access.serviceAccounts.revokeKey(id, actor) }),
+    handle: async ({ id }, { serviceAccounts, actor }) => ({ revoked: await serviceAccounts.revokeKey(id, actor) }),
   }),
   operation(WorkloadService.putWorkloadRule, {
     route: 'POST /v1/workload-rules',
@@ -131,7 +128,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
       const account = normalizeAccount(rule.account);
       const input = { name, issuer, audience, claims, account, ttlSeconds, leaf, labels, jwks, ca };
       return {
-        rule: await context.access.workloadRules.put(input, replace, context.actor),
+        rule: await context.workloadRules.put(input, replace, context.actor),
         root: describeRoot(context),
         warnings: findPastedKeyWarnings(input),
       };
@@ -142,8 +139,8 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
-    handle: async (request, { access }) => {
-      const { records, nextPageToken } = selectPage(await access.workloadRules.list(), ({ name }) => name, request);
+    handle: async (request, { workloadRules }) => {
+      const { records, nextPageToken } = selectPage(await workloadRules.list(), ({ name }) => name, request);
       return { rules: records, nextPageToken };
     },
   }),
@@ -153,7 +150,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     foundIf: 'removed',
     needsBuiltInCa: true,
-    handle: async ({ name }, { access, actor }) => ({ removed: await access.workloadRules.remove(name, actor) }),
+    handle: async ({ name }, { workloadRules, actor }) => ({ removed: await workloadRules.remove(name, actor) }),
   }),
 ];
 

@@ -30,7 +30,7 @@ async function serve(t: TestContext) {
     revoked: { keepConnected: (_, response) => response },
     confirmations: { wait: () => undefined },
     domain: 'xylem.internal',
-    access: { activePolicy: { isAdmin: () => state.isAdmin } },
+    activePolicy: { isAdmin: () => state.isAdmin },
     callers: { refusal: () => state.refusal, issuerRefusal: () => undefined, isDeactivated: () => false },
     audit: { record: () => undefined },
   };

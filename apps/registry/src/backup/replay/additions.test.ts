@@ -24,7 +24,7 @@ const setPolicy = (at: BenchRegistry, yaml: string, expectedVersion = 0n) =>
 const mayReach = async (at: BenchRegistry, user: string, leaf = 'berlin') =>
   (await at.call(AdminService.checkPolicy, { user, leaf, node: 'web', port: 22, groups: [] })).allowed;
 const signOn = ({ registry }: BenchRegistry, user: string) =>
-  registry.access.users.recordExternal({ user, issuer: 'https://id.example', subject: user, groups: ['dev'] });
+  registry.services.users.recordExternal({ user, issuer: 'https://id.example', subject: user, groups: ['dev'] });
 
 test('a user who first signed on after the backup stays disabled or suspended', async (t) => {
   const { r1, logs, stop, restore } = await openRestoreBench(t, STORES[0]);
@@ -36,7 +36,7 @@ test('a user who first signed on after the backup stays disabled or suspended', 
   await r1.putUser('other', { groups: ['ops'] });
   await stop();
   const r3 = await restore(backup, [logs]);
-  const users = await r3.registry.access.users.list();
+  const users = await r3.registry.services.users.list();
   assert.deepEqual(
     users.map(({ name, groups }) => `${name} ${groups.join()}`),
     ['disabled ', 'suspended suspended'],
@@ -100,7 +100,7 @@ test('a SCIM group has its later members, so that replacing them withdraws the g
   await stop();
   const r3 = await restore(backup, [logs]);
   await (await connectScim(t, r3, scim.token)).send('PUT', group, { displayName: 'dev', members: [] });
-  const { external } = (await r3.registry.access.users.find('sam')).record;
+  const { external } = (await r3.registry.services.users.find('sam')).record;
   assert.deepEqual([external.withdrawnGroups, r3.report.undecided], [['dev'], []]);
 });
 

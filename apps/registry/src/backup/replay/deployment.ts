@@ -8,8 +8,7 @@ import {
   markCompromised,
   retireRoot,
 } from '../../certificates/ca/retired-roots.ts';
-import { ADDRESSES_KEY } from '../../store/records/public-address-record.ts';
-import { addRetiredAddress } from '../../cluster/addresses/public-addresses.ts';
+import { ADDRESSES_KEY, addRetiredAddress } from '../../store/records/public-address-record.ts';
 import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../store/records/receiver-record.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';

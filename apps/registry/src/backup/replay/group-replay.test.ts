@@ -19,7 +19,7 @@ const DIRECTORY = ['Engineering', 'Finance', 'Legal', 'Sales', 'Support'].map(
 const mayReach = async (at: BenchRegistry, user: string, node: string) =>
   (await at.call(AdminService.checkPolicy, { user, leaf: 'berlin', node, port: 22, groups: [] })).allowed;
 const signOn = ({ registry }: BenchRegistry, user: string, groups: readonly string[]) =>
-  registry.access.users.recordExternal({ user, issuer: 'https://id.example', subject: user, groups });
+  registry.services.users.recordExternal({ user, issuer: 'https://id.example', subject: user, groups });
 
 /** Suspends bob and takes `ops` from carol after a backup. Dave's groups stay provable in any log. */
 async function changeGroups(t: TestContext) {

@@ -117,7 +117,7 @@ function listAccess({ records }: Backup, name: string, leaf: string): readonly s
 /** Starts one registry for all scenarios, each of which has users and a site of its own. */
 async function openDeployment(t: TestContext) {
   const { r1, logs } = await openRestoreBench(t, STORES[0]);
-  const { users, policies } = r1.registry.access;
+  const { users, policies } = r1.registry.services;
   const scim = await connectScim(t, r1);
   const people = new Map<string, string>();
   const findPerson = async (userName: string): Promise<string> => {

@@ -108,7 +108,7 @@ for (const isDetected of [true, false]) {
     }
 
     assert.equal(await isLoggedIn(at, carol), true);
-    const users = await at.registry.access.users.list();
+    const users = await at.registry.services.users.list();
     assert.deepEqual(users.find(({ name }) => name === 'boss')?.groups, []);
     assert.deepEqual(
       users.flatMap(({ published }) => published.map((each) => each.at)),

@@ -2,14 +2,13 @@ import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/pki';
-import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/pki';
+import type { TlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from '../identities/enrolments.ts';
 import type { DuplicateIdentity } from '../identities/enrolments.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
-import { JoinTokenStore } from '../../machines/joining/join-tokens.ts';
 import { chooseSweepTime, pruneExpiredIdentities } from '../identities/prune-identities.ts';
 import { ReturnQueue } from '../identities/returns.ts';
 import { RevocationKeeper } from '../identities/revocation-keeper.ts';
@@ -28,8 +27,6 @@ export interface CaServiceOptions {
   readonly absenceMs: number;
   readonly store: RegistryStore;
   readonly audit: AuditLog;
-  /** Returns the address for a join token: the load balancer for agents, the enrolment listener for root proxies. */
-  readonly addressFor: (role: JoinRole, enrolPort: number) => EnrolmentAddress | undefined;
   readonly onEvent: (event: CaEvent) => void;
 }
 
@@ -46,13 +43,12 @@ const MAINTENANCE_INTERVAL_MS = 60_000;
 const MAINTENANCE_RETRY_MS = 5_000;
 const SWEEP_INTERVAL_MS = 6 * 60 * 60_000;
 
-/** Runs the CA on one replica: issues certificates and join tokens, and renews the replica's own certificates. */
+/** Runs the CA on one replica: issues certificates, and renews the replica's own certificates. */
 export class CaService {
   readonly store: RegistryStore;
   readonly keyring: Keyring;
   readonly enrolments: EnrolmentService;
   readonly returns: ReturnQueue;
-  readonly tokens: JoinTokenStore;
   readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
   readonly #revocations: RevocationKeeper;
@@ -89,14 +85,6 @@ export class CaService {
       absenceMs,
       now,
       onDuplicateIdentity: (duplicates) => options.onEvent({ kind: 'rivals', duplicates }),
-    });
-    this.tokens = new JoinTokenStore({
-      domain,
-      store,
-      keyring,
-      audit,
-      now,
-      addressFor: (role) => options.addressFor(role, this.#enrolPort),
     });
   }
 

@@ -1,8 +1,7 @@
 import { join } from 'node:path';
 import type { AuditLog } from '@xylem/audit';
-import type { EnrolmentAddress } from '@xylem/pki';
-import { localHostFor, parseHostPort, readHostPort } from '@xylem/net';
-import { reachableHost, EVENT, METRIC } from '@xylem/service';
+import { localHostFor, readHostPort } from '@xylem/net';
+import { EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
 import { getRegistryDataDir } from '../../config.ts';
@@ -45,27 +44,12 @@ export async function openCaService(
     absenceMs: settings.authority.absenceMs,
     store,
     audit,
-    addressFor: (role, enrolPort) =>
-      role === 'agent' ? getPublicAddress(settings) : getEnrolmentAddress(settings, enrolPort),
     onEvent: (event) => logCaEvent(telemetry.log, duplicates, event),
   });
   await awaitStore(() => writeStamp(store, recordStore.name), onAwaited);
   if (settings.tls !== undefined) return caService;
   telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (caService.notAfterMs - Date.now()) / MS_PER_SECOND);
   return caService;
-}
-
-/** Returns the address that agents and users connect to, if it is configured. */
-function getPublicAddress({ root }: RegistrySettings): EnrolmentAddress | undefined {
-  return root === undefined ? undefined : parseHostPort(root);
-}
-
-/** Returns the address at which root proxies reach the enrolment listener. */
-function getEnrolmentAddress(
-  { enrol: { listen, advertise } }: RegistrySettings,
-  port: number,
-): EnrolmentAddress | undefined {
-  return advertise === undefined ? { host: reachableHost(listen), port } : parseHostPort(advertise);
 }
 
 function logCaEvent(log: Log, duplicates: readonly Counter[], event: CaEvent): void {

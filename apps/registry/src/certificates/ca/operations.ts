@@ -1,15 +1,7 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
-import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import type { IdentityRecord } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { trackLosses } from '../../accounts/users/user-losses.ts';
-import { listSshServers } from '../../machines/inventory/inventory.ts';
-import type { CallContext, Operation } from '../../api/services.ts';
-import { readPage } from '../../store/paging.ts';
-import { isRemovedEphemeralDevice } from '../../machines/fleet/sweeper.ts';
-import { isUnlisted } from '../identities/identities.ts';
-import { getUserState, isRevokedPredecessor } from '../../accounts/users/identity-state.ts';
+import type { Operation } from '../../api/services.ts';
 import { isCompromised } from './retired-roots.ts';
 import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 import { SSH_REPLACEMENT_KEY } from './ssh-secrets.ts';
@@ -17,49 +9,14 @@ import { SSH_REPLACEMENT_KEY } from './ssh-secrets.ts';
 /** Keeps the response of a large fleet small. */
 const MAX_SSH_SERVERS = 1_000;
 
-/** Operations that list and revoke identities, and that inspect and rotate the CA. */
+/** Operations that inspect and rotate the CA. */
 export const CA_OPERATIONS: readonly Operation[] = [
-  operation(AdminService.listIdentities, {
-    route: 'GET /v1/identities',
-    caller: 'auditor',
-    viaRootProxy: 'any-login',
-    handle: async (request, { store }) => {
-      const filter = (record: IdentityRecord): boolean =>
-        !isUnlisted(record) && !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
-      const prefix = request.leaf ? `${IDENTITIES_PREFIX}leaf/${request.leaf}/` : IDENTITIES_PREFIX;
-      const page = await readPage({ store, prefix, decode: decodeIdentity, filter }, request);
-      const identities = page.records
-        .map(identityToWire)
-        .map((each) => ({ ...each, ...getUserState(store.mirror, each) }));
-      return { identities, nextPageToken: page.nextPageToken };
-    },
-  }),
-  operation(AdminService.unlock, {
-    caller: 'admin',
-    viaRootProxy: 'recent-login',
-    handle: async ({ identity }, { identities }) => ({ unlocked: await identities.isRevoked(identity) }),
-  }),
-  operation(AdminService.revoke, {
-    route: 'POST /v1/identities/revoke',
-    caller: 'admin',
-    viaRootProxy: 'recent-login',
-    mayRemoveAccess: true,
-    handle: async ({ identity, reason, unlist }, { identities, access, actor }) => {
-      const listLosses = identity.startsWith('user/')
-        ? await trackLosses(access, identity.slice('user/'.length))
-        : undefined;
-      // Revoke first, so that a stolen login cannot re-add the credentials that `withdraw` removes.
-      await identities.revoke(identity, reason, actor, unlist);
-      if (identity.startsWith('user/')) await access.users.withdraw(identity.slice('user/'.length), actor);
-      return { warnings: (await listLosses?.()) ?? [] };
-    },
-  }),
   operation(AdminService.getAuthority, {
     route: 'GET /v1/ca',
     caller: 'auditor',
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
-    handle: async (_request, { rotation, domain, webCertificate, selfSigned, store }) => {
+    handle: async (_request, { rotation, domain, webCertificate, selfSigned, store, listSshServers }) => {
       const { trust, retired, behind, lagging } = await rotation.describe();
       const roots = trust.roots.map(({ fingerprint, notAfterMs, state }) => ({
         fingerprint,
@@ -85,7 +42,7 @@ export const CA_OPERATIONS: readonly Operation[] = [
         selfSigned: await selfSigned.describe(),
         lagging: lagging.map(laggingToWire),
         retiredRoots,
-        newSshKeys: replacedAt === undefined ? undefined : describeNewSshKeys(store, Number(replacedAt)),
+        newSshKeys: replacedAt === undefined ? undefined : describeNewSshKeys(listSshServers(), Number(replacedAt)),
       };
     },
   }),
@@ -94,13 +51,13 @@ export const CA_OPERATIONS: readonly Operation[] = [
     caller: 'local-admin',
     viaRootProxy: 'never',
     needsBuiltInCa: true,
-    handle: async ({ step, force, newSshKeys }, { rotation, store, actor }) => {
+    handle: async ({ step, force, newSshKeys }, { rotation, listSshServers, actor }) => {
       const result = await rotation.step(directionFromWire(step), force, actor, newSshKeys);
       return {
         phase: result.trust.phase,
         ...behindToWire(result.behind),
         leftBehind: result.leftBehind.map(laggingToWire),
-        newSshKeys: result.hasNewSshKeys ? describeNewSshKeys(store, Date.now()) : undefined,
+        newSshKeys: result.hasNewSshKeys ? describeNewSshKeys(listSshServers(), Date.now()) : undefined,
         keepsSshKeys: !result.hasNewSshKeys,
       };
     },
@@ -111,30 +68,16 @@ export const CA_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     mayRemoveAccess: true,
     needsBuiltInCa: true,
-    handle: async ({ fingerprint, force }, { rotation, store, actor }) => {
+    handle: async ({ fingerprint, force }, { rotation, listSshServers, actor }) => {
       const { trust, leftBehind, hasNewSshKeys } = await rotation.distrust(fingerprint, force, actor);
-      const newSshKeys = hasNewSshKeys ? describeNewSshKeys(store, Date.now()) : undefined;
+      const newSshKeys = hasNewSshKeys ? describeNewSshKeys(listSshServers(), Date.now()) : undefined;
       return { phase: trust.phase, leftBehind: leftBehind.map(laggingToWire), newSshKeys };
     },
   }),
 ];
 
-function describeNewSshKeys({ mirror }: CallContext['store'], atMs: number): admin.SshKeyReplacement {
-  const servers = listSshServers(mirror);
+function describeNewSshKeys(servers: readonly string[], atMs: number): admin.SshKeyReplacement {
   return { replacedAtMs: BigInt(atMs), servers: servers.slice(0, MAX_SSH_SERVERS), serverCount: servers.length };
-}
-
-function identityToWire(record: IdentityRecord): admin.IdentityRecord {
-  const { identity, generation, issuedAtMs, notAfterMs, revoked } = record;
-  return {
-    identity,
-    generation: BigInt(generation),
-    issuedAtMs: BigInt(issuedAtMs),
-    notAfterMs: BigInt(notAfterMs),
-    state: revoked === undefined ? 'active' : 'revoked',
-    detail: revoked?.reason ?? '',
-    ...(record.lineage?.isUnattended === true && { unattendedReturn: true }),
-  };
 }
 
 function laggingToWire(service: LaggingService): admin.LaggingService {

@@ -14,8 +14,7 @@ import {
   compareUnchanged,
   createRootCa,
 } from '@xylem/pki';
-import type { IdentityRecord, TransactionPlan, TrustRecord, TrustRoot } from '@xylem/pki';
-import { LoginStore } from '../../accounts/login/login-records.ts';
+import type { CertificateHolder, IdentityRecord, TransactionPlan, TrustRecord, TrustRoot } from '@xylem/pki';
 import type { IdentityStore } from '../identities/identities.ts';
 import type { Collection, StoredRecord } from '../../store/collection.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -33,6 +32,7 @@ export interface CaRotationDeps {
   readonly domain: string;
   readonly identities: IdentityStore;
   readonly audit: AuditLog;
+  readonly listLogins: () => Promise<readonly CertificateHolder[]>;
   /** Tells how long an agent has been offline. */
   readonly describeAgent: (mirror: RegistryStore['mirror'], agent: IdentityRecord) => { readonly absentMs: bigint };
   /** Returns the wall-clock time in milliseconds. */
@@ -223,9 +223,9 @@ export class CaRotation {
   }
 
   async #findBehind(trust: TrustRecord, direction: Direction, after: Roots): Promise<LeftBehind> {
-    const { store, now } = this.#deps;
+    const { listLogins, now } = this.#deps;
     const records = await this.#listServices();
-    const holders = [...records, ...(await new LoginStore(store).all())];
+    const holders = [...records, ...(await listLogins())];
     const { members, ...users } = findRotationBlockers(trust, holders, direction, now());
     const names = new Set(members);
     const predict = this.#predict(after);

@@ -1,25 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import type { JoinOrigin } from '@xylem/operations/operation';
-import { formatLabels } from '@xylem/policy/labels';
 import {
   announcesHandovers,
-  decideJoin,
   decideRenewal,
   decodeIdentity,
   decodeRevocation,
-  decodeToken,
   identityKey,
-  resolveJoinIdentity,
-  planJoin,
   planRenewal,
   revocationKey,
-  tokenKey,
   compareUnchanged,
   CsrError,
   identityUri,
-  joinTokenHash,
   parseIdentity,
   csrKeyFingerprint,
   isLogin,
@@ -31,7 +23,6 @@ import type {
   CertificateGrant,
   IdentityRecord,
   IssuanceDetails,
-  TokenJoinRequest,
   TransactionPlan,
   VersionedRecord,
   EnrolmentRejection,
@@ -42,14 +33,12 @@ import type { Keyring } from '../ca/keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
 import { RenewalAdmission } from './renewal-admission.ts';
 import type { LateRenewal, ReturnQueue } from './returns.ts';
-import { planRename, planSiteJoin } from './site-removals.ts';
-import { buildCutRevocation, decideJoinSuccession, decideReturnSuccession, describeSuperseded } from './succession.ts';
+import { planSiteJoin } from './site-removals.ts';
+import { buildCutRevocation, decideReturnSuccession, describeSuperseded } from './succession.ts';
 import type { RenewedCertificate, Succession } from './succession.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { listPlannedLabels, planTokenLabels } from '../../machines/joining/token-labels.ts';
-import { checkTokenSource } from '../../machines/joining/token-sources.ts';
+import { listPlannedLabels } from '../../store/records/label-record.ts';
 import { mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
-import { isSameHash } from '../../store/secrets.ts';
 
 export interface EnrolmentResult {
   /** The identity path in the certificate, such as `leaf/berlin/agent/a1`. */
@@ -57,17 +46,6 @@ export interface EnrolmentResult {
   readonly generation: number;
   readonly certificate: SignedCertificate;
   readonly trustGeneration: number;
-}
-
-export interface JoinRequest {
-  readonly secret: string;
-  readonly role: TokenJoinRequest['role'];
-  readonly leaf: string | undefined;
-  readonly name: string;
-  /** PKCS #10 PEM. */
-  readonly request: string;
-  /** The fingerprint of a certified key for which the machine has proved possession. */
-  readonly heldKey?: string | undefined;
 }
 
 /** The parameters for issuing a certificate to a workload. The caller must have authenticated the workload. */
@@ -124,7 +102,10 @@ const MAX_CLOCK_WAIT_MS = 2_000;
 /** A timer can fire slightly before the wall clock has advanced by its delay. */
 const TIMER_SLACK_MS = 10;
 
-/** Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. */
+/**
+ * Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. Methods
+ * reject with a RegistryRequestError, a StoreDownError or an AuditError.
+ */
 export class EnrolmentService {
   readonly renewals = new RenewalAdmission();
   readonly #deps: EnrolmentServiceDeps;
@@ -133,57 +114,8 @@ export class EnrolmentService {
     this.#deps = deps;
   }
 
-  /** Redeems a join token. Rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
-  async join(
-    joinRequest: JoinRequest,
-    address: string,
-    origin: JoinOrigin = { client: address, peer: address },
-  ): Promise<EnrolmentResult> {
-    const { store, now } = this.#deps;
-    const hash = joinTokenHash(joinRequest.secret);
-    const key = await this.fingerprintRequest(joinRequest.request);
-    const tokenRequest: TokenJoinRequest = {
-      role: joinRequest.role,
-      leaf: joinRequest.leaf,
-      name: joinRequest.name,
-      key,
-    };
-    return retryOnConflict(async () => {
-      const token = await store.read(tokenKey(hash), decodeToken);
-      const { record } = token;
-      if (record !== undefined && !isSameHash(record.hash, hash))
-        throw new Error('join token record does not match its store key');
-      const name = record === undefined ? undefined : resolveJoinIdentity(record, tokenRequest);
-      const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
-      const decision = decideJoin(tokenRequest, token, identity, now());
-      if (decision.kind === 'refused' || identity === undefined) return this.#refuse(decision, address, hash);
-      const refusal = record && checkTokenSource(record, origin);
-      if (refusal !== undefined) {
-        this.#recordRefusal(refusal.code, address, hash);
-        throw refusal;
-      }
-      const labels = decision.repeat ? undefined : record?.labels;
-      const labelling = await planTokenLabels(store, record?.leaf ?? '', labels, record?.createdAtMs ?? 0);
-      const heldKey = decision.repeat ? key : joinRequest.heldKey;
-      const renamedFrom = record?.renamedFrom;
-      const rename = planRename(decision.identity, renamedFrom);
-      return this.#issue(
-        { ...decision, succession: record && decideJoinSuccession(record, identity.record, heldKey) },
-        joinRequest.request,
-        address,
-        (issued) => mergeTransactions(planJoin(decision, token, identity, issued), labelling, rename),
-        {
-          kind: 'identity.joined',
-          actor: address,
-          details: { token: hash.slice(0, 8), ...(labels && { labels: formatLabels(labels).join(',') }) },
-          change: { renamedFrom },
-        },
-      );
-    });
-  }
-
   /**
-   * Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. If the
+   * Renews a certificate, and reports a duplicate identity if the key has been superseded. If the
    * key is superseded or the certificate expired more than `absenceMs` ago, rejects with `approval-pending` until an
    * administrator has decided.
    */
@@ -228,11 +160,11 @@ export class EnrolmentService {
       }
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
-        return this.#refuse(decision, name, name);
+        return this.refuse(decision, name, name);
       }
       // A machine that repeats its last renewal holds the newest key, so withdraw its pending return requests.
       const withdrawal = decision.repeat ? await returns.planWithdrawal(name) : [];
-      return this.#issue(
+      return this.issue(
         decision,
         request,
         address,
@@ -262,11 +194,11 @@ export class EnrolmentService {
       mergeTransactions(planRenewal(grant, identity, presented.key, issued), approval.plan);
     // Audit the return as a join. A restore replays the key of a join, so a backup cannot reinstate the old key.
     const line = { kind: 'identity.joined', actor: address, details: approval.details, change: {} } as const;
-    return this.#issue({ ...grant, succession }, request, address, buildPlan, line);
+    return this.issue({ ...grant, succession }, request, address, buildPlan, line);
   }
 
   /**
-   * Issues a certificate to a user whom the caller has authenticated. Rejects like `join`.
+   * Issues a certificate to a user whom the caller has authenticated.
    *
    * @param user The record that authentication was based on. No certificate is issued if it has changed since.
    */
@@ -291,7 +223,7 @@ export class EnrolmentService {
         const plan = planRenewal(grant, identity, '', issued);
         return { ...plan, compares: [...plan.compares, compareUnchanged(user)] };
       };
-      return this.#issue(grant, request, address, buildPlan, {
+      return this.issue(grant, request, address, buildPlan, {
         kind: 'user.login',
         actor: name,
         details: { address },
@@ -301,7 +233,7 @@ export class EnrolmentService {
     });
   }
 
-  /** Issues a certificate to a workload. Rejects like `join`, or with the errors of `authorize`. */
+  /** Issues a certificate to a workload. Also rejects with the errors of `authorize`. */
   async issueToWorkload(issuance: WorkloadIssuance): Promise<EnrolmentResult> {
     const { identity: name, request, address, ttlMs, chooseIssueTime, recordedKey, succession } = issuance;
     const key = await this.fingerprintRequest(request);
@@ -324,11 +256,12 @@ export class EnrolmentService {
       const kind = recordedKey === undefined ? 'user.login' : agentKind;
       const actor = kind === 'identity.joined' ? address : name;
       const line = { kind, actor, details, change: { key: recordedKey } } as const;
-      return this.#issue({ ...grant, ttlMs, chooseIssueTime, succession }, request, address, buildPlan, line);
+      return this.issue({ ...grant, ttlMs, chooseIssueTime, succession }, request, address, buildPlan, line);
     });
   }
 
-  async #issue(
+  /** Signs a certificate and commits it with `buildPlan`'s writes. Resolves with undefined after a conflict. */
+  async issue(
     grant: CertificateGrant & {
       readonly ttlMs?: number | undefined;
       readonly succession?: Succession | undefined;
@@ -430,15 +363,15 @@ export class EnrolmentService {
     this.#deps.onDuplicateIdentity({ identity, newer, older });
   }
 
-  #refuse(decision: CertificateGrant | EnrolmentRejection, actor: string, subject: string): never {
+  refuse(decision: CertificateGrant | EnrolmentRejection, actor: string, subject: string): never {
     if (decision.kind !== 'refused')
       throw new Error('bug in registry: a certificate was approved without an identity record');
     const { code, detail, remedy } = decision;
-    this.#recordRefusal(code, actor, subject);
+    this.recordRefusal(code, actor, subject);
     throw new RegistryRequestError(code, detail, remedy);
   }
 
-  #recordRefusal(code: string, actor: string, subject: string): void {
+  recordRefusal(code: string, actor: string, subject: string): void {
     // The subject of an unknown token is its hash. Shorten the hash to the token's fingerprint.
     const shortSubject = /^[0-9a-f]{64}$/.test(subject) ? subject.slice(0, 8) : subject;
     this.#deps.audit.record({

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
 import { MAX_ROOT_ADDRESSES } from '@xylem/net';
 import { NO_ADDRESSES } from '../../store/records/public-address-record.ts';
-import { PublicAddresses, addRetiredAddress } from './public-addresses.ts';
+import { addRetiredAddress } from '../../store/records/public-address-record.ts';
+import { PublicAddresses } from './public-addresses.ts';
 
 function createDeployment(text?: string) {
   const audited: string[] = [];

@@ -9,7 +9,13 @@ import { Collection } from '../../store/collection.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ChangeEntry } from '../../store/transaction.ts';
 import { assertHostAvailable } from '../../access/policy/host-names.ts';
-import { ADDRESSES_ID, NO_ADDRESSES, decodeAddresses, toStatement } from '../../store/records/public-address-record.ts';
+import {
+  ADDRESSES_ID,
+  MAX_RETIRED,
+  NO_ADDRESSES,
+  decodeAddresses,
+  toStatement,
+} from '../../store/records/public-address-record.ts';
 import type { AddressRecord } from '../../store/records/public-address-record.ts';
 
 interface AddressSettings extends Pick<RegistrySettings, 'id' | 'root' | 'drill'> {
@@ -17,7 +23,6 @@ interface AddressSettings extends Pick<RegistrySettings, 'id' | 'root' | 'drill'
   readonly listWithheld?: () => readonly string[];
 }
 
-const MAX_RETIRED = 64;
 const RETRY_MS = 10_000;
 
 /**
@@ -134,12 +139,6 @@ export class PublicAddresses {
       this.#audit,
     );
   }
-}
-
-/** Adds a retired address to a serialized address record, and returns the record serialized again. */
-export function addRetiredAddress(text: string | undefined, address: string): string {
-  const record = decodeAddresses(text ?? '') ?? NO_ADDRESSES;
-  return JSON.stringify({ ...record, retired: [...new Set([address, ...record.retired])].slice(0, MAX_RETIRED) });
 }
 
 function without({ roots, announced, earlier, ...rest }: AddressRecord, address: string): AddressRecord {

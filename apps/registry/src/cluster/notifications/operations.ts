@@ -14,18 +14,18 @@ export const NOTIFICATION_OPERATIONS: readonly Operation[] = [
     creates: true,
     caller: 'admin',
     viaRootProxy: 'never',
-    handle: async (request, { access, actor, settings }) => {
+    handle: async (request, { receivers, actor, settings }) => {
       if (settings.drill === true)
         throw new RegistryRequestError('invalid', 'a drill sends no notifications', 'add the receiver to the original');
-      return { receiver: encode(await access.receivers.add(request, actor)) };
+      return { receiver: encode(await receivers.add(request, actor)) };
     },
   }),
   operation(AdminService.listReceivers, {
     route: 'GET /v1/receivers',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { access }) => {
-      const { records, nextPageToken } = selectPage(await access.receivers.records.list(), ({ name }) => name, request);
+    handle: async (request, { receivers }) => {
+      const { records, nextPageToken } = selectPage(await receivers.records.list(), ({ name }) => name, request);
       return { receivers: records.map(encode), nextPageToken };
     },
   }),
@@ -34,7 +34,7 @@ export const NOTIFICATION_OPERATIONS: readonly Operation[] = [
     foundIf: 'removed',
     caller: 'admin',
     viaRootProxy: 'never',
-    handle: async ({ name }, { access, actor }) => ({ removed: await access.receivers.remove(name, actor) }),
+    handle: async ({ name }, { receivers, actor }) => ({ removed: await receivers.remove(name, actor) }),
   }),
   operation(AdminService.testReceiver, {
     route: 'POST /v1/receivers/{name}/test',
@@ -42,7 +42,7 @@ export const NOTIFICATION_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'never',
     rateLimit: { perSecond: 1, burst: 60 },
-    handle: ({ name }, { access }) => access.receivers.test(name),
+    handle: ({ name }, { receivers }) => receivers.test(name),
   }),
 ];
 

@@ -85,7 +85,7 @@ test('a notification about an access request outlasts the registry that could no
   await r1.send(ACCESS_REQUESTS_PATH, { accessToken: (await r1.logIn('ada')).accessToken, command });
   await eventually('the first delivery', () => bodies.length > 0);
   await r1.registry.kill();
-  await r2.registry.access.receivers.outbox.sweep(Date.now() + 60_000);
+  await r2.registry.services.receivers.outbox.sweep(Date.now() + 60_000);
   await eventually('the second delivery', () => bodies.length > 1);
   assert.match(bodies[1], /requests .*db\.berlin/);
 });

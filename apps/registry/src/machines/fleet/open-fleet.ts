@@ -5,13 +5,14 @@ import type { Telemetry } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
-import { IdentityStore } from '../../certificates/identities/identities.ts';
+import type { IdentityStore } from '../../certificates/identities/identities.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent } from '../inventory/inventory.ts';
 import { FleetJoinService } from './joins.ts';
 import { FleetNameChecker } from './names.ts';
 import { FleetSweeper } from './sweeper.ts';
 import { FleetTokenStore } from './tokens.ts';
+import type { JoinTokenStore } from '../joining/join-tokens.ts';
 
 /** The services behind fleet tokens, with which many devices join. See docs/operate/fleet-tokens.md. */
 export interface FleetServices {
@@ -26,15 +27,16 @@ export interface FleetServicesDeps {
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
   readonly caService: CaService;
+  readonly joinTokens: JoinTokenStore;
+  readonly identities: IdentityStore;
   readonly activePolicy: ActivePolicy;
   readonly replica: RegistryRunner;
 }
 
 export function openFleet(deps: FleetServicesDeps): FleetServices {
-  const { settings, telemetry, audit, caService, activePolicy, replica } = deps;
+  const { settings, telemetry, audit, caService, joinTokens, identities, activePolicy, replica } = deps;
   const { store } = caService;
   const longestTtlMs = Math.max(settings.authority.certificateTtlMs, settings.authority.userTtlMs);
-  const identities = new IdentityStore({ domain: settings.domain, store, audit, longestTtlMs, now: () => Date.now() });
   const names = new FleetNameChecker(store, activePolicy);
   const onError = (error: unknown): void => telemetry.log.warn(EVENT.fleetSweepFailed, { detail: errorMessage(error) });
   const actor = `registry/${settings.id}`;
@@ -47,7 +49,7 @@ export function openFleet(deps: FleetServicesDeps): FleetServices {
     return absentMs === 0n || (identity.notAfterMs > Date.now() && replica.holdsClaim(leaf, agent));
   };
   return {
-    tokens: new FleetTokenStore(caService, audit),
+    tokens: new FleetTokenStore({ store, audit, joinTokens }),
     joins: new FleetJoinService({ caService, identities, names, audit }),
     names,
     close: () => sweeper.close(),

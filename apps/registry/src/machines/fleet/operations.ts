@@ -136,10 +136,10 @@ async function listDevices(
 
 /** Devices are stored by ID. Finding a few of them in the mirror avoids reading all from the store. */
 async function searchMirror(
-  { store: { mirror }, access }: RegistryServices,
+  { store: { mirror }, activePolicy }: RegistryServices,
   marker: string,
 ): Promise<{ scan(prefix: string, after: string): readonly KeyValue[] }> {
-  await access.activePolicy.catchUp();
+  await activePolicy.catchUp();
   const [hasOwnWrites, deadline] = [mirror.trackOwnWrites(), performance.now() + MIRROR_WAIT_MS];
   while (!hasOwnWrites() && performance.now() < deadline) await sleep(10);
   return { scan: (prefix, after) => mirror.range(prefix, after).filter(({ value }) => value.includes(marker)) };

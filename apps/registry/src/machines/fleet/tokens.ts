@@ -5,7 +5,6 @@ import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { generateFleetSecret } from '@xylem/api';
 import { joinTokenHash } from '@xylem/pki';
 import type { Secret } from '@xylem/pki';
-import type { CaService } from '../../certificates/ca/ca-service.ts';
 import { checkTokenLabels, rejectInvalidLabels } from '../joining/token-labels.ts';
 import { parseSourceRanges } from '../joining/token-sources.ts';
 import { isSiteTemplate } from './names.ts';
@@ -19,6 +18,8 @@ import {
 import type { FleetTokenRecord } from './records.ts';
 import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, planDeletion, planWrite } from '../../store/transaction.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import type { JoinTokenStore } from '../joining/join-tokens.ts';
 
 export interface FleetTokenOptions {
   /** A template such as `kiosk-{hostname}`, or the name of the shared leaf cluster. */
@@ -40,14 +41,18 @@ const SECONDS_PER_DAY = 86_400;
 /** Keeps the list of all fleet tokens small enough for one response. */
 const MAX_TOKENS = 200;
 
+interface FleetTokenStoreDeps {
+  readonly store: RegistryStore;
+  readonly audit: AuditLog;
+  readonly joinTokens: JoinTokenStore;
+}
+
 /** Manages fleet tokens. Every method rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class FleetTokenStore {
-  readonly #caService: CaService;
-  readonly #audit: AuditLog;
+  readonly #deps: FleetTokenStoreDeps;
 
-  constructor(caService: CaService, audit: AuditLog) {
-    this.#caService = caService;
-    this.#audit = audit;
+  constructor(deps: FleetTokenStoreDeps) {
+    this.#deps = deps;
   }
 
   /** Creates a token. Only its hash is stored, so `text` cannot be retrieved later. */
@@ -56,7 +61,7 @@ export class FleetTokenStore {
     actor: string,
   ): Promise<{ readonly text: Secret<string>; readonly record: FleetTokenRecord }> {
     validateOptions(options);
-    const { store, tokens } = this.#caService;
+    const { store, joinTokens: tokens } = this.#deps;
     const { leaf, isShared, maxUses, requiresApproval } = options;
     const sources = [...parseSourceRanges(options.sources)];
     const parsedLabels = rejectInvalidLabels(() => parseLabels(options.labels));
@@ -78,13 +83,13 @@ export class FleetTokenStore {
       compares: [],
       steps: labels.length === 0 ? [] : [{ type: 'putFor', ...creation }],
     });
-    if (!(await commitAudited({ store, audit: this.#audit }, plan, entry))) throw conflictError();
+    if (!(await commitAudited({ store, audit: this.#deps.audit }, plan, entry))) throw conflictError();
     return { text: tokens.formatToken(secret, 'agent'), record };
   }
 
   /** Returns the unexpired tokens, including those that have no uses left. */
   async list(): Promise<readonly FleetTokenRecord[]> {
-    const all = await new Collection(this.#caService.store, FLEET_TOKENS_PREFIX, decodeFleetToken).list();
+    const all = await new Collection(this.#deps.store, FLEET_TOKENS_PREFIX, decodeFleetToken).list();
     return all.filter(({ expiresAtMs }) => expiresAtMs > Date.now());
   }
 
@@ -95,7 +100,7 @@ export class FleetTokenStore {
     // The deletion is unconditional, so that a stream of joins cannot delay it.
     const plan = planDeletion(...found.map(({ hash }) => fleetTokenKey(hash)));
     const entry = { kind: 'token.removed', actor, subject: fingerprint } as const;
-    if (await commitAudited({ store: this.#caService.store, audit: this.#audit }, plan, entry)) return true;
+    if (await commitAudited(this.#deps, plan, entry)) return true;
     throw conflictError();
   }
 }

@@ -2,11 +2,16 @@
 import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
 import type { access } from '@xylem/wire/access';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { OfferedNodes } from '../../access/requests/request-coverage.ts';
+import type { OfferedPorts } from '@xylem/policy';
 import { scanJoinedAgents } from './joined-agents.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { createPacer } from '../../store/pacer.ts';
 import { decodeInventoryEntry, describeToRootProxy } from './inventory.ts';
+
+export interface OfferedNodes {
+  readonly leaf: string;
+  readonly nodes: readonly (OfferedPorts & { readonly name: string; readonly databaseProtocol?: string | undefined })[];
+}
 
 const MAX_PAGE_SIZE = 1_000;
 const MAX_PAGE_CHARACTERS = 1024 * 1024;

@@ -23,6 +23,7 @@ import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from '.
 import { readErrorCode, post, sendRaw } from '../../testing/raw-enrolment.ts';
 import type { RawResponse } from '../../testing/raw-enrolment.ts';
 import { STORES, startRegistryWithCa, embedded, createTempDir } from '../../testing/world.ts';
+import { redeemJoinToken } from './redeem-token.ts';
 
 let request = '';
 before(async () => {
@@ -62,7 +63,7 @@ for (const kind of STORES) {
         } as const;
         // Signing 100 certificates can delay a store request beyond its deadline. A real client then tries again.
         const attempt = () =>
-          authority.enrolments.join(asked, '127.0.0.1').catch((error) => {
+          redeemJoinToken(authority, asked, '127.0.0.1').catch((error) => {
             if (error instanceof StoreDownError && !t.signal.aborted) return attempt();
             throw error;
           });

@@ -16,7 +16,8 @@ import {
 } from '@xylem/pki';
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/pki';
 import { isName, isProxyName } from '@xylem/base';
-import type { Keyring } from '../../certificates/ca/keyring.ts';
+import { parseHostPort } from '@xylem/net';
+import { reachableHost } from '@xylem/service';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { checkTokenLabels, rejectInvalidLabels } from './token-labels.ts';
 import { parseSourceRanges } from './token-sources.ts';
@@ -28,6 +29,8 @@ import {
   planWrite,
   retryOnConflict,
 } from '../../store/transaction.ts';
+import type { RegistrySettings } from '../../config.ts';
+import type { CaService } from '../../certificates/ca/ca-service.ts';
 
 export interface JoinTokenOptions {
   readonly role: JoinRole;
@@ -55,11 +58,9 @@ export interface CreatedJoinToken {
 }
 
 export interface JoinTokenStoreDeps {
-  readonly domain: string;
-  /** Returns the address at which a token for this role is redeemed, or undefined if none is configured. */
-  readonly addressFor: (role: JoinRole) => EnrolmentAddress | undefined;
+  readonly settings: RegistrySettings;
+  readonly caService: Pick<CaService, 'keyring' | 'enrolPort'>;
   readonly store: RegistryStore;
-  readonly keyring: Keyring;
   readonly audit: AuditLog;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
@@ -138,17 +139,17 @@ export class JoinTokenStore {
 
   /** Combines a secret with the CA pins and the enrolment address, in the form that `xylem join` accepts. */
   formatToken(secret: Secret<string>, role: JoinRole): Secret<string> {
-    const { domain, addressFor } = this.#deps;
+    const { settings, caService } = this.#deps;
     return formatFullJoinToken({
       token: { secret, pins: this.#computePins() },
       role,
-      address: addressFor(role),
-      domain,
+      address: findJoinAddress(settings, role, caService.enrolPort),
+      domain: settings.domain,
     });
   }
 
   #computePins(): readonly string[] {
-    return trustedRoots(this.#deps.keyring.trust).flatMap(({ pem }) => pemToDer(pem).map(computeRootPin));
+    return trustedRoots(this.#deps.caService.keyring.trust).flatMap(({ pem }) => pemToDer(pem).map(computeRootPin));
   }
 
   /** Returns the unused, unexpired tokens, sorted by fingerprint. */
@@ -215,4 +216,14 @@ function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn, 
 
 export function isTokenUsable(record: TokenRecord, nowMs: number): boolean {
   return record.used === undefined && record.expiresAtMs > nowMs;
+}
+
+/** Returns where a token is redeemed: at the load balancer for agents, and at the enrolment listener for root proxies. */
+function findJoinAddress(
+  { root, enrol }: RegistrySettings,
+  role: JoinRole,
+  port: number,
+): EnrolmentAddress | undefined {
+  if (role === 'agent') return root === undefined ? undefined : parseHostPort(root);
+  return enrol.advertise === undefined ? { host: reachableHost(enrol.listen), port } : parseHostPort(enrol.advertise);
 }

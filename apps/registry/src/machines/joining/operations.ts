@@ -12,6 +12,7 @@ import type { EnrolmentContext, Operation } from '../../api/services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { buildHandoverChain, isCompromised } from '../../certificates/ca/retired-roots.ts';
 import { fleetJoinBody, joinFleet } from '../fleet/join-operations.ts';
+import { redeemJoinToken } from './redeem-token.ts';
 
 const MAX_REQUEST_TEXT = 6_000;
 /** Fits a base64-encoded DER ECDSA P-256 signature. */
@@ -59,7 +60,7 @@ export const JOIN_OPERATIONS: readonly Operation[] = [
         const held = proof && verifySignedRequest(JOIN_PATH, proof, caService.keyring.issuer.ca, domain);
         const heldKey = held?.kind === 'problem' ? undefined : held?.key;
         const joined = buildEnrolmentResponse(
-          await caService.enrolments.join({ ...body, leaf: body.leaf, heldKey }, address, origin),
+          await redeemJoinToken(caService, { ...body, leaf: body.leaf, heldKey }, address, origin),
           domain,
         );
         return body.role === 'proxy' ? { ...joined, registryPort: parseHostPort(settings.listen)?.port ?? 0 } : joined;

@@ -1,12 +1,11 @@
 /** Applies the labels of a join token to the leaf cluster that an agent joins. */
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { LabelError, changeSiteLabels, emptySiteLabels, formatLabels, getLabel } from '@xylem/policy/labels';
+import { LabelError, changeSiteLabels, emptySiteLabels, getLabel } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
 import { quoteShellWord } from '@xylem/base';
 import {
-  LABELS_PREFIX,
   decodeLabelRecord,
   decodeLabelRemovals,
   labelRemovalsKey,
@@ -53,16 +52,6 @@ export async function planTokenLabels(
   const change = { node: '', set: Object.fromEntries(missing), remove: [] };
   const changed = rejectInvalidLabels(() => changeSiteLabels(site, change));
   return mergeTransactions(planLabelWrite(read, changed), { compares: [compareUnchanged(removals)], steps: [] });
-}
-
-/**
- * Returns the labels that a leaf cluster has after a join's transaction, or undefined if the transaction changes no
- * labels.
- */
-export function listPlannedLabels({ steps }: TransactionPlan): string[] | undefined {
-  const step = steps.find(({ key }) => key.startsWith(LABELS_PREFIX));
-  const site = step?.type === 'put' ? decodeLabelRecord(step.value) : undefined;
-  return site && formatLabels(site.labels);
 }
 
 /** Rejects if a join could not apply all of these labels to the leaf cluster. */

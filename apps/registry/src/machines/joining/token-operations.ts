@@ -26,7 +26,7 @@ export const TOKEN_OPERATIONS: readonly Operation[] = [
       when: ({ role }) => role !== admin.Role.ROLE_AGENT,
       viaRootProxy: 'never',
     },
-    handle: async (request, { caService, actor }) => {
+    handle: async (request, { joinTokens, actor }) => {
       const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
       const { leaf, name, ttlSeconds, unattendedReturn } = request;
       const terms = {
@@ -39,7 +39,7 @@ export const TOKEN_OPERATIONS: readonly Operation[] = [
         renamedFrom: request.renamedFrom,
         labels: request.labels?.pairs ?? [],
       };
-      const made = await caService.tokens.add(terms, actor);
+      const made = await joinTokens.add(terms, actor);
       const { fingerprint, expiresAtMs, ranges } = made;
       const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
       const labels = made.labels && { pairs: formatLabels(made.labels) };
@@ -80,8 +80,8 @@ export const TOKEN_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     foundIf: 'removed',
     needsBuiltInCa: true,
-    handle: async ({ fingerprint }, { caService, fleet, actor }) => ({
-      removed: (await caService.tokens.remove(fingerprint, actor)) || (await fleet.tokens.remove(fingerprint, actor)),
+    handle: async ({ fingerprint }, { joinTokens, fleet, actor }) => ({
+      removed: (await joinTokens.remove(fingerprint, actor)) || (await fleet.tokens.remove(fingerprint, actor)),
     }),
   }),
 ];

@@ -29,7 +29,7 @@ export const LABEL_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
-    handle: async ({ leaf, node, set, remove }, { store, labels, access: { activePolicy }, actor }) => {
+    handle: async ({ leaf, node, set, remove }, { store, labels, activePolicy, actor }) => {
       const change = rejectInvalidLabels(() => ({ node, set: parseLabels(set), remove: remove.map(parseLabelKey) }));
       const { site, isChanged } = await labels.update(leaf, change, actor);
       await activePolicy.until(({ policy }) =>

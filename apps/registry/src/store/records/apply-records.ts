@@ -45,3 +45,8 @@ export const decodeApplyProgress = jsonDecoder(applyProgress);
 export function ownerKey(resourceId: string): string {
   return `${OWNERS_PREFIX}${encodeURIComponent(resourceId)}`;
 }
+
+/** Identifies a resource. Users and service accounts share one namespace. */
+export function getResourceId({ kind, name }: { readonly kind: ResourceKind; readonly name: string }): string {
+  return `${kind === 'ServiceAccount' ? 'User' : kind}/${name}`;
+}

@@ -1,4 +1,4 @@
-import { decodeSiteLabels, encodeSiteLabels, hasNoLabels } from '@xylem/policy/labels';
+import { decodeSiteLabels, encodeSiteLabels, formatLabels, hasNoLabels } from '@xylem/policy/labels';
 import type { SiteLabels } from '@xylem/policy/labels';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
@@ -43,4 +43,14 @@ export const decodeLabelRemovals = jsonDecoder<LabelRemovals>(
 
 export function encodeLabelRemovals(removals: LabelRemovals): string {
   return JSON.stringify([...removals]);
+}
+
+/**
+ * Returns the labels that a leaf cluster has after a join's transaction, or undefined if the transaction changes no
+ * labels.
+ */
+export function listPlannedLabels({ steps }: TransactionPlan): string[] | undefined {
+  const step = steps.find(({ key }) => key.startsWith(LABELS_PREFIX));
+  const site = step?.type === 'put' ? decodeLabelRecord(step.value) : undefined;
+  return site && formatLabels(site.labels);
 }

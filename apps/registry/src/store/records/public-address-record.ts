@@ -17,6 +17,7 @@ const addressRecord = z.object({
 
 export type AddressRecord = z.output<typeof addressRecord>;
 
+export const MAX_RETIRED = 64;
 export const ADDRESSES_ID = 'addresses';
 export const ADDRESSES_KEY = `${AUTHORITY_PREFIX}${ADDRESSES_ID}`;
 export const NO_ADDRESSES: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [], retired: [] };
@@ -27,4 +28,10 @@ export function toStatement({ revision, roots, announced, earlier }: AddressReco
   const current = new Set([...Object.values(roots), ...announced]);
   const left = [...new Set(earlier)].filter((address) => !current.has(address));
   return { revision, current: [...current], earlier: left.slice(0, MAX_ROOT_ADDRESSES) };
+}
+
+/** Adds a retired address to a serialized address record, and returns the record serialized again. */
+export function addRetiredAddress(text: string | undefined, address: string): string {
+  const record = decodeAddresses(text ?? '') ?? NO_ADDRESSES;
+  return JSON.stringify({ ...record, retired: [...new Set([address, ...record.retired])].slice(0, MAX_RETIRED) });
 }

@@ -268,3 +268,6 @@ export function extractSshKey(line: string): string {
 export function hasUsablePassword({ password }: UserRecord): boolean {
   return password !== undefined && password.hash !== UNUSABLE_HASH;
 }
+
+/** Current and former policy keywords, which cannot be used as user names. */
+export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);

@@ -14,9 +14,9 @@ export async function describeAccounts(
   { node, accounts }: SshAccountsRequest,
   services: SshServices,
 ): Promise<SignedAccountStates> {
-  const { standings, access, sshSecrets } = services;
+  const { standings, activePolicy, sshSecrets } = services;
   await standings.requireCurrent();
-  const listHolders = access.activePolicy.findAccountHolders({ leaf, node });
+  const listHolders = activePolicy.findAccountHolders({ leaf, node });
   const states = {
     node: `${node}.${leaf}`,
     issuedAtMs: Date.now(),
@@ -35,14 +35,14 @@ export async function describeAccounts(
 function isShared(
   { login, user }: SshAccountsRequest['accounts'][number],
   holders: readonly Subject[],
-  { standings, access }: SshServices,
+  { standings, activePolicy }: SshServices,
 ): boolean {
   // A rule for a group makes the account shared even while the group has no other member, because adding a member later
   // would not unlock the account.
   const isOther = (holder: Subject): boolean =>
     holder.kind !== 'user' || (holder.user !== user && !standings.isDeactivated(holder.user));
   if (holders.some(isOther)) return true;
-  const listing = [...access.activePolicy.rules.userLogins].filter(([, logins]) => logins.includes(login));
+  const listing = [...activePolicy.rules.userLogins].filter(([, logins]) => logins.includes(login));
   // Count only users who already existed when the account's user left. A user added later does not share the account.
   return [login, ...listing.map(([name]) => name)].some(
     (name) => name !== user && standings.predatesDeparture(name, user),

@@ -53,7 +53,7 @@ const LIFETIME_MS = 5 * 60_000;
 
 interface IssuerDeps extends Pick<SshServices, 'audit' | 'sshSecrets'> {
   readonly policy: LoginPolicy;
-  readonly users: SshServices['access']['directory'];
+  readonly users: SshServices['directory'];
 }
 
 function formatLoginDenial(policy: LoginPolicy, question: UserTarget): string {
@@ -67,8 +67,13 @@ function formatLoginDenial(policy: LoginPolicy, question: UserTarget): string {
 export class SshCertificateIssuer {
   readonly #deps: IssuerDeps;
 
-  constructor({ sshSecrets, access, audit }: Pick<SshServices, 'sshSecrets' | 'access' | 'audit'>) {
-    this.#deps = { sshSecrets, policy: access.activePolicy, users: access.directory, audit };
+  constructor({
+    sshSecrets,
+    activePolicy,
+    directory,
+    audit,
+  }: Pick<SshServices, 'sshSecrets' | 'activePolicy' | 'directory' | 'audit'>) {
+    this.#deps = { sshSecrets, policy: activePolicy, users: directory, audit };
   }
 
   /**

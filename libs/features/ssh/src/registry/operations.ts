@@ -208,8 +208,8 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
   ),
 ];
 
-function listLogins(target: string, user: string, { access }: SshServices): readonly string[] {
-  return access.activePolicy.loginsFor({ ...readSshTarget(target), user });
+function listLogins(target: string, user: string, { activePolicy }: SshServices): readonly string[] {
+  return activePolicy.loginsFor({ ...readSshTarget(target), user });
 }
 
 function listAuthorities(target: string, services: SshServices) {
@@ -245,10 +245,10 @@ async function issueForRootProxy(
 /** Tells a root proxy whose SSH key this is. With a signature, it also logs the user in. */
 async function logInBySsh(
   { signed, signature, address, ...request }: registry.LogInBySshRequest,
-  { access, logins }: SshServices,
+  { activePolicy, logins }: SshServices,
 ): Promise<registry.LogInBySshResponse> {
   const key = Buffer.from(request.key).toString('base64');
-  const user = access.activePolicy.userOfSshKey(key);
+  const user = activePolicy.userOfSshKey(key);
   if (user === undefined || signature.length === 0) return { user: user ?? '', accessToken: '' };
   const proof = { signed: Buffer.from(signed), signature: Buffer.from(signature) };
   try {

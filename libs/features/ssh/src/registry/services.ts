@@ -34,10 +34,8 @@ export interface SshServices extends ProofServices {
     /** Returns up to four secrets, from which the site's SSH CAs are derived. The first one signs. */
     ofSite(leaf: string): readonly [Buffer, ...Buffer[]];
   };
-  readonly access: {
-    readonly activePolicy: LoginPolicy;
-    readonly directory: { findId(user: string): string | undefined };
-  };
+  readonly activePolicy: LoginPolicy;
+  readonly directory: { findId(user: string): string | undefined };
   readonly standings: {
     requireCurrent(): Promise<void>;
     describe(user: string): Omit<AccountState, 'login' | 'user' | 'isShared'> | undefined;
