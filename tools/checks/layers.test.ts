@@ -23,9 +23,12 @@ test('reports a type import from a later layer and an undeclared layer, but not 
   ]);
 });
 
-test('a pattern takes its files out of the layer of their directory', (t) => {
+test('a pattern or a subdirectory takes its files out of the layer of their directory', (t) => {
+  const layers = ['http/types', 'net', 'http', '*/routes.ts'];
   const root = makeFixture(t, {
-    'apps/gateway/package.json': JSON.stringify({ name: '@xylem/gateway', layers: ['net', 'http', '*/routes.ts'] }),
+    'apps/gateway/package.json': JSON.stringify({ name: '@xylem/gateway', layers }),
+    'apps/gateway/src/http/types/status.ts': '',
+    'apps/gateway/src/net/socket.ts': "import '../http/types/status.ts';\n",
     'apps/gateway/src/net/routes.ts': "import '../http/server.ts';\n",
     'apps/gateway/src/http/server.ts': "import '../net/routes.ts';\n",
   });

@@ -30,7 +30,7 @@ import { UserStore } from './accounts/users/users.ts';
 import { WorkloadRuleStore } from './accounts/workloads/workload-rules.ts';
 import type { RegistryServices } from './api/services.ts';
 
-export type AccessServices = Pick<
+export type UsersAndPolicy = Pick<
   RegistryServices,
   | 'users'
   | 'directory'
@@ -50,7 +50,7 @@ export type AccessServices = Pick<
 >;
 
 interface OpenedAccess {
-  readonly services: AccessServices;
+  readonly services: UsersAndPolicy;
   /** Rejects with an OperatingError if the webhook's files are unusable. */
   check(): Promise<void>;
   /**

@@ -16,7 +16,7 @@ import { getOriginalId } from './store/records/access-request-record.ts';
 import type { ListAgents } from './access/requests/request-coverage.ts';
 import { listRuleNames } from './access/requests/request-view.ts';
 import { openAccess } from './open-access.ts';
-import type { AccessServices } from './open-access.ts';
+import type { UsersAndPolicy } from './open-access.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
 import { AcmeRenewer } from './certificates/web/acme/renewer.ts';
@@ -97,7 +97,7 @@ type CoreServices = Pick<
   RegistryServices,
   'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'revoked' | 'callers' | 'inventory'
 > &
-  AccessServices;
+  UsersAndPolicy;
 
 export async function openServices(
   context: Context,

@@ -1,16 +1,19 @@
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { trackLosses } from '../accounts/users/user-losses.ts';
-import type { Operation } from './services.ts';
+import type { RegistryServices } from './services.ts';
 import { readPage } from '../store/paging.ts';
 import { isRemovedEphemeralDevice } from '../machines/fleet/sweeper.ts';
 import { isUnlisted } from '../certificates/identities/identities.ts';
 import { getUserState, isRevokedPredecessor } from '../accounts/users/identity-state.ts';
 
+type Services = Pick<RegistryServices, 'factors' | 'identities' | 'store' | 'users'>;
+
 /** Lists and revokes the identities of users, agents and root proxies alike. */
-export const IDENTITY_OPERATIONS: readonly Operation[] = [
+export const IDENTITY_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.listIdentities, {
     route: 'GET /v1/identities',
     caller: 'auditor',

@@ -18,6 +18,7 @@ import {
 } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateSignature, authenticateToken } from '@xylem/operations/proofs';
 import type { SignedLogin, TokenLogin } from '@xylem/operations/proofs';
 import {
@@ -42,7 +43,28 @@ import {
   approvePasskey,
   newPasskey,
 } from '../accounts/users/account-operations.ts';
-import type { EnrolmentContext, Operation } from './services.ts';
+import type { RegistryServices } from './services.ts';
+
+type Services = Pick<
+  RegistryServices,
+  | 'activePolicy'
+  | 'audit'
+  | 'caService'
+  | 'callers'
+  | 'domain'
+  | 'factors'
+  | 'invitations'
+  | 'logins'
+  | 'ownCredentials'
+  | 'pin'
+  | 'publications'
+  | 'requests'
+  | 'root'
+  | 'settings'
+  | 'store'
+  | 'users'
+  | 'verifier'
+>;
 
 /** Large enough for a signed access request that names the maximum number of nodes. */
 const MAX_COMMAND_BYTES = 32 * 1_024;
@@ -80,7 +102,7 @@ function adapt(...names: readonly (keyof typeof UserService)[]) {
   } as const;
 }
 
-export const USER_ROUTES: readonly Operation[] = [
+export const USER_ROUTES: readonly Operation<Services>[] = [
   enrolmentOperation(
     { path: ACCESS_REQUESTS_PATH, body: commandBody, maxBodyBytes: MAX_COMMAND_BYTES },
     {
@@ -204,7 +226,7 @@ export const USER_ROUTES: readonly Operation[] = [
 
 async function identifyRequester(
   body: z.output<typeof commandBody>,
-  context: EnrolmentContext,
+  context: EnrolmentCall & Services,
 ): Promise<SignedLogin | TokenLogin> {
   if (!('command' in body)) return authenticateSignature(body, context);
   const login = await authenticateToken(body, context);

@@ -1,9 +1,16 @@
 import { status as Status } from '@grpc/grpc-js';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { streamOperation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
-import type { Operation } from '../api/services.ts';
+import type { AuditLog } from '@xylem/audit';
 import { BackupError, encodeBackup } from './archive.ts';
+import type { Backup } from './archive.ts';
+
+interface Services {
+  readonly audit: AuditLog;
+  readonly maintenance: { take(): Promise<Backup> };
+}
 
 const CHUNK_BYTES = 256 * 1024;
 /** Limit on concurrent backups, because each one holds a copy of the store in memory. */
@@ -14,7 +21,7 @@ const DOWNLOAD_LIMIT_MS = 30 * 60_000;
 const inProgress = new WeakMap<object, { count: number }>();
 
 /** A backup contains the CA key, so only the registry's local administrator may request one, and it must be audited. */
-export const BACKUP: Operation = streamOperation(AdminService.backup, {
+export const BACKUP: Operation<Services> = streamOperation(AdminService.backup, {
   caller: 'local-admin',
   viaRootProxy: 'never',
   handle: async (stream, { maintenance, audit, actor }) => {

@@ -1,16 +1,33 @@
 import { searchAudit } from '@xylem/audit';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
 import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
-import type { Operation, RegistryServices } from '../api/services.ts';
+import type { ClusterServices } from './services.ts';
 import { KIB, MAX_MESSAGE_BYTES, MIB } from '../config/request-sizes.ts';
 import { readAgentPage, readUnpagedAgents } from '../machines/inventory/inventory-listing.ts';
+
+type Services = Pick<
+  ClusterServices,
+  | 'apiCalls'
+  | 'confirmations'
+  | 'directory'
+  | 'inventory'
+  | 'maintenance'
+  | 'observer'
+  | 'receivers'
+  | 'rollbacks'
+  | 'roster'
+  | 'settings'
+  | 'store'
+  | 'webCertificate'
+>;
 
 const MAX_REPORTED = 500;
 
 /** Operations with which root proxies report agents, query the registry, and forward requests from the web UI. */
-export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
+export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.getUserId, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
@@ -108,10 +125,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-function listProblems({
-  maintenance,
-  rollbacks,
-}: Pick<RegistryServices, 'maintenance' | 'rollbacks'>): access.HealthProblem[] {
+function listProblems({ maintenance, rollbacks }: Pick<Services, 'maintenance' | 'rollbacks'>): access.HealthProblem[] {
   return [...rollbacks.problems(), ...maintenance.problems()];
 }
 
@@ -119,6 +133,6 @@ function listWarnings({
   confirmations,
   maintenance,
   receivers,
-}: Pick<RegistryServices, 'confirmations' | 'maintenance' | 'receivers'>): access.HealthProblem[] {
+}: Pick<Services, 'confirmations' | 'maintenance' | 'receivers'>): access.HealthProblem[] {
   return [...confirmations.listWarnings(), ...maintenance.warnings(), ...receivers.listWarnings()];
 }

@@ -2,6 +2,7 @@ import { isName, quote } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -12,13 +13,18 @@ import type { ActivePolicy } from '../access/policy/active-policy.ts';
 import { labelsKey } from '../store/records/label-record.ts';
 import { describeKnownAgent } from './inventory/inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import type { CallContext, Operation } from '../api/services.ts';
+import type { MachineServices } from './services.ts';
 import { readPage } from '../store/paging.ts';
+
+type Services = Pick<
+  MachineServices,
+  'activePolicy' | 'fleet' | 'identities' | 'joinTokens' | 'labels' | 'requests' | 'store'
+>;
 
 const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
 const FINGERPRINT_LENGTH = 8;
 
-export const SITE_OPERATIONS: readonly Operation[] = [
+export const SITE_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.listAgents, {
     route: 'GET /v1/agents',
     caller: 'auditor',
@@ -55,7 +61,7 @@ function isActive({ revoked }: IdentityRecord): boolean {
  */
 async function removeSite(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
-  { store, identities, joinTokens: tokens, activePolicy, requests, fleet, labels, actor }: CallContext,
+  { store, identities, joinTokens: tokens, activePolicy, requests, fleet, labels, actor }: Call & Services,
 ): Promise<admin.RemoveSiteResponse> {
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError(

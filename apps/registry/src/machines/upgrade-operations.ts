@@ -2,20 +2,26 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { listsReleaseFile } from '@xylem/pki/signers';
 import { upgradeOrderSchema } from '@xylem/pki/statements';
 import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
-import type { CallContext, Operation } from '../api/services.ts';
+import type { MachineServices } from './services.ts';
 import { getRegistryDataDir } from '../config.ts';
+
+type Services = Pick<MachineServices, 'audit' | 'settings' | 'signer'>;
 
 /**
  * Rejects unless the `approved-releases` file on the registry's host lists the release. This applies to all
  * administrators except the local one: their credentials pass through root proxies, and a root proxy must not be able
  * to choose what agents run.
  */
-async function assertApproved(order: UpgradeOrderStatement, { settings, audit, actor }: CallContext): Promise<void> {
+async function assertApproved(
+  order: UpgradeOrderStatement,
+  { settings, audit, actor }: Call & Services,
+): Promise<void> {
   const file = join(getRegistryDataDir(settings), 'approved-releases');
   if (listsReleaseFile(await readFile(file, 'utf8').catch(() => ''), order)) return;
   const { version, platform, sha256 } = order;
@@ -34,7 +40,7 @@ async function assertApproved(order: UpgradeOrderStatement, { settings, audit, a
   );
 }
 
-export const SIGN_UPGRADE_ORDER: Operation = operation(UpgradeSigningService.signOrder, {
+export const SIGN_UPGRADE_ORDER: Operation<Services> = operation(UpgradeSigningService.signOrder, {
   route: 'POST /v1/upgrade-orders',
   caller: 'admin',
   viaRootProxy: 'never',

@@ -1,13 +1,24 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { ResourceService, resources as wire } from '@xylem/wire/admin';
-import type { CallContext, Operation } from '../api/services.ts';
 import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { readPage } from '../store/paging.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { choosePolicyView } from '../access/policy/policy-view.ts';
 import { OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import type { ActivePolicy } from '../access/policy/active-policy.ts';
+import type { CallerChecker } from '../accounts/users/callers.ts';
+import type { ResourceReconciler } from './reconciler.ts';
+
+interface Services {
+  readonly store: RegistryStore;
+  readonly activePolicy: ActivePolicy;
+  readonly callers: CallerChecker;
+  readonly resources: ResourceReconciler;
+}
 
 /** Rate-limited because each call reads all records and parses up to two policies. */
 const rateLimit = { perSecond: 1, burst: 60 };
@@ -16,7 +27,7 @@ const FILE_LIMITS = { maxBodyBytes: MAX_MESSAGE_BYTES, maxValues: 160_000 } as c
 const NOTHING = wire.DesiredResources.fromPartial({});
 
 /** The operations of `xylem export`, `diff` and `apply`. The web UI may only list the owners of resources. */
-export const RESOURCE_OPERATIONS: readonly Operation[] = [
+export const RESOURCE_OPERATIONS: readonly Operation<Services>[] = [
   operation(ResourceService.exportResources, {
     route: 'GET /v1/resources',
     caller: 'auditor',
@@ -63,7 +74,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-function checkStillAdmin({ actor, callerName, issuedAtMs, callers, activePolicy }: CallContext): void {
+function checkStillAdmin({ actor, callerName, issuedAtMs, callers, activePolicy }: Call & Services): void {
   const isAdmin = callerName.startsWith(ADMIN_PREFIX) || activePolicy.isAdmin(callerName);
   if (isAdmin && callers.refusal(actor, issuedAtMs) === undefined) return;
   throw new RegistryRequestError(

@@ -1,12 +1,15 @@
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Operation } from '../../api/services.ts';
+import type { AccessServices } from '../services.ts';
+
+type Services = Pick<AccessServices, 'appPins' | 'apps' | 'http2'>;
 
 /** Rate limit on app edits. Each edit parses the policy several times, which blocks the event loop. */
 const POLICY_EDITS = { perSecond: 0.5, burst: 60 };
 
-export const APP_OPERATIONS: readonly Operation[] = [
+export const APP_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.listApps, {
     route: 'GET /v1/apps',
     caller: 'auditor',

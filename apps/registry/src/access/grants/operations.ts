@@ -2,14 +2,20 @@ import { SEALING_PATH } from '@xylem/api';
 import { parseTarget } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { requireLogin, verifySignature } from '@xylem/operations/proofs';
 import { readTarget, signedBody } from '@xylem/operations/request-body';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
-import type { Operation } from '../../api/services.ts';
+import type { AccessServices } from '../services.ts';
+
+type Services = Pick<
+  AccessServices,
+  'activePolicy' | 'caService' | 'callers' | 'domain' | 'grants' | 'settings' | 'verifier'
+>;
 
 /** Operations that provide the signed statements and policy decisions needed to authorize dials. */
-export const GRANT_OPERATIONS: readonly Operation[] = [
+export const GRANT_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.getLeafPolicy, {
     caller: 'root-proxy',
     viaRootProxy: 'never',

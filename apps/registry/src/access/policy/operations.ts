@@ -9,23 +9,29 @@ import {
 } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
-import type { SetPolicyResult } from './policies.ts';
+import type { PolicyStore, SetPolicyResult } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
-import type { Operation } from '../../api/services.ts';
 import { MIB } from '../../config/request-sizes.ts';
 import { findMeantApp, findReservation } from './listed-nodes.ts';
 import { RESERVED_NAMES } from '../../store/records/user-record.ts';
 
-export const POLICY_OPERATIONS: readonly Operation[] = [
+interface Services {
+  readonly store: RegistryStore;
+  readonly policies: PolicyStore;
+  readonly activePolicy: ActivePolicy;
+}
+
+export const POLICY_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.getPolicy, {
     route: 'GET /v1/policy',
     caller: 'auditor',

@@ -1,14 +1,17 @@
 import { SHARE_LINK_PATH, publishRequestSchema } from '@xylem/api';
 import type { PublishResponse } from '@xylem/api';
 import { operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { parseBody } from '@xylem/operations/request-body';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import type { user } from '@xylem/wire/admin';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
-import type { CallContext, Operation } from '../../api/services.ts';
+import type { AccessServices } from '../services.ts';
+
+type Services = Pick<AccessServices, 'activePolicy' | 'publications'>;
 
 /** Published ports and host names, and their keys. */
-export const PUBLISH_OPERATIONS: readonly Operation[] = [
+export const PUBLISH_OPERATIONS: readonly Operation<Services>[] = [
   operation(UserService.listPublications, {
     route: 'GET /v1/publications',
     caller: 'user',
@@ -97,7 +100,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
 
 function runForCaller(
   request: object,
-  { publications, callerName, issuedAtMs }: CallContext,
+  { publications, callerName, issuedAtMs }: Call & Services,
 ): Promise<PublishResponse> {
   return publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, request));
 }

@@ -1,14 +1,17 @@
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
-import type { Operation } from '../../api/services.ts';
+import type { AccessServices } from '../services.ts';
 import { formatTarget, parseTarget } from '@xylem/base';
 import { findMeantApp } from '../policy/listed-nodes.ts';
+
+type Services = Pick<AccessServices, 'accessReports' | 'activePolicy' | 'store'>;
 
 /**
  * Reports who can reach which nodes. The report reveals the policy and the users, so it needs the same permission as
  * reading them.
  */
-export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessReport, {
+export const GET_ACCESS_REPORT: Operation<Services> = operation(AdminService.getAccessReport, {
   route: 'GET /v1/access-report',
   caller: 'auditor',
   viaRootProxy: 'any-login',

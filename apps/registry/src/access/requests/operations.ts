@@ -2,11 +2,14 @@ import { accessCommandSchema } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Call, Operation } from '@xylem/operations/operation';
 import { parseBody } from '@xylem/operations/request-body';
 import { UserService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
-import type { CallContext, Operation, RegistryServices } from '../../api/services.ts';
+import type { AccessServices } from '../services.ts';
 import { describeRequest, describeRequestableRules, listRequestableNodes, summarizeOwnAccess } from './request-view.ts';
+
+type Services = Pick<AccessServices, 'activePolicy' | 'requests'>;
 
 export const APPROVAL = {
   what: 'approve a request',
@@ -14,7 +17,7 @@ export const APPROVAL = {
   viaRootProxy: 'recent-login',
 } as const;
 
-export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
+export const ACCESS_REQUEST_OPERATIONS: readonly Operation<Services>[] = [
   operation(UserService.listAccessRequests, {
     route: 'GET /v1/requests',
     caller: 'user',
@@ -86,12 +89,12 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
 ];
 
 /** Runs a command that concerns one request. */
-async function runForOne(command: AccessCommand, context: CallContext): Promise<wire.GetAccessRequestResponse> {
+async function runForOne(command: AccessCommand, context: Call & Services): Promise<wire.GetAccessRequestResponse> {
   const [request] = await runForCaller(command, context);
   return { request };
 }
 
-async function runForCaller(command: AccessCommand, context: CallContext): Promise<wire.AccessRequest[]> {
+async function runForCaller(command: AccessCommand, context: Call & Services): Promise<wire.AccessRequest[]> {
   const result = await runAccessCommand(context, context.callerName, parseBody(accessCommandSchema, command));
   return 'requests' in result ? result.requests.map(toWire) : [];
 }
@@ -108,7 +111,7 @@ function toWire(view: AccessRequestView): wire.AccessRequest {
 }
 
 export async function runAccessCommand(
-  { requests, activePolicy }: RegistryServices,
+  { requests, activePolicy }: Services,
   user: string,
   command: AccessCommand,
 ): Promise<AccessRequestList | AccessSummary> {

@@ -8,6 +8,7 @@ import { escapeUnprintable, formatTarget, isUdp, normalizeUserName, parseTarget 
 import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Call, EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateConnection } from '@xylem/operations/proofs';
 import type { SignedLogin } from '@xylem/operations/proofs';
 import { parseBody, readTarget } from '@xylem/operations/request-body';
@@ -27,7 +28,7 @@ import { describeDelegatedTarget, findMfaDenial, isClusterTarget } from '@xylem/
 import { AdminService, UserService, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { Operation, RegistryServices, RequestContext } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { formatIdentityPath } from '../../certificates/identities/enrolments.ts';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
@@ -39,6 +40,11 @@ import {
   isOfferedByOlderAgent,
   findMeantApp,
 } from '../../access/policy/listed-nodes.ts';
+
+type Services = Pick<
+  AccountServices,
+  'activePolicy' | 'audit' | 'caService' | 'callers' | 'domain' | 'logins' | 'settings' | 'store' | 'verifier'
+>;
 
 /** Chosen so that a user's delegated logins fit in one response, even if all have the largest scope. */
 const MAX_DELEGATIONS_PER_USER = 40;
@@ -63,7 +69,7 @@ interface DelegationRecord {
 /** A root proxy must not turn an access token into a certificate. */
 const OWN_DELEGATIONS = { caller: 'user', viaRootProxy: 'never', needsBuiltInCa: true } as const;
 
-export const DELEGATION_OPERATIONS: readonly Operation[] = [
+export const DELEGATION_OPERATIONS: readonly Operation<Services>[] = [
   operation(UserService.createDelegation, {
     route: 'POST /v1/me/delegations',
     ...OWN_DELEGATIONS,
@@ -119,7 +125,7 @@ export const DELEGATION_OPERATIONS: readonly Operation[] = [
 /** Returns the valid delegated logins of one user, or of all users. */
 export async function listDelegations(
   owner: string | undefined,
-  services: RegistryServices,
+  services: Services,
 ): Promise<readonly { user: string; delegation: Delegation }[]> {
   const prefix = owner === undefined ? PREFIX : `${PREFIX}${owner}/`;
   return (await services.store.list(prefix, jsonDecoder(recordSchema))).flatMap(({ key, record }) => {
@@ -131,7 +137,7 @@ export async function listDelegations(
 async function listPage(
   owner: string | undefined,
   page: Omit<admin.ListDelegationsRequest, 'user'>,
-  services: RegistryServices,
+  services: Services,
 ): Promise<admin.ListDelegationsResponse> {
   const valid = (await listDelegations(owner, services)).map(({ user, delegation }) => toWire(user, delegation));
   const { records, nextPageToken } = selectPage(valid, ({ user, id }) => `${user}/${id}`, page);
@@ -141,7 +147,7 @@ async function listPage(
 export async function revokeDelegationById(
   user: string,
   id: string,
-  context: RequestContext,
+  context: (Call | EnrolmentCall) & Services,
   actor?: string,
 ): Promise<{ revoked: boolean }> {
   const { record } = await openRecords(context).read(`${user}/${id}`);
@@ -164,7 +170,7 @@ function toWire(user: string, { id, name, untilMs, scope }: Delegation): admin.D
   return { user, id, name, expiresAtMs: BigInt(untilMs), targets };
 }
 
-function isValid(user: string, { parentAtMs, delegation }: DelegationRecord, { callers }: RegistryServices): boolean {
+function isValid(user: string, { parentAtMs, delegation }: DelegationRecord, { callers }: Services): boolean {
   return (
     delegation.untilMs > Date.now() &&
     callers.finalRefusal(`user/${user}`, parentAtMs) === undefined &&
@@ -173,7 +179,7 @@ function isValid(user: string, { parentAtMs, delegation }: DelegationRecord, { c
 }
 
 /** Throws if the user has reached a limit on delegated logins. The login with this `id` is not counted. */
-async function assertRoomFor(user: string, id: string, context: RegistryServices): Promise<void> {
+async function assertRoomFor(user: string, id: string, context: Services): Promise<void> {
   const others = (await openRecords(context).list(`${user}/`)).filter(({ delegation }) => delegation.id !== id);
   const valid = others.filter((each) => isValid(user, each, context)).length;
   if (valid >= MAX_DELEGATIONS_PER_USER)
@@ -202,7 +208,7 @@ async function assertRoomFor(user: string, id: string, context: RegistryServices
 export async function revokeDelegation(
   user: string,
   { parentAtMs, delegation }: DelegationRecord,
-  context: RequestContext,
+  context: (Call | EnrolmentCall) & Services,
   actor = `user/${user}`,
 ): Promise<void> {
   const { store, audit, address } = context;
@@ -222,7 +228,7 @@ export async function revokeDelegation(
   await runAudited(audit, entry, () => store.commit({ compares: [], steps }));
 }
 
-function openRecords({ store }: RegistryServices): Collection<DelegationRecord> {
+function openRecords({ store }: Services): Collection<DelegationRecord> {
   return new Collection<DelegationRecord>(store, PREFIX, jsonDecoder(recordSchema));
 }
 
@@ -230,7 +236,7 @@ function openRecords({ store }: RegistryServices): Collection<DelegationRecord> 
 export async function issueDelegation(
   wanted: DelegationCreation,
   parent: SignedLogin,
-  context: RequestContext,
+  context: (Call | EnrolmentCall) & Services,
   mfaRemedy: string = '',
 ) {
   const { caService, domain, logins } = context;
@@ -291,7 +297,11 @@ export async function issueDelegation(
   };
 }
 
-async function storeDelegation(user: string, record: DelegationRecord, context: RequestContext): Promise<void> {
+async function storeDelegation(
+  user: string,
+  record: DelegationRecord,
+  context: (Call | EnrolmentCall) & Services,
+): Promise<void> {
   const { audit, address } = context;
   const { id, name, untilMs, scope } = record.delegation;
   const details = {
@@ -320,7 +330,7 @@ async function storeDelegation(user: string, record: DelegationRecord, context: 
 function resolveTarget(
   user: string,
   wanted: DelegationCreation['scope'][number],
-  context: RequestContext,
+  context: (Call | EnrolmentCall) & Services,
 ): DelegatedTarget {
   const { activePolicy, store } = context;
   const policy = activePolicy;
@@ -363,7 +373,7 @@ function resolveTarget(
 /** Returns which component enforces a restriction to certain accounts or roles on the target. */
 function findEnforcer(
   target: Target,
-  { activePolicy, store: { mirror } }: RegistryServices,
+  { activePolicy, store: { mirror } }: Services,
 ): 'agent' | 'kubernetes' | 'nothing' | 'unknown' {
   const { port } = target;
   const { ports = [], sshPorts = [] } = findReportedPorts(mirror, target) ?? {};
@@ -373,13 +383,13 @@ function findEnforcer(
   return isUdp(port) || new Set(ports).size > 1 ? 'nothing' : 'unknown';
 }
 
-function warnOfLimit(target: Target, context: RegistryServices): readonly string[] {
+function warnOfLimit(target: Target, context: Services): readonly string[] {
   const [enforcer, name] = [findEnforcer(target, context), formatTarget(target)];
   if (enforcer === 'kubernetes') return [`on ${name}, the role bindings for your own user name also apply`];
   return enforcer === 'unknown' ? [`the limit to an account applies only if ${name} is an SSH server`] : [];
 }
 
-function warnOfSharedAccount(target: Target, { activePolicy, store }: RegistryServices): readonly string[] {
+function warnOfSharedAccount(target: Target, { activePolicy, store }: Services): readonly string[] {
   if (!activePolicy.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
   return [
     `on ${formatTarget(target)}, the delegated login shares your database account and can affect your sessions; upgrade the agent that offers this database`,
@@ -395,7 +405,7 @@ function checkTarget(
   delegation: Delegation,
   mfaAtMs: number,
   mfaRemedy: string,
-  { activePolicy }: RequestContext,
+  { activePolicy }: (Call | EnrolmentCall) & Services,
 ): number {
   const grant = activePolicy.decideDelegation(question, delegation);
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, '');
@@ -407,7 +417,7 @@ function checkTarget(
 async function readMfaTime(
   text: string | undefined,
   { user, issuedAtMs, key }: SignedLogin,
-  { verifier }: RequestContext,
+  { verifier }: (Call | EnrolmentCall) & Services,
 ): Promise<number> {
   const verdict = await verifier.mfa(text ?? '');
   const proof = verdict.kind === 'refused' ? undefined : verdict.content;

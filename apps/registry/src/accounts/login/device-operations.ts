@@ -2,10 +2,13 @@ import { DEVICE_POLL_PATH, DEVICE_REVIEW_PATH, DEVICE_START_PATH } from '@xylem/
 import { escapeUnprintable, isUserName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { authenticateToken } from '@xylem/operations/proofs';
 import * as z from 'zod';
-import type { Operation, RegistryServices } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import type { DeviceLoginService } from './device-logins.ts';
+
+type Services = Pick<AccountServices, 'caService' | 'callers' | 'deviceLogins' | 'domain' | 'settings' | 'verifier'>;
 
 const MAX_LABEL = 64;
 /**
@@ -32,7 +35,7 @@ const reviewBody = z.strictObject({
 });
 
 /** See "Device login" in docs/reference/protocol.md. */
-export const DEVICE_LOGIN_OPERATIONS: readonly Operation[] = [
+export const DEVICE_LOGIN_OPERATIONS: readonly Operation<Services>[] = [
   enrolmentOperation(
     { path: DEVICE_START_PATH, body: startBody },
     {
@@ -66,7 +69,7 @@ export const DEVICE_LOGIN_OPERATIONS: readonly Operation[] = [
   ),
 ];
 
-function requireEnabled({ settings, deviceLogins }: RegistryServices): DeviceLoginService {
+function requireEnabled({ settings, deviceLogins }: Services): DeviceLoginService {
   if (settings.deviceLogin !== false) return deviceLogins;
   const message = 'login with a code is turned off for this root cluster';
   throw new RegistryRequestError('device-login-off', message, 'use --user NAME or --oidc');

@@ -12,6 +12,7 @@ import {
 import { normalizeUserName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { checkSignature, verifySignature } from '@xylem/operations/proofs';
 import {
   ID_TOKEN_LIMITS,
@@ -26,10 +27,15 @@ import { isUserName, isLogin } from '@xylem/pki';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import { MAX_ACCESS_LIFETIME_MS } from '@xylem/pki/statements';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
 import { DELEGATION_OPERATIONS, revokeDelegation } from './delegation-operations.ts';
+
+type Services = Pick<
+  AccountServices,
+  'activePolicy' | 'audit' | 'caService' | 'callers' | 'domain' | 'logins' | 'settings' | 'store' | 'verifier'
+>;
 
 /** Chosen so that the token and a certificate request fit within the body size limit. */
 const MAX_ID_TOKEN = 60_000;
@@ -56,7 +62,7 @@ const logoutBody = z.union([signedBody(z.literal('')), z.strictObject({ accessTo
 const OWN_LOGINS = { caller: 'user', viaRootProxy: 'never', viaAdapter: 'any-login', needsBuiltInCa: true } as const;
 
 /** How users log in and out. See "Enrolment" in docs/reference/protocol.md. */
-export const LOGIN_OPERATIONS: readonly Operation[] = [
+export const LOGIN_OPERATIONS: readonly Operation<Services>[] = [
   enrolmentOperation(
     { method: 'GET', path: LOGIN_PATH, body: z.undefined() },
     {
@@ -184,7 +190,7 @@ export async function endLogin(
   return login !== undefined;
 }
 
-async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentContext): Promise<object> {
+async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentCall & Services): Promise<object> {
   const { logins, verifier, address } = context;
   if ('accessToken' in body) {
     const token = await verifier.accessToken(body.accessToken);

@@ -2,13 +2,16 @@ import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { MFA_PATH } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateToken, checkSignature } from '@xylem/operations/proofs';
 import { accessTokenField, deviceField, webAuthnField } from '@xylem/operations/request-body';
 import { loginId } from '@xylem/pki';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { completeLogin } from '../login/complete-login.ts';
 import type { PassedChallenge } from './mfa.ts';
+
+type Services = Pick<AccountServices, 'caService' | 'callers' | 'domain' | 'logins' | 'verifier'>;
 
 const passkey = webAuthnField<AuthenticationResponseJSON>().optional();
 const answerBody = z.strictObject({
@@ -27,7 +30,7 @@ const mfaBody = z.union([
 ]);
 
 /** Starts or answers a challenge. See "Second factors" in docs/reference/protocol.md. */
-export const PRESENT_FACTOR: Operation = enrolmentOperation(
+export const PRESENT_FACTOR: Operation<Services> = enrolmentOperation(
   { path: MFA_PATH, body: mfaBody },
   {
     caller: 'anyone',
@@ -49,7 +52,7 @@ export const PRESENT_FACTOR: Operation = enrolmentOperation(
 
 /** Issues the credentials or statement for which the second factor was required. */
 async function completeChallenge(
-  context: EnrolmentContext,
+  context: EnrolmentCall & Services,
   { user, purpose, address, verifiedAtMs }: PassedChallenge,
   { ticket, device }: z.output<typeof answerBody>,
 ): Promise<object> {

@@ -1,10 +1,13 @@
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { ScimService, selectPage } from '@xylem/wire/admin';
 import type { scim } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Operation } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { KIB, MIB } from '../../config/request-sizes.ts';
 import type { ScimTokenRecord } from './records.ts';
+
+type Services = Pick<AccountServices, 'root' | 'scim'>;
 
 /**
  * SCIM needs the built-in CA. Users of an external CA need not sign on, so a SCIM reactivation alone would grant
@@ -12,7 +15,7 @@ import type { ScimTokenRecord } from './records.ts';
  */
 const SCIM = { viaRootProxy: 'never', needsBuiltInCa: true } as const;
 
-export const SCIM_OPERATIONS: readonly Operation[] = [
+export const SCIM_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.scim, {
     ...SCIM,
     caller: 'root-proxy',

@@ -9,6 +9,7 @@ import { INVITATION_PATH } from '@xylem/api';
 import type { AccountSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import type { Call, EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateConnection, authenticateToken } from '@xylem/operations/proofs';
 import type { PresentedToken, SignedLogin } from '@xylem/operations/proofs';
 import { PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
@@ -18,7 +19,7 @@ import { listUserAccounts } from '@xylem/policy/report';
 import { UserService } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import { isRecentLogin } from './login-times.ts';
 import { checkMayChangeCredentials } from './own-credentials.ts';
@@ -27,6 +28,22 @@ import { fingerprintSshKey } from './ssh-key.ts';
 import { getUserGroups, hasUsablePassword } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { isEnabledAdmin } from './user-warnings.ts';
+
+type Services = Pick<
+  AccountServices,
+  | 'activePolicy'
+  | 'caService'
+  | 'callers'
+  | 'domain'
+  | 'factors'
+  | 'invitations'
+  | 'logins'
+  | 'ownCredentials'
+  | 'pin'
+  | 'root'
+  | 'users'
+  | 'verifier'
+>;
 
 const password = z.string().max(2_048);
 export const newPasskey = z.strictObject({
@@ -61,7 +78,7 @@ const invitationBody = z
 /** In addition to this permission, `authorizeChange` requires the password or a recent login for every change. */
 const OWN_ACCOUNT = { caller: 'user', viaRootProxy: 'never', viaAdapter: 'any-login', needsBuiltInCa: true } as const;
 
-export const ACCOUNT_OPERATIONS: readonly Operation[] = [
+export const ACCOUNT_OPERATIONS: readonly Operation<Services>[] = [
   // A request without a credential only verifies the link, so that opening the link does not use it up.
   enrolmentOperation(
     { path: INVITATION_PATH, body: invitationBody, ...PASSKEY_LIMITS },
@@ -156,7 +173,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
 export async function approvePasskey(
   code: string,
   { user, key, issuedAtMs }: SignedLogin,
-  { logins }: RegistryServices,
+  { logins }: Services,
 ): Promise<{ user: string; name: string }> {
   if (!(await logins.listLogins(user)).some(({ approverKey }) => approverKey === key))
     throw new RegistryRequestError('denied', 'only a new command line login can approve a passkey', 'run: xylem login');
@@ -165,7 +182,7 @@ export async function approvePasskey(
 }
 
 async function changeFactorForCaller(
-  context: CallContext,
+  context: Call & Services,
   change: FactorChange,
   request: wire.AddTotpRequest,
 ): Promise<ChangeResult> {
@@ -181,7 +198,11 @@ async function changeFactorForCaller(
 }
 
 /** Changes a credential for the holder of a client certificate. An empty `current` means that no password was given. */
-async function changeForCaller(context: CallContext, change: CredentialChange, current: string): Promise<UserRecord> {
+async function changeForCaller(
+  context: Call & Services,
+  change: CredentialChange,
+  current: string,
+): Promise<UserRecord> {
   const { logins, callerName, issuedAtMs, address } = context;
   const owner = { record: await logins.readAccount(callerName, issuedAtMs), address };
   const content = getServiceAccountId(owner.record) === undefined ? {} : ({ by: 'ssh-key' } as const);
@@ -191,7 +212,7 @@ async function changeForCaller(context: CallContext, change: CredentialChange, c
 /** Applies the request's change for the holder of an access token, and returns the account. */
 export async function answerAccountRequest(
   { change, currentPassword }: z.output<typeof accountRequestSchema>,
-  context: EnrolmentContext,
+  context: EnrolmentCall & Services,
   token: PresentedToken,
 ): Promise<AccountSummary & { pendingCode: string | undefined }> {
   const { logins, address } = context;
@@ -206,7 +227,7 @@ export async function answerAccountRequest(
   return { ...(await describeAccount(context, record)), ...secrets, ...passkeys };
 }
 
-async function accountToWire(services: RegistryServices, record: UserRecord): Promise<wire.GetAccountResponse> {
+async function accountToWire(services: Services, record: UserRecord): Promise<wire.GetAccountResponse> {
   const { sshAccounts = [], passkeys, mfa, ...account } = await describeAccount(services, record);
   const factors = {
     passkeys: passkeys.map(({ name }) => name),
@@ -224,7 +245,7 @@ async function accountToWire(services: RegistryServices, record: UserRecord): Pr
  * someone with a stolen session cannot lock the owner out. Failures use status 403, because the login remains valid.
  */
 async function authorizeChange(
-  { logins }: RegistryServices,
+  { logins }: Services,
   { record, address }: AccountOwner,
   { content, issuedAtMs }: ChangingLogin,
   action: AccountChange['action'],
@@ -243,7 +264,7 @@ async function authorizeChange(
 type ChangeResult = { readonly record: UserRecord } & Pick<AccountSummary, 'mfaChallenge' | 'recoveryCodes'>;
 
 async function changeCredential(
-  services: RegistryServices,
+  services: Services,
   owner: AccountOwner,
   login: ChangingLogin,
   change: CredentialChange,
@@ -258,7 +279,7 @@ async function changeCredential(
 
 /** Changing a second factor also requires that a second factor was recently verified with this access token. */
 async function changeFactor(
-  services: RegistryServices,
+  services: Services,
   owner: AccountOwner,
   token: PresentedToken,
   change: FactorChange,
@@ -290,7 +311,7 @@ async function changeFactor(
 const MAX_LISTED_ACCOUNTS = 100;
 
 async function describeAccount(
-  { factors, activePolicy, logins }: RegistryServices,
+  { factors, activePolicy, logins }: Services,
   record: UserRecord,
 ): Promise<AccountSummary> {
   const { totp, recoveryCodes } = await factors.of(record.name);

@@ -1,6 +1,7 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { USERS_PREFIX } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -17,11 +18,16 @@ import { readLastLogin } from './last-login.ts';
 import { decodeUser, getUserGroups, hasUsablePassword, getUserEmail } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { MAX_USER_BYTES } from '../../config/request-sizes.ts';
-import type { Operation, RegistryServices } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { readPage } from '../../store/paging.ts';
 import { listPublications } from '../../access/policy/host-names.ts';
 
-export const USER_OPERATIONS: readonly Operation[] = [
+type Services = Pick<
+  AccountServices,
+  'activePolicy' | 'directory' | 'factors' | 'hasSingleSignOn' | 'invitations' | 'pin' | 'root' | 'store' | 'users'
+>;
+
+export const USER_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.putUser, {
     route: 'POST /v1/users',
     caller: 'admin',
@@ -166,7 +172,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
 async function linkToWire(
   { token, expiresAtMs, record }: IssuedInvitation,
   isNew: boolean,
-  services: RegistryServices,
+  services: Services,
 ): Promise<admin.InvitationLink> {
   const warnings = await warningsAfterChange(services, record, isNew);
   return { path: `/invite#${token}`, root: services.root, expiresAtMs: BigInt(expiresAtMs), warnings };
@@ -194,11 +200,11 @@ function normalizeGroups(groups: readonly string[]): string[] {
   return groups.map((group) => normalizeGroupName(group) ?? group);
 }
 
-function warningContext({ activePolicy, hasSingleSignOn }: RegistryServices): UserWarningContext {
+function warningContext({ activePolicy, hasSingleSignOn }: Services): UserWarningContext {
   return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
 }
 
-async function warningsAfterChange(services: RegistryServices, record: UserRecord, isNew: boolean): Promise<string[]> {
+async function warningsAfterChange(services: Services, record: UserRecord, isNew: boolean): Promise<string[]> {
   const context = warningContext(services);
   const ofName = isNew
     ? creationWarnings(context.policy, record.name, await services.users.hadEarlierHolder(record.name))
@@ -213,7 +219,7 @@ async function warningsAfterChange(services: RegistryServices, record: UserRecor
   return [...ofName, ...ofEmail, ...findUserWarnings(record, context)];
 }
 
-function userToWire(record: UserRecord, services: RegistryServices): admin.User {
+function userToWire(record: UserRecord, services: Services): admin.User {
   const context = warningContext(services);
   const { totp, recoveryCodes } = services.factors.peek(record.name);
   const { name, groups, external, sshKeys, disabled, logins = [], passkeys, invitation } = record;

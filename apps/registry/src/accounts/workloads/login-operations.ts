@@ -6,6 +6,7 @@ import {
 } from '@xylem/api/workloads';
 import { isUserName } from '@xylem/base';
 import { enrolmentOperation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { checkSignature } from '@xylem/operations/proofs';
 import {
   ID_TOKEN_LIMITS,
@@ -15,9 +16,11 @@ import {
   nameField,
 } from '@xylem/operations/request-body';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { completeLogin } from '../login/complete-login.ts';
+
+type Services = Pick<AccountServices, 'caService' | 'callers' | 'domain' | 'logins' | 'verifier' | 'workloadLogins'>;
 
 const idTokenBody = z.strictObject({
   idToken: z.string().min(1).max(MAX_WORKLOAD_TOKEN_LENGTH),
@@ -31,7 +34,7 @@ const apiKeyBody = z.strictObject({ key: z.string().max(128), request: certifica
 const AS_RELAYED = true;
 
 /** How workloads log in and join. See "Workloads" in docs/reference/protocol.md. */
-export const WORKLOAD_LOGIN_OPERATIONS: readonly Operation[] = [
+export const WORKLOAD_LOGIN_OPERATIONS: readonly Operation<Services>[] = [
   enrolmentOperation(
     { path: WORKLOAD_LOGIN_PATH, body: loginBody, ...ID_TOKEN_LIMITS },
     {
@@ -74,7 +77,7 @@ export const WORKLOAD_LOGIN_OPERATIONS: readonly Operation[] = [
   ),
 ];
 
-function readProof({ previous, idToken, request }: z.output<typeof idTokenBody>, context: EnrolmentContext) {
+function readProof({ previous, idToken, request }: z.output<typeof idTokenBody>, context: EnrolmentCall & Services) {
   const presented = previous && checkSignature({ ...previous, request }, context);
   const previousKey = presented?.kind === 'verified' ? presented.key : undefined;
   return { idToken, request, address: context.address, previousKey };

@@ -1,6 +1,7 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { WorkloadService, selectPage } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
 import { creationWarnings, removalWarnings } from '../../access/policy/name-reuse.ts';
@@ -11,10 +12,15 @@ import type { UserRecord } from '../../store/records/user-record.ts';
 import type { ApiKeyRecord } from '../../store/records/workload-records.ts';
 import { KIB, MAX_USER_BYTES } from '../../config/request-sizes.ts';
 import { trackLosses } from '../users/user-losses.ts';
-import type { Operation, RegistryServices } from '../../api/services.ts';
+import type { AccountServices } from '../services.ts';
+
+type Services = Pick<
+  AccountServices,
+  'activePolicy' | 'factors' | 'hasSingleSignOn' | 'pin' | 'root' | 'serviceAccounts' | 'users' | 'workloadRules'
+>;
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI only lists them. */
-export const WORKLOAD_OPERATIONS: readonly Operation[] = [
+export const WORKLOAD_OPERATIONS: readonly Operation<Services>[] = [
   operation(WorkloadService.addServiceAccount, {
     route: 'POST /v1/service-accounts',
     caller: 'admin',
@@ -154,7 +160,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-function addedToWire({ record, text }: CreatedApiKey, services: RegistryServices): workload.AddApiKeyResponse {
+function addedToWire({ record, text }: CreatedApiKey, services: Services): workload.AddApiKeyResponse {
   return { key: keyToWire(record), secret: text.reveal(), root: describeRoot(services) };
 }
 
@@ -163,7 +169,7 @@ function normalizeAccount(name: string): string {
   return normalizeUserName(name) ?? name;
 }
 
-function describeRoot({ root, pin }: RegistryServices): workload.RootCluster {
+function describeRoot({ root, pin }: Services): workload.RootCluster {
   return { address: root, pin: pin() };
 }
 

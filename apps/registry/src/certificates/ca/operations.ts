@@ -1,16 +1,30 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
+import type { access } from '@xylem/wire/access';
 import { AdminService, admin } from '@xylem/wire/admin';
-import type { Operation } from '../../api/services.ts';
 import { isCompromised } from './retired-roots.ts';
 import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 import { SSH_REPLACEMENT_KEY } from './ssh-secrets.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import type { SelfSignedCertificates } from '../web/self-signed.ts';
+import type { CaRotation } from './rotation.ts';
+
+interface Services {
+  readonly domain: string;
+  readonly store: RegistryStore;
+  /** Returns the state of the ACME certificate, or undefined if ACME is not configured. */
+  readonly webCertificate: () => access.WebCertificateStatus | undefined;
+  readonly selfSigned: SelfSignedCertificates;
+  readonly rotation: CaRotation;
+  readonly listSshServers: () => readonly string[];
+}
 
 /** Keeps the response of a large fleet small. */
 const MAX_SSH_SERVERS = 1_000;
 
 /** Operations that inspect and rotate the CA. */
-export const CA_OPERATIONS: readonly Operation[] = [
+export const CA_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.getAuthority, {
     route: 'GET /v1/ca',
     caller: 'auditor',

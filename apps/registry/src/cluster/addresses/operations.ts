@@ -1,9 +1,12 @@
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
-import type { Operation } from '../../api/services.ts';
+import type { ClusterServices } from '../services.ts';
+
+type Services = Pick<ClusterServices, 'addresses' | 'root'>;
 
 /** A root proxy cannot change the addresses, even with an administrator's login, because it could then redirect agents. */
-export const ADDRESS_OPERATIONS: readonly Operation[] = [
+export const ADDRESS_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.getAddresses, {
     route: 'GET /v1/addresses',
     caller: 'auditor',

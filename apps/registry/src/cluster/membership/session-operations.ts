@@ -3,20 +3,26 @@ import { upgradeRequiredMessage } from '@xylem/base';
 import type { MessageStream } from '@xylem/grpc';
 import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/discovery';
 import { streamOperation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
 import { isFormat1Certificate } from '@xylem/pki';
-import type { Operation, RegistryServices } from '../../api/services.ts';
+import type { ClusterServices } from '../services.ts';
 import type { ConfirmingSession } from '../updates/confirmations.ts';
 import { readIpAddress } from './peer-address.ts';
 import { replyToWire, requestFromWire } from './session-messages.ts';
 
+type Services = Pick<
+  ClusterServices,
+  'apiCalls' | 'broadcaster' | 'caService' | 'confirmations' | 'observer' | 'replica' | 'rollbacks' | 'telemetry'
+>;
+
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
 
 /** A root proxy's session, which it opens under the name in its certificate. */
-export const SESSION: Operation = streamOperation(RegistryService.session, {
+export const SESSION: Operation<Services> = streamOperation(RegistryService.session, {
   caller: 'root-proxy',
   viaRootProxy: 'never',
   handle: (stream, context) => serveSession(stream, { kind: 'proxy', proxy: context.callerName }, context),
@@ -32,7 +38,7 @@ export function identifySession(caller: SessionIdentity, certificate: Uint8Array
 }
 
 /** Passes each message of a root proxy's stream to the replica. */
-async function serveSession(stream: SessionStream, caller: SessionIdentity, services: RegistryServices): Promise<void> {
+async function serveSession(stream: SessionStream, caller: SessionIdentity, services: Services): Promise<void> {
   const { replica } = services;
   const identity = identifySession(caller, stream.peer.certificate);
   const port = new StreamPort(stream, identity, services, () => replica.flowing(session));
@@ -64,7 +70,7 @@ class StreamPort implements SessionTransport {
   hello: registry.ProxyHello | undefined;
   readonly #identity: SessionIdentity;
   readonly #stream: SessionStream;
-  readonly #deps: RegistryServices;
+  readonly #deps: Services;
   readonly #onFlowing: () => void;
   #stalled = false;
   #confirming: ConfirmingSession | undefined;
@@ -72,7 +78,7 @@ class StreamPort implements SessionTransport {
   /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
 
-  constructor(stream: SessionStream, identity: SessionIdentity, deps: RegistryServices, onFlowing: () => void) {
+  constructor(stream: SessionStream, identity: SessionIdentity, deps: Services, onFlowing: () => void) {
     this.#identity = identity;
     this.#stream = stream;
     this.#deps = deps;

@@ -1,14 +1,17 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { AdminService, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import type { Operation } from '../../api/services.ts';
+import type { ClusterServices } from '../services.ts';
 import type { ReceiverRecord } from '../../store/records/receiver-record.ts';
+
+type Services = Pick<ClusterServices, 'receivers' | 'settings'>;
 
 /**
  * Only listing is allowed through a root proxy, which must not learn a webhook's URL or silence alerts about itself.
  */
-export const NOTIFICATION_OPERATIONS: readonly Operation[] = [
+export const NOTIFICATION_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.addReceiver, {
     route: 'POST /v1/receivers',
     creates: true,

@@ -1,10 +1,13 @@
 import { FLEET_JOIN_PATH, MAX_HARDWARE_IDS, isFleetSecret } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { nameField } from '@xylem/operations/request-body';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../../api/services.ts';
+import type { MachineServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
+
+type Services = Pick<MachineServices, 'domain' | 'fleet'>;
 
 export const fleetJoinBody = z.strictObject({
   secret: z.string().refine(isFleetSecret),
@@ -19,14 +22,14 @@ export const fleetJoinBody = z.strictObject({
 });
 const POLL_AFTER_S = 2;
 
-export const JOIN_FLEET: Operation = enrolmentOperation(
+export const JOIN_FLEET: Operation<Services> = enrolmentOperation(
   { path: FLEET_JOIN_PATH, body: fleetJoinBody },
   { caller: 'anyone', viaRootProxy: 'never', handle: joinFleet },
 );
 
 export async function joinFleet(
   body: z.output<typeof fleetJoinBody>,
-  { fleet, domain, address, origin = { client: address, peer: address } }: EnrolmentContext,
+  { fleet, domain, address, origin = { client: address, peer: address } }: EnrolmentCall & Services,
 ): Promise<object> {
   const result = await fleet.joins.join(body, origin);
   const { id, leaf, isReflashed, ephemeralMs } = result.device;

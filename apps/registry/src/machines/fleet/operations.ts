@@ -2,11 +2,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import type { KeyValue } from '@xylem/store/types';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import { readPage } from '../../store/paging.ts';
-import type { Operation, RegistryServices } from '../../api/services.ts';
+import type { MachineServices } from '../services.ts';
 import { isUnlisted } from '../../certificates/identities/identities.ts';
 import { PROXY_ID_PREFIX } from '../../certificates/identities/return-records.ts';
 import type { ReturningMachine } from '../../certificates/identities/returns.ts';
@@ -14,6 +15,8 @@ import { decideFleetDevice } from './approvals.ts';
 import type { FleetDecision } from './approvals.ts';
 import { FLEET_DEVICES_PREFIX, decodeFleetDevice, fleetTokenFingerprint, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord, FleetTokenRecord } from './records.ts';
+
+type Services = Pick<MachineServices, 'activePolicy' | 'audit' | 'caService' | 'fleet' | 'identities' | 'store'>;
 
 const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_APPROVE, 'approve'],
@@ -30,7 +33,7 @@ const RETURNS_PAGE = '~returns-';
 const MIRROR_WAIT_MS = 2_000;
 
 /** Fleet tokens, the devices that present them, and the machines that return after a long absence. */
-export const FLEET_OPERATIONS: readonly Operation[] = [
+export const FLEET_OPERATIONS: readonly Operation<Services>[] = [
   // A compromised root proxy must not obtain a long-lived token.
   operation(AdminService.addFleetToken, {
     route: 'POST /v1/fleet-tokens',
@@ -94,7 +97,7 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
 
 async function listDevices(
   { pendingOnly, leaf = '', pageSize, pageToken }: admin.ListDevicesRequest,
-  context: RegistryServices,
+  context: Services,
 ): Promise<admin.ListDevicesResponse> {
   const { store, fleet, caService } = context;
   const devices: admin.Device[] = [];
@@ -136,7 +139,7 @@ async function listDevices(
 
 /** Devices are stored by ID. Finding a few of them in the mirror avoids reading all from the store. */
 async function searchMirror(
-  { store: { mirror }, activePolicy }: RegistryServices,
+  { store: { mirror }, activePolicy }: Services,
   marker: string,
 ): Promise<{ scan(prefix: string, after: string): readonly KeyValue[] }> {
   await activePolicy.catchUp();
@@ -194,7 +197,7 @@ export function fleetTokenToWire(record: FleetTokenRecord): admin.Token {
   };
 }
 
-async function deviceToWire({ store, fleet }: RegistryServices, record: FleetDeviceRecord): Promise<admin.Device> {
+async function deviceToWire({ store, fleet }: Services, record: FleetDeviceRecord): Promise<admin.Device> {
   const { id, leaf, agent, address, state } = record;
   const identity = state === 'joined' ? store.mirror.get(identityKey(formatDeviceIdentity(record))) : undefined;
   const isRevoked = identity !== undefined && decodeIdentity(identity)?.revoked !== undefined;

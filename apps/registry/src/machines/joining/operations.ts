@@ -3,16 +3,19 @@ import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { nameField, parseBody } from '@xylem/operations/request-body';
 import { findTrustedIntermediate, verifySignedRequest } from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import { RenewalService } from '@xylem/wire';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../../api/services.ts';
+import type { MachineServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { buildHandoverChain, isCompromised } from '../../certificates/ca/retired-roots.ts';
 import { fleetJoinBody, joinFleet } from '../fleet/join-operations.ts';
 import { redeemJoinToken } from './redeem-token.ts';
+
+type Services = Pick<MachineServices, 'caService' | 'domain' | 'fleet' | 'rotation' | 'settings'>;
 
 const MAX_REQUEST_TEXT = 6_000;
 /** Fits a base64-encoded DER ECDSA P-256 signature. */
@@ -46,7 +49,7 @@ const renewBody = z.strictObject({
 const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
 
 /** Joining with a token, and renewal. See "Enrolment" in docs/reference/protocol.md. */
-export const JOIN_OPERATIONS: readonly Operation[] = [
+export const JOIN_OPERATIONS: readonly Operation<Services>[] = [
   enrolmentOperation(
     { path: JOIN_PATH, body: joinBody },
     {
@@ -97,7 +100,7 @@ export const JOIN_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-async function renew(body: unknown, context: EnrolmentContext): Promise<object> {
+async function renew(body: unknown, context: EnrolmentCall & Services): Promise<object> {
   const { caService, domain, address } = context;
   const { enrolments, keyring } = caService;
   if (format1RenewBody.safeParse(body).success) {
@@ -117,7 +120,7 @@ async function renew(body: unknown, context: EnrolmentContext): Promise<object> 
 /** Returns the request's certificate if a retired root signed it. Only renewals may accept such a certificate. */
 async function verifyWithRetiredRoot(
   request: SignedRequest,
-  { rotation: { retiredRoots }, domain }: EnrolmentContext,
+  { rotation: { retiredRoots }, domain }: EnrolmentCall & Services,
 ): Promise<(PresentedCertificate & { readonly isFromRetiredRoot: true }) | undefined> {
   for (const { fingerprint, pem } of retiredRoots.mirrored) {
     const presented = verifySignedRequest(RENEW_PATH, request, pem, domain, true);

@@ -1,19 +1,22 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { TOKENS_PREFIX, decodeToken } from '@xylem/pki';
 import type { JoinRole, TokenRecord } from '@xylem/pki';
 import { formatLabels } from '@xylem/policy/labels';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
-import type { Operation } from '../../api/services.ts';
+import type { MachineServices } from '../services.ts';
 import { readPage } from '../../store/paging.ts';
 import { isTokenUsable } from './join-tokens.ts';
 import { fleetTokenToWire } from '../fleet/operations.ts';
 
+type Services = Pick<MachineServices, 'fleet' | 'joinTokens' | 'store'>;
+
 /** Page token prefix for fleet tokens, which are listed after the join tokens. */
 const FLEET_PAGE = '~fleet-';
 
-export const TOKEN_OPERATIONS: readonly Operation[] = [
+export const TOKEN_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.addToken, {
     route: 'POST /v1/tokens',
     caller: 'admin',

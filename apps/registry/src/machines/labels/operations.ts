@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { operation } from '@xylem/operations/operation';
+import type { Operation } from '@xylem/operations/operation';
 import { emptySiteLabels, encodeSiteLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -7,10 +8,12 @@ import { rejectInvalidLabels } from '../joining/token-labels.ts';
 import { describeKnownAgent } from '../inventory/inventory.ts';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../../store/records/label-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import type { Operation } from '../../api/services.ts';
+import type { MachineServices } from '../services.ts';
 import { readPage } from '../../store/paging.ts';
 
-export const LABEL_OPERATIONS: readonly Operation[] = [
+type Services = Pick<MachineServices, 'activePolicy' | 'labels' | 'store'>;
+
+export const LABEL_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.listLabels, {
     route: 'GET /v1/labels',
     caller: 'auditor',
