@@ -234,7 +234,7 @@ for (const kind of STORES) {
       const seen: number[] = [];
       activePolicy.onChange(({ version, policy }) => seen.push(version * 1_000 + policy.rules.length));
       await policies.set(long, 1, ADMIN);
-      assert.ok(activePolicy.decide({ user: 'bob', leaf: 'berlin', node: 'db-1', port: 1 }).allowed);
+      assert.ok(activePolicy.decisions.decide({ user: 'bob', leaf: 'berlin', node: 'db-1', port: 1 }).allowed);
       await policies.set(`${long}# again`, 2, ADMIN);
       await policies.set(POLICY, 3, ADMIN);
       await bench.until(({ version }) => version === 4);
@@ -251,15 +251,15 @@ for (const kind of STORES) {
     it('uses the stored group memberships, and denies everything if it cannot be parsed', async (t) => {
       const { policies, users, activePolicy, store, until: rules } = await openBench(t, kind);
       const question = { user: 'alice', leaf: 'berlin', node: 'db-1', port: 5432 };
-      assert.equal(activePolicy.decide(question).allowed, false);
+      assert.equal(activePolicy.decisions.decide(question).allowed, false);
       await policies.set(POLICY, 0, ADMIN);
       await rules(({ version }) => version === 1);
-      assert.equal(activePolicy.decide({ ...question, user: 'bob' }).allowed, true);
-      assert.equal(activePolicy.decide(question).allowed, false);
-      assert.equal(activePolicy.decide(question, ['dba']).allowed, true);
+      assert.equal(activePolicy.decisions.decide({ ...question, user: 'bob' }).allowed, true);
+      assert.equal(activePolicy.decisions.decide(question).allowed, false);
+      assert.equal(activePolicy.decisions.decide(question, ['dba']).allowed, true);
       await users.put(ALICE, ADMIN);
       await rules(({ groups }) => groups.has('alice'));
-      assert.equal(activePolicy.decide(question).allowed, true);
+      assert.equal(activePolicy.decisions.decide(question).allowed, true);
       assert.equal(activePolicy.isAdmin('alice'), true);
       assert.equal(activePolicy.isAdmin('bob'), false);
       assert.deepEqual([activePolicy.mayAudit('bob'), activePolicy.mayAudit('admin@r1')], [false, true]);
@@ -267,7 +267,7 @@ for (const kind of STORES) {
       const key = '/xylem/authority/v1/policy';
       await store.commit({ compares: [{ key, modRevision }], steps: [{ type: 'put', key, value: '{}', lease: 0n }] });
       await rules(({ version }) => version === 0);
-      assert.equal(activePolicy.decide({ ...question, user: 'bob' }).allowed, false);
+      assert.equal(activePolicy.decisions.decide({ ...question, user: 'bob' }).allowed, false);
     });
   });
 }

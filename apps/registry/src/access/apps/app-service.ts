@@ -60,9 +60,9 @@ export class AppService {
     if (app === undefined) throw missingAppError(host);
     const { leaf, node, port } = app;
     const names = activePolicy.users.flatMap(({ name, disabled }) => (disabled ? [] : name));
-    const portUsers = names.filter((user) => activePolicy.decide({ user, leaf, node, port }).allowed);
+    const portUsers = names.filter((user) => activePolicy.decisions.decide({ user, leaf, node, port }).allowed);
     const allowed = names
-      .map((user) => ({ user, ...activePolicy.decide({ user, leaf, node, port, app: host }) }))
+      .map((user) => ({ user, ...activePolicy.decisions.decide({ user, leaf, node, port, app: host }) }))
       .filter((decision) => decision.allowed);
     const users = allowed.flatMap(({ user, recordedBy, sealedBy }) =>
       (recordedBy ?? sealedBy) === undefined ? user : [],

@@ -49,7 +49,7 @@ export const GRANT_OPERATIONS: readonly Operation<Services>[] = [
       viaRootProxy: 'never',
       proof: (body, context) => requireLogin(verifySignature(body, context), context),
       handle: ({ request }, { activePolicy }, { user }) => ({
-        rule: activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
+        rule: activePolicy.decisions.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
       }),
     },
   ),

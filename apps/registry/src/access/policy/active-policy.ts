@@ -1,56 +1,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { parseAddressLabel } from '@xylem/base';
-import type { Delegation } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
-import {
-  encodeAppsWithOptions,
-  readPolicy,
-  evaluatePolicy,
-  findRequestableLogin,
-  findSealRule,
-  findLoginExpiry,
-  findNextExpiry,
-  isAdmin,
-  mayAudit,
-  allowedDatabaseRoles,
-  allowedSshLogins,
-  listAccountHolders,
-  listLoginExpiries,
-  listPortBoundLogins,
-  needsTicket,
-  evaluateGrant,
-  listPrivileges,
-} from '@xylem/policy';
-import type {
-  GrantedRole,
-  PolicyDecision,
-  PolicyQuery,
-  RequestableRule,
-  Policy,
-  Rule,
-  Subject,
-  Grant,
-  GrantDenial,
-} from '@xylem/policy';
+import { encodeAppsWithOptions, readPolicy, findNextExpiry, isAdmin, mayAudit } from '@xylem/policy';
+import type { Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
 import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
 import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
-import {
-  findDatabasePort,
-  findIsCluster,
-  findReportedPorts,
-  findSiteFacts,
-  isAddressInGrantedSubnet,
-  isAddressListedAsNode,
-} from './listed-nodes.ts';
 import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { ServerNameSettings } from './server-names.ts';
 import { SiteLabelReader } from './site-labels.ts';
+import { TargetDecisions } from './target-decisions.ts';
 import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
@@ -59,9 +22,6 @@ import type { PublicationRecord, UserRecord } from '../../store/records/user-rec
 import { decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
-
-/** A user and the port that they want to reach. */
-type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
 
 /** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
 export interface AccessSnapshot {
@@ -127,12 +87,9 @@ const RECHECK_MS = 15_000;
 const LOAD_TIMEOUT_MS = 1_000;
 const MAX_NOTICES = 50;
 
-/**
- * Holds the policy and users from this replica's store mirror, which may lag the store slightly. This class makes the
- * registry's access decisions, including administrator checks and `xylem policy check`. It does not decide whether a
- * user may log in.
- */
+/** Keeps the policy and the users up to date with this replica's store mirror, which may lag the store slightly. */
 export class ActivePolicy {
+  readonly decisions: TargetDecisions;
   readonly #mirror: StoreMirror;
   readonly #hooks: ActivePolicyHooks;
   readonly #listeners = new Set<(rules: AccessSnapshot) => void>();
@@ -167,6 +124,7 @@ export class ActivePolicy {
   constructor(mirror: StoreMirror, hooks: ActivePolicyHooks) {
     this.#mirror = mirror;
     this.#hooks = hooks;
+    this.decisions = new TargetDecisions(this, mirror, () => hooks.now());
     this.#labelReader = new SiteLabelReader(mirror, hooks.onUnreadable);
     this.#subscriptions = [
       mirror.onChange(() => this.#mirrorChanged()),
@@ -222,128 +180,6 @@ export class ActivePolicy {
   /** Returns the user's groups, excluding those that the policy itself defines. */
   getUserGroups(user: string): readonly string[] {
     return this.#rules.groups.get(user) ?? [];
-  }
-
-  /**
-   * Decides whether the policy allows a dial.
-   *
-   * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
-   */
-  decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
-    return evaluatePolicy(this.#rules.policy, this.#buildQuery(question, extra));
-  }
-
-  /** Evaluates a dial as if it were recorded and sealed, and lists the accounts and roles that may be delegated. */
-  decideDelegation(
-    question: UserTarget,
-    delegation?: Delegation,
-  ): (Grant & { readonly privileges: readonly string[] }) | GrantDenial {
-    const policy = { ...this.#rules.policy, userLogins: this.#rules.userLogins };
-    const request = { ...this.#buildQuery(question), aliases: [], isRecorded: true, isSealed: true, delegation };
-    const grant = evaluateGrant(policy, request, request.nowMs);
-    if (grant.kind === 'denied') return grant;
-    const rules = grant.rules.filter(({ forbidsDelegation }) => !forbidsDelegation);
-    return {
-      ...grant,
-      privileges: listPrivileges(policy, request, { ...grant, rules }).flatMap(({ name }) => name ?? []),
-    };
-  }
-
-  /**
-   * Whether the user must get a ticket because a rule may restrict the user on that server. Otherwise, the user can get
-   * an SSH certificate that the target accepts directly.
-   */
-  needsTicket(question: UserTarget): boolean {
-    const [ports, site] = [findReportedPorts(this.#mirror, question), findSiteFacts(this.#mirror, question)];
-    return needsTicket(this.#rules.policy, this.#buildQuery(question), ports, site);
-  }
-
-  /** Returns the name of a rule that requires a sealed lane for the dial, if there is one. */
-  sealRuleFor(question: UserTarget): string | undefined {
-    return findSealRule(this.#rules.policy, this.#buildQuery(question))?.name;
-  }
-
-  /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
-  loginsFor(question: UserTarget, extra: readonly string[] = []): readonly string[] {
-    return allowedSshLogins(this.#rules.policy, this.#buildQuery(question, extra), this.user(question.user)?.logins);
-  }
-
-  databaseRolesFor(question: UserTarget, extra: readonly string[] = []): readonly GrantedRole[] {
-    return allowedDatabaseRoles(this.#rules.policy, this.#buildQuery(question, extra));
-  }
-
-  /** Returns the rule under which the user could request a login to the target, as `account` if that is given. */
-  findRequestableLogin(
-    question: UserTarget,
-    account: string | undefined,
-    extra: readonly string[] = [],
-  ): RequestableRule | undefined {
-    const { logins } = this.user(question.user) ?? {};
-    return findRequestableLogin(this.#rules.policy, this.#buildQuery(question, extra), account, logins);
-  }
-
-  /** Returns the logins from `loginsFor` that the user lacks on another SSH port of the same node. */
-  portBoundLoginsFor(question: UserTarget): readonly string[] {
-    const reported = findReportedPorts(this.#mirror, question);
-    return listPortBoundLogins(
-      this.#rules.policy,
-      this.#buildQuery(question),
-      reported,
-      this.user(question.user)?.logins,
-    );
-  }
-
-  /**
-   * Returns the earliest expiry among the SSH login names that the user has on the target, or Infinity if none expires.
-   */
-  findFirstLoginExpiry(question: UserTarget): number {
-    return Math.min(...listLoginExpiries(this.#rules.policy, this.#buildQuery(question)).values());
-  }
-
-  /**
-   * Returns the expiry of each login from `loginsFor` in Unix milliseconds, or Infinity for a login that does not
-   * expire.
-   */
-  findLoginExpiries(question: UserTarget, extra: readonly string[] = []): readonly number[] {
-    const { policy } = this.#rules;
-    const [query, own] = [this.#buildQuery(question, extra), this.user(question.user)?.logins];
-    return allowedSshLogins(policy, query, own).map((login) => findLoginExpiry(policy, query, login, own));
-  }
-
-  #buildQuery(question: UserTarget, extra: readonly string[] = []): PolicyQuery {
-    const groups = [...this.getUserGroups(question.user), ...extra];
-    const isListedNode = question.isListedNode ?? this.isNode(question);
-    const isCluster = question.isCluster ?? findIsCluster(this.#mirror, question);
-    const isDatabase = question.isDatabase ?? this.isDatabase(question);
-    return { ...question, groups, isListedNode, isCluster, isDatabase, nowMs: this.#hooks.now() };
-  }
-
-  /** Returns a function that lists the policy subjects who may be granted a given account on the machine. */
-  findAccountHolders({ leaf, node }: Pick<PolicyQuery, 'leaf' | 'node'>): (login: string) => readonly Subject[] {
-    const { policy, groups } = this.#rules;
-    const site = findSiteFacts(this.#mirror, { leaf, node });
-    const isListedNode = parseAddressLabel(node) === undefined || site.nodes.includes(node);
-    const machine = { leaf, node, isListedNode, nowMs: Date.now() };
-    return (login) => listAccountHolders(policy, groups, machine, site, login);
-  }
-
-  isDatabase(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
-    return this.findDatabasePort(target) !== undefined;
-  }
-
-  findDatabasePort(target: Pick<PolicyQuery, 'leaf' | 'node'>): number | undefined {
-    return findDatabasePort(this.#mirror, target);
-  }
-
-  /** Reports whether the target is a node rather than a host in a network. */
-  isNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
-    if (target.node.includes('.')) return false;
-    return !isAddressInGrantedSubnet(this.#rules.policy, target) || this.isAddressListedAsNode(target);
-  }
-
-  /** Reports whether a name that looks like an address, such as `10-1-0-5`, is the name of an agent's node. */
-  isAddressListedAsNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
-    return isAddressListedAsNode(this.#mirror, target);
   }
 
   user(name: string): UserRecord | undefined {

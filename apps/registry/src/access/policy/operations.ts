@@ -97,7 +97,7 @@ export const POLICY_OPERATIONS: readonly Operation<Services>[] = [
 function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   const { leaf, node, app } = request;
-  const databasePort = activePolicy.findDatabasePort(request);
+  const databasePort = activePolicy.decisions.findDatabasePort(request);
   const port = (request.isDefaultPort === true ? databasePort : undefined) ?? request.port;
   const user = normalizeUserName(request.user);
   const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
@@ -113,9 +113,9 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   const record = activePolicy.user(user);
   if (record?.disabled === true)
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
-  const question = { user, leaf, node, port, app, isListedNode: activePolicy.isAddressListedAsNode(request) };
-  const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decide(question, groups);
-  const logins = [...activePolicy.loginsFor(question, groups)];
+  const question = { user, leaf, node, port, app, isListedNode: activePolicy.decisions.isAddressListedAsNode(request) };
+  const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decisions.decide(question, groups);
+  const logins = [...activePolicy.decisions.loginsFor(question, groups)];
   const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
   const allGroups = [...activePolicy.getUserGroups(user), ...groups];
   const atLogin =
@@ -124,7 +124,7 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
     allowed && isNetworkHost(node) && !question.isListedNode
       ? '; the agent also applies the restrictions on other names of this host'
       : '';
-  const roles = activePolicy.databaseRolesFor(question, groups).map(({ untilMs: endMs, ...granted }) => ({
+  const roles = activePolicy.decisions.databaseRolesFor(question, groups).map(({ untilMs: endMs, ...granted }) => ({
     ...granted,
     expiresAt: endMs === Infinity ? undefined : formatExpiry(endMs),
   }));
@@ -142,7 +142,7 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
     labels,
     expiresAt: untilMs === undefined ? undefined : formatExpiry(untilMs),
     ...(databasePort !== undefined && { database: { port, roles } }),
-    loginExpiries: activePolicy
+    loginExpiries: activePolicy.decisions
       .findLoginExpiries(question, groups)
       .map((atMs) => (atMs === Infinity ? '' : formatExpiry(atMs))),
   };
@@ -163,13 +163,13 @@ function explainRestriction(mirror: RegistryStore['mirror'], { leaf, node }: adm
 /** Returns a suffix for a decision's reason that explains why the user lacks the SSH login. */
 function explainMissingLogin(
   activePolicy: ActivePolicy,
-  question: Parameters<ActivePolicy['decide']>[0],
+  question: Parameters<ActivePolicy['decisions']['decide']>[0],
   groups: readonly string[],
   login: string,
 ): string {
-  const { allowed, requestable } = activePolicy.decide(question, groups);
+  const { allowed, requestable } = activePolicy.decisions.decide(question, groups);
   if (!allowed && requestable === undefined) return '';
-  const rule = activePolicy.findRequestableLogin(question, login, groups);
+  const rule = activePolicy.decisions.findRequestableLogin(question, login, groups);
   if (rule === undefined) return `; no rule grants the SSH login ${login}`;
   return `; the SSH login ${login} requires an approved request under rule ${rule.name}`;
 }

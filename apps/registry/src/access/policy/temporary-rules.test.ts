@@ -102,7 +102,7 @@ test('a rule with mfa stops being a deny rule for older readers when it expires'
   nowMs = Date.parse('2030-01-02T00:00:00Z');
   policy.refresh();
   assert.deepEqual(listFallbacks(), [[], [], []]);
-  assert.match(policy.decide(TARGET).reason, /^rule node has expired/);
+  assert.match(policy.decisions.decide(TARGET).reason, /^rule node has expired/);
   // An agent whose clock is behind must still ask for the second factor.
   const current = decodeDistributedPolicy(policy.rules.distributed);
   assert.deepEqual(new Set(current?.rules.map(({ mfaMs }) => mfaMs)), new Set([600_000]));

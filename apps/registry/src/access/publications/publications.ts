@@ -175,7 +175,7 @@ export class PublicationService {
     const owner = activePolicy.users
       .flatMap(({ name, disabled }) => (!disabled && activePolicy.isAdmin(name) ? name : []))
       .sort()
-      .find((name) => activePolicy.decide({ ...this.#buildQuery(name, app), app: host }).allowed);
+      .find((name) => activePolicy.decisions.decide({ ...this.#buildQuery(name, app), app: host }).allowed);
     if (owner !== undefined) return owner;
     throw new RegistryRequestError(
       'denied',
@@ -260,8 +260,8 @@ export class PublicationService {
 
   #buildQuery(user: string, { leaf, node, port }: Pick<PolicyQuery, 'leaf' | 'node' | 'port'>): PolicyQuery {
     const { activePolicy } = this.#deps;
-    const isListedNode = activePolicy.isNode({ leaf, node });
-    const isDatabase = activePolicy.isDatabase({ leaf, node });
+    const isListedNode = activePolicy.decisions.isNode({ leaf, node });
+    const isDatabase = activePolicy.decisions.isDatabase({ leaf, node });
     return {
       user,
       groups: activePolicy.getUserGroups(user),
@@ -286,8 +286,8 @@ export class PublicationService {
     );
   }
 
-  #assertAdmitsVisitors(question: PolicyQuery): ReturnType<ActivePolicy['decide']> {
-    const decision = this.#deps.activePolicy.decide(question);
+  #assertAdmitsVisitors(question: PolicyQuery): ReturnType<ActivePolicy['decisions']['decide']> {
+    const decision = this.#deps.activePolicy.decisions.decide(question);
     if (!decision.allowed) throw new RegistryRequestError('denied', formatDenial(decision, question));
     if (question.isDatabase === true) {
       const cause = 'it is a database, to which each user logs in as themselves; use xylem db connect';

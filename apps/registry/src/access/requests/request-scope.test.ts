@@ -95,10 +95,16 @@ test('A185: one request covers several nodes, labels or a rule, and never more t
     await decide('approve', request.id);
     assert.deepEqual(reachable(), ['web.a:22', 'cache.a:22', 'web.b:22']);
     const [web, cache] = ['web', 'cache'].map((node) => ({ user: 'alice', leaf: 'a', node, port: 22 }));
-    assert.deepEqual([active.loginsFor(web), active.loginsFor(cache)], [['deploy', 'root'], ['redis']]);
-    assert.deepEqual([active.decide(web).mfa?.maxAgeMs, active.decide(web).recordedBy], [HOUR_MS, 'recorded']);
+    assert.deepEqual(
+      [active.decisions.loginsFor(web), active.decisions.loginsFor(cache)],
+      [['deploy', 'root'], ['redis']],
+    );
+    assert.deepEqual(
+      [active.decisions.decide(web).mfa?.maxAgeMs, active.decisions.decide(web).recordedBy],
+      [HOUR_MS, 'recorded'],
+    );
     // Agents of release 0.3 look up the accounts of a rule by its name.
-    assert.notEqual(active.decide(web).rule, active.decide(cache).rule);
+    assert.notEqual(active.decisions.decide(web).rule, active.decisions.decide(cache).rule);
     assert.ok([active.rules.canonical, active.rules.labelRules].every((text) => readCanonicalPolicy(text)));
     assert.equal(events.findLast(({ kind }) => kind === 'access.approved')?.details?.nodes, 'cache.a,web.a,web.b');
     await decide('revoke', request.id);
@@ -183,7 +189,7 @@ test('A186: an extension needs an approval, stays within the limit, and ends wit
   const { store, active, requests, ask, reachable, decide } = await openBench(t);
   const extend = async (id: string, duration: string, user = 'alice') =>
     (await requests.extend({ action: 'extend', id, duration }, user))[0];
-  const endMs = (): number => active.decide({ user: 'alice', leaf: 'a', node: 'web', port: 22 }).untilMs ?? 0;
+  const endMs = (): number => active.decisions.decide({ user: 'alice', leaf: 'a', node: 'web', port: 22 }).untilMs ?? 0;
   const [original] = await ask({ target: 'web.a' });
   await assert.rejects(extend(original.id, '1h'), /is pending and cannot be extended/);
   await decide('approve', original.id);

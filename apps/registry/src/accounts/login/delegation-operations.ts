@@ -333,9 +333,9 @@ function resolveTarget(
   context: (Call | EnrolmentCall) & Services,
 ): DelegatedTarget {
   const { activePolicy, store } = context;
-  const policy = activePolicy;
+  const { decisions } = activePolicy;
   const { leaf, node, databases } = wanted;
-  const app = findMeantApp(store.mirror, policy.rules.policy, wanted);
+  const app = findMeantApp(store.mirror, activePolicy.rules.policy, wanted);
   if (app !== undefined)
     throw new RegistryRequestError(
       'denied',
@@ -343,9 +343,10 @@ function resolveTarget(
       `an administrator can create a key instead: xylem apps share ${app}`,
     );
   const [only, ...others] = new Set(findReportedPorts(store.mirror, wanted)?.ports);
-  const port = wanted.port || (policy.findDatabasePort(wanted) ?? (others.length === 0 ? only : undefined) ?? SSH_PORT);
+  const port =
+    wanted.port || (decisions.findDatabasePort(wanted) ?? (others.length === 0 ? only : undefined) ?? SSH_PORT);
   const name = formatTarget({ leaf, node, port });
-  const grant = policy.decideDelegation({ user, leaf, node, port });
+  const grant = decisions.decideDelegation({ user, leaf, node, port });
   const ifNew = only === undefined ? 'if the node is new, try again in a minute' : '';
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, ifNew);
   const missing = wanted.privileges?.find((each) => !grant.privileges.includes(each));
@@ -359,7 +360,7 @@ function resolveTarget(
         : remedy,
     );
   }
-  if (databases !== undefined && !policy.isDatabase(wanted))
+  if (databases !== undefined && !decisions.isDatabase(wanted))
     throw new RegistryRequestError('invalid', `${name} is not a database`, 'leave out --database');
   if (wanted.privileges !== undefined && findEnforcer({ leaf, node, port }, context) === 'nothing')
     throw new RegistryRequestError(
@@ -377,7 +378,7 @@ function findEnforcer(
 ): 'agent' | 'kubernetes' | 'nothing' | 'unknown' {
   const { port } = target;
   const { ports = [], sshPorts = [] } = findReportedPorts(mirror, target) ?? {};
-  if (port === SSH_PORT || sshPorts.includes(port) || activePolicy.isDatabase(target)) return 'agent';
+  if (port === SSH_PORT || sshPorts.includes(port) || activePolicy.decisions.isDatabase(target)) return 'agent';
   if (isClusterTarget({ ...target, isCluster: findIsCluster(mirror, target) })) return 'kubernetes';
   // Agents report SSH ports only for listed nodes with several ports, so on any other node a TCP port may still be SSH.
   return isUdp(port) || new Set(ports).size > 1 ? 'nothing' : 'unknown';
@@ -390,7 +391,7 @@ function warnOfLimit(target: Target, context: Services): readonly string[] {
 }
 
 function warnOfSharedAccount(target: Target, { activePolicy, store }: Services): readonly string[] {
-  if (!activePolicy.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
+  if (!activePolicy.decisions.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
   return [
     `on ${formatTarget(target)}, the delegated login shares your database account and can affect your sessions; upgrade the agent that offers this database`,
   ];
@@ -407,7 +408,7 @@ function checkTarget(
   mfaRemedy: string,
   { activePolicy }: (Call | EnrolmentCall) & Services,
 ): number {
-  const grant = activePolicy.decideDelegation(question, delegation);
+  const grant = activePolicy.decisions.decideDelegation(question, delegation);
   if (grant.kind === 'denied') throw new RegistryRequestError('denied', grant.detail, '');
   const stale = findMfaDenial(grant.mfa, question, mfaAtMs, Date.now());
   if (stale !== undefined) throw new RegistryRequestError('denied', stale, mfaRemedy);

@@ -240,7 +240,8 @@ test("A131: reactivation lifts only SCIM's own block, and restores no credential
 test('A132: removing a user from a group lifts no deny rule, and adding them again restores nothing', async (t) => {
   const at = await open(t);
   const { activePolicy } = at.registry.services;
-  const isAllowed = (node: string) => activePolicy.decide({ user: SAM, leaf: 'berlin', node, port: 22 }).allowed;
+  const isAllowed = (node: string) =>
+    activePolicy.decisions.decide({ user: SAM, leaf: 'berlin', node, port: 22 }).allowed;
   await signOn(at, SAM, ['dev', 'contractors', 'admins']);
   const members = [member(await at.scim.create('/Users', { userName: SAM }))];
   await eventually(() => activePolicy.isAdmin(SAM));

@@ -16,7 +16,7 @@ export async function describeAccounts(
 ): Promise<SignedAccountStates> {
   const { standings, activePolicy, sshSecrets } = services;
   await standings.requireCurrent();
-  const listHolders = activePolicy.findAccountHolders({ leaf, node });
+  const listHolders = activePolicy.decisions.findAccountHolders({ leaf, node });
   const states = {
     node: `${node}.${leaf}`,
     issuedAtMs: Date.now(),

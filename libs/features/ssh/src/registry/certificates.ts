@@ -73,7 +73,7 @@ export class SshCertificateIssuer {
     directory,
     audit,
   }: Pick<SshServices, 'sshSecrets' | 'activePolicy' | 'directory' | 'audit'>) {
-    this.#deps = { sshSecrets, policy: activePolicy, users: directory, audit };
+    this.#deps = { sshSecrets, policy: activePolicy.decisions, users: directory, audit };
   }
 
   /**

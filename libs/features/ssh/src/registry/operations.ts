@@ -209,7 +209,7 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
 ];
 
 function listLogins(target: string, user: string, { activePolicy }: SshServices): readonly string[] {
-  return activePolicy.loginsFor({ ...readSshTarget(target), user });
+  return activePolicy.decisions.loginsFor({ ...readSshTarget(target), user });
 }
 
 function listAuthorities(target: string, services: SshServices) {

@@ -7,9 +7,8 @@ import type { PolicyDecision, RequestableRule, Subject } from '@xylem/policy';
 
 export type UserTarget = Target & { readonly user: string };
 
-/** The active policy, and the users' login names and keys. */
+/** The decisions of the active policy about logins to nodes. */
 export interface LoginPolicy {
-  readonly rules: { readonly userLogins: ReadonlyMap<string, readonly string[]> };
   decide(question: UserTarget): PolicyDecision;
   decideDelegation(
     question: UserTarget,
@@ -22,7 +21,6 @@ export interface LoginPolicy {
   findFirstLoginExpiry(question: UserTarget): number;
   findRequestableLogin(question: UserTarget, account: string | undefined): RequestableRule | undefined;
   findAccountHolders(machine: Omit<Target, 'port'>): (login: string) => readonly Subject[];
-  userOfSshKey(key: string): string | undefined;
 }
 
 export interface SshServices extends ProofServices {
@@ -34,7 +32,11 @@ export interface SshServices extends ProofServices {
     /** Returns up to four secrets, from which the site's SSH CAs are derived. The first one signs. */
     ofSite(leaf: string): readonly [Buffer, ...Buffer[]];
   };
-  readonly activePolicy: LoginPolicy;
+  readonly activePolicy: {
+    readonly decisions: LoginPolicy;
+    readonly rules: { readonly userLogins: ReadonlyMap<string, readonly string[]> };
+    userOfSshKey(key: string): string | undefined;
+  };
   readonly directory: { findId(user: string): string | undefined };
   readonly standings: {
     requireCurrent(): Promise<void>;
