@@ -3,7 +3,7 @@
  * backup.
  *
  * The audit log is not a source of grants: the result allows only what both the backup and the last logged state allow.
- * `events.ts` maps each kind of event to the modules that replay it.
+ * See docs/internals/decisions/restore.md.
  */
 import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
 import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
