@@ -34,7 +34,7 @@ import { parseJson } from '@xylem/base';
 import { ACCESS_REQUEST_OPERATIONS, APPROVAL, runAccessCommand } from '../access/requests/operations.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { issueDelegation, listDelegations, revokeDelegationById } from '../accounts/login/delegation-operations.ts';
-import { LOGIN_OPERATIONS, endLogin } from '../accounts/login/operations.ts';
+import { LOGIN_OPERATIONS } from '../accounts/login/operations.ts';
 import { PUBLISH_OPERATIONS } from '../access/publications/operations.ts';
 import {
   ACCOUNT_OPERATIONS,
@@ -44,6 +44,7 @@ import {
   newPasskey,
 } from '../accounts/users/account-operations.ts';
 import type { RegistryServices } from './services.ts';
+import { endLogin } from '../accounts/login/end-login.ts';
 
 type Services = Pick<
   RegistryServices,
@@ -155,8 +156,9 @@ export const USER_ROUTES: readonly Operation<Services>[] = [
       ...adapt('listLogins', 'endLogin'),
       proof: authenticateToken,
       mayRemoveAccess: ({ end }) => end !== undefined,
-      handle: async ({ end }, { logins, address }, { user, issuedAtMs }) => {
-        if (end !== undefined) await endLogin(logins, user, end, address);
+      handle: async ({ end }, context, { user, issuedAtMs }) => {
+        const { logins, address } = context;
+        if (end !== undefined) await endLogin(context, user, end, address);
         return { current: issuedAtMs, logins: await logins.listLogins(user) };
       },
     },

@@ -2,7 +2,6 @@ import { RateQuota } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { PresentedToken } from '@xylem/operations/proofs';
 import { addressLimitKey } from '@xylem/service';
-import type { AuditLog } from '@xylem/audit';
 import { CsrError, csrKeyFingerprint, keyFingerprint, loginId, pemToDer, verifyCertificate } from '@xylem/pki';
 import type { StatementSigner } from '@xylem/pki/statements';
 import type { LoginRefusal } from '../users/callers.ts';
@@ -12,15 +11,16 @@ import { DeviceLoginStore } from './device-login-records.ts';
 import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
 import type { LoginService } from './logins.ts';
 import { hashSecret, isSameHash } from '../../store/secrets.ts';
+import type { LogoutServices } from './end-login.ts';
+import { revokeLogin } from './end-login.ts';
 
-export interface DeviceLoginDeps {
+export interface DeviceLoginDeps extends LogoutServices {
   readonly domain: string;
   /** The web UI's host:port, or an empty string if it is not configured. */
   readonly root: string;
   readonly caService: Pick<CaService, 'store' | 'keyring'>;
-  readonly logins: Pick<LoginService, 'mfa' | 'loginStore' | 'end'>;
+  readonly logins: Pick<LoginService, 'mfa' | 'loginStore' | 'listLogins'>;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
-  readonly audit: AuditLog;
   /** Returns why a credential issued to `identity` at that time is invalid, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => LoginRefusal | undefined;
 }
@@ -129,7 +129,7 @@ export class DeviceLoginService {
     }
     const { issuedAtMs, notAfterMs } = verified;
     if (device.user !== undefined && device.user !== user) {
-      await logins.end(user, issuedAtMs, notAfterMs, address);
+      await revokeLogin(this.#deps, user, issuedAtMs, notAfterMs, address);
       throw new RegistryRequestError('denied', 'the terminal asked to log in as another user', 'sign in as that user');
     }
     const { sessions } = logins.mfa;

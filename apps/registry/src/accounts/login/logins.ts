@@ -3,15 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import {
-  decodeRevocation,
-  loginId,
-  loginRevocationName,
-  compareUnchanged,
-  putRevocation,
-  revocationKey,
-  Secret,
-} from '@xylem/pki';
+import { decodeRevocation, loginId, loginRevocationName, compareUnchanged, revocationKey, Secret } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
 import type { AccessToken, StatementSigner } from '@xylem/pki/statements';
 import type { SignOnFinishRequest, SignOnStartRequest } from '@xylem/api';
@@ -19,7 +11,6 @@ import { RateQuota } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
 import { chooseLoginRemedy, findUserRefusal } from '../users/callers.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
-import { runAudited } from '../../store/audited-change.ts';
 import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 import { isSignedBy } from '../users/ssh-key.ts';
 import type { SshAuthSignature } from '../users/ssh-key.ts';
@@ -398,26 +389,6 @@ export class LoginService {
     const { signer, domain, userTtlMs } = this.#deps;
     const token = signer.accessToken({ user, domain, login: loginId(user, issuedAtMs), by }, userTtlMs, issuedAtMs);
     return { token: new Secret(token), notAfterMs: issuedAtMs + userTtlMs };
-  }
-
-  /** Revokes the certificate and the access token of one login, and its sign-ins to apps. */
-  async end(name: string, issuedAtMs: number, expiresAtMs: number, address: string): Promise<void> {
-    const { store, audit, loginStore } = this.#deps;
-    const listed = await loginStore.find(name, issuedAtMs);
-    const notAfterMs = findLoginEndMs({ ...listed, notAfterMs: expiresAtMs });
-    const user = `user/${name}`;
-    const login = loginRevocationName(user, issuedAtMs);
-    // A repeated logout must not shorten the revocation, which may cover sign-ins to apps.
-    const earlier =
-      listed === undefined ? (await store.read(revocationKey(login), decodeRevocation)).record : undefined;
-    if ((earlier?.untilMs ?? 0) > notAfterMs) return;
-    const revocation = { identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' };
-    const put = putRevocation(revocation, Date.now(), notAfterMs);
-    const details = { address, issuedAtMs, notAfterMs };
-    const line = { kind: 'user.logout', actor: user, subject: user, details } as const;
-    await runAudited(audit, line, () =>
-      store.commit({ compares: [], steps: [put, loginStore.removal(name, issuedAtMs)] }),
-    );
   }
 
   /**

@@ -31,6 +31,7 @@ import type { AccountServices } from '../services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
 import { DELEGATION_OPERATIONS, revokeDelegation } from './delegation-operations.ts';
+import { endLogin, revokeLogin } from './end-login.ts';
 
 type Services = Pick<
   AccountServices,
@@ -172,42 +173,30 @@ export const LOGIN_OPERATIONS: readonly Operation<Services>[] = [
     ...OWN_LOGINS,
     mayRemoveAccess: true,
     foundIf: 'ended',
-    handle: async ({ issuedAtMs }, { logins, callerName, address }) => ({
-      ended: await endLogin(logins, callerName, Number(issuedAtMs), address),
+    handle: async ({ issuedAtMs }, context) => ({
+      ended: await endLogin(context, context.callerName, Number(issuedAtMs), context.address),
     }),
   }),
 ];
 
-/** Resolves with whether the user had such a login. */
-export async function endLogin(
-  logins: LoginService,
-  user: string,
-  issuedAtMs: number,
-  address: string,
-): Promise<boolean> {
-  const login = (await logins.listLogins(user)).find((each) => each.issuedAtMs === issuedAtMs);
-  if (login !== undefined) await logins.end(user, issuedAtMs, login.notAfterMs, address);
-  return login !== undefined;
-}
-
 async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentCall & Services): Promise<object> {
-  const { logins, verifier, address } = context;
+  const { verifier, address } = context;
   if ('accessToken' in body) {
     const token = await verifier.accessToken(body.accessToken);
     if (token.kind === 'refused') {
       // The sign-in to an app can outlast the token.
       const expired = await verifier.accessToken(body.accessToken, MAX_ACCESS_LIFETIME_MS);
-      if (expired.kind === 'verified' && (await endLogin(logins, expired.content.user, expired.issuedAtMs, address)))
+      if (expired.kind === 'verified' && (await endLogin(context, expired.content.user, expired.issuedAtMs, address)))
         return {};
       throw new RegistryRequestError('token-refused', token.detail);
     }
-    await logins.end(token.content.user, token.issuedAtMs, token.expiresAtMs, address);
+    await revokeLogin(context, token.content.user, token.issuedAtMs, token.expiresAtMs, address);
     return {};
   }
   const { identity, issuedAtMs, notAfterMs } = verifySignature(body, context);
   if (!isLogin(identity)) throw new RegistryRequestError('invalid', 'only users can log out');
   const { user, delegation } = identity;
-  if (delegation === undefined) await logins.end(user, issuedAtMs, notAfterMs, address);
+  if (delegation === undefined) await revokeLogin(context, user, issuedAtMs, notAfterMs, address);
   else await revokeDelegation(user, { parentAtMs: issuedAtMs, delegation }, context);
   return {};
 }
