@@ -76,6 +76,22 @@ export interface LaneFailure {
 /** Signals that the peer has been unresponsive for too long. The connection is then reset instead of resumed. */
 export class PeerTimeoutError extends Error {}
 
+/** How far the current connection has come. Each connection on a lane starts with a new one. */
+class ConnectionProgress {
+  sentBytes = 0;
+  receivedBytes = 0;
+  countedBytes = 0;
+  sentEnd = false;
+  receivedEnd = false;
+  /** Whether the end of each direction was confirmed. */
+  sentConfirmation = false;
+  receivedConfirmation = false;
+
+  get isComplete(): boolean {
+    return this.receivedEnd && this.sentConfirmation && this.receivedConfirmation;
+  }
+}
+
 export class Lane implements DialTransport {
   onClosed: (() => void) | undefined;
   /** Called after each `open` message that this end sends. */
@@ -118,14 +134,7 @@ export class Lane implements DialTransport {
   /** Chunks of a partially received message. */
   #parts: Buffer[] = [];
   #messageLeft = 0;
-  #sentBytes = 0;
-  #receivedBytes = 0;
-  #countedBytes = 0;
-  #sentEnd = false;
-  #receivedEnd = false;
-  /** Whether the end of each direction was confirmed. */
-  #sentConfirmation = false;
-  #receivedConfirmation = false;
+  #progress = new ConnectionProgress();
   /**
    * The latest acknowledgement that was deferred because of backpressure. Only one is stored, which bounds memory use
    * if the peer sends a flood of acknowledgements.
@@ -276,8 +285,8 @@ export class Lane implements DialTransport {
    * once.
    */
   countReceived(bytes: number): void {
-    this.totals.received += Math.max(0, bytes - this.#countedBytes);
-    this.#countedBytes = Math.max(bytes, this.#countedBytes);
+    this.totals.received += Math.max(0, bytes - this.#progress.countedBytes);
+    this.#progress.countedBytes = Math.max(bytes, this.#progress.countedBytes);
   }
 
   /** Starts delivering a connection's payload to `listener`. */
@@ -296,7 +305,7 @@ export class Lane implements DialTransport {
 
   write(pieces: readonly Buffer[], bytes: number, pooled?: PooledBuffer): boolean {
     const stream = this.#stream;
-    this.#sentBytes += bytes;
+    this.#progress.sentBytes += bytes;
     this.totals.sent += bytes;
     this.awaitedSince ??= performance.now();
     this.#hasSent = true;
@@ -313,8 +322,8 @@ export class Lane implements DialTransport {
   }
 
   end(): void {
-    this.#sentEnd = true;
-    this.send({ $case: 'end', value: { totalBytes: BigInt(this.#sentBytes) } });
+    this.#progress.sentEnd = true;
+    this.send({ $case: 'end', value: { totalBytes: BigInt(this.#progress.sentBytes) } });
   }
 
   confirm(bytes: number, hasEnd: boolean): void {
@@ -325,10 +334,10 @@ export class Lane implements DialTransport {
     this.send({ $case: 'confirmed', value: { bytes: BigInt(bytes), end: hasEnd } });
     // The initiator delays its final acknowledgement so that it can be sent in the same write as the next `open`. Other
     // acknowledgements are combined with an `end` message that is sent in the same tick.
-    if (this.#isInitiator && hasEnd && this.#receivedConfirmation)
+    if (this.#isInitiator && hasEnd && this.#progress.receivedConfirmation)
       this.#finalAckTimer = setTimeout(() => this.#flushFinalAck(), FINAL_ACK_DELAY_MS);
     else process.nextTick(() => this.#stream.uncork());
-    this.#sentConfirmation ||= hasEnd;
+    this.#progress.sentConfirmation ||= hasEnd;
     this.#freeAfterBothEnds();
   }
 
@@ -451,7 +460,7 @@ export class Lane implements DialTransport {
     const length = this.#header % 2 ** 24;
     this.#header = 0;
     this.#headerBytes = 0;
-    if (kind === PAYLOAD && length > 0 && this.#listener !== undefined && !this.#receivedEnd)
+    if (kind === PAYLOAD && length > 0 && this.#listener !== undefined && !this.#progress.receivedEnd)
       this.#payloadLeft = length;
     else if (kind === MESSAGE && length > 0 && length <= MAX_MESSAGE_BYTES) this.#messageLeft = length;
     else this.#failProtocol(`unexpected frame of kind ${kind} and length ${length}`);
@@ -461,8 +470,8 @@ export class Lane implements DialTransport {
   #readPayload(bytes: Buffer, at: number): number {
     const end = Math.min(bytes.length, at + this.#payloadLeft);
     this.#payloadLeft -= end - at;
-    this.#receivedBytes += end - at;
-    this.countReceived(this.#receivedBytes);
+    this.#progress.receivedBytes += end - at;
+    this.countReceived(this.#progress.receivedBytes);
     this.#listener?.read(at === 0 && end === bytes.length ? bytes : bytes.subarray(at, end));
     return end;
   }
@@ -526,35 +535,34 @@ export class Lane implements DialTransport {
   }
 
   #receiveEnd(totalBytes: number): void {
-    if (this.#receivedEnd) return this.#failProtocol('duplicate end message');
-    if (totalBytes !== this.#receivedBytes)
-      return this.fail('data-loss', `byte count mismatch: ${totalBytes} sent, ${this.#receivedBytes} received`);
-    this.#receivedEnd = true;
+    if (this.#progress.receivedEnd) return this.#failProtocol('duplicate end message');
+    if (totalBytes !== this.#progress.receivedBytes)
+      return this.fail(
+        'data-loss',
+        `byte count mismatch: ${totalBytes} sent, ${this.#progress.receivedBytes} received`,
+      );
+    this.#progress.receivedEnd = true;
     this.#listener?.ended();
   }
 
   #receiveConfirmation(bytes: number, hasEnd: boolean): void {
     if (!Number.isSafeInteger(bytes)) return this.#failProtocol('the acknowledged byte count is out of range');
-    if (hasEnd && !this.#sentEnd) return this.#failProtocol('the peer acknowledged an end message that was not sent');
-    if (this.#receivedConfirmation) return this.#failProtocol('the peer acknowledged the end message twice');
+    if (hasEnd && !this.#progress.sentEnd)
+      return this.#failProtocol('the peer acknowledged an end message that was not sent');
+    if (this.#progress.receivedConfirmation) return this.#failProtocol('the peer acknowledged the end message twice');
     const listener = this.#listener;
     listener?.confirmed(bytes, hasEnd);
     if (!hasEnd) return;
-    this.#receivedConfirmation = true;
+    this.#progress.receivedConfirmation = true;
     this.#freeAfterBothEnds();
     listener?.flushed();
   }
 
   #freeAfterBothEnds(): void {
-    if (!this.#receivedEnd || !this.#sentConfirmation || !this.#receivedConfirmation) return;
+    if (!this.#progress.isComplete) return;
     this.#listener = undefined;
     this.#earlyData = this.#onEarlyData = undefined;
-    this.#sentEnd = false;
-    this.#receivedEnd = false;
-    this.#sentConfirmation = false;
-    this.#receivedConfirmation = false;
-    this.#sentBytes = 0;
-    this.#receivedBytes = this.#countedBytes = 0;
+    this.#progress = new ConnectionProgress();
     this.#resumeReading();
     this.#notifyDone();
   }
