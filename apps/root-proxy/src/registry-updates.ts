@@ -160,7 +160,7 @@ export class RegistryUpdateHandler implements SessionHost {
     if (isPolicyNew) {
       sessions.dropOutdated();
       this.#awaitExpiry(authorizer.findNextExpiry(nowMs));
-      published.update(authorizer.published);
+      published.update(authorizer.served.published);
       recorder.policyChanged(update.policyVersion, authorizer.cutsOpenConnections ? dials.closeDenied() : 0);
       dials.sealed.retireDenied();
     }
@@ -178,7 +178,7 @@ export class RegistryUpdateHandler implements SessionHost {
     const isAffected = this.#leafPolicyChanges.recordLabels(labels);
     if (isAffected === undefined || authorizer.version === undefined) return;
     tunnelServer.leafPolicies.renewAll(isAffected);
-    published.update(authorizer.published);
+    published.update(authorizer.served.published);
     const cut = authorizer.cutsOpenConnections ? dials.closeDenied(isAffected) : 0;
     dials.sealed.retireDenied();
     if (cut > 0) recorder.policyChanged(BigInt(authorizer.version), cut);
@@ -192,8 +192,8 @@ export class RegistryUpdateHandler implements SessionHost {
       const { published, dials, security } = this.#deps;
       const nowMs = Date.now();
       if (nowMs < expiresAtMs) return this.#awaitExpiry(expiresAtMs);
-      security.authorizer.dropExpiredPublications();
-      published.update(security.authorizer.published);
+      security.authorizer.served.dropExpiredPublications();
+      published.update(security.authorizer.served.published);
       // Without `cutOpenConnections`, it is left to the agent to close the connections that depended on the expired
       // rule.
       if (security.authorizer.cutsOpenConnections) dials.closeDenied();

@@ -16,7 +16,7 @@ test("A262: a cached session admits an expired token only from its app's cookie,
     domain: DOMAIN,
     trust: () => authority.ca,
     fetchStatement: async () => ({ statement: 'signed', assertion: '', validMs: HOUR_MS }),
-    authorizer: { apps: new Map(), groupsOf: () => [] },
+    authorizer: { served: { apps: new Map() }, groupsOf: () => [] },
     refusal: (identity) => (removed.has(identity) ? 'the user was removed' : undefined),
   });
   t.after(() => sessions.close());
@@ -57,7 +57,7 @@ test('a return to earlier groups or app settings does not find the session that 
     });
     t.after(() => sessions.close());
     const change = (toGroups, toApp) => {
-      Object.assign(authorizer, { groupsOf: () => toGroups, apps: new Map([['photos.example', toApp]]) });
+      Object.assign(authorizer, { groupsOf: () => toGroups, served: { apps: new Map([['photos.example', toApp]]) } });
       sessions.dropOutdated();
     };
     change([], photos);

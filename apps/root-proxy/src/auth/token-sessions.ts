@@ -22,7 +22,7 @@ export interface TokenSessionsDeps extends VerifierOptions {
    * revoked.
    */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
-  readonly authorizer: Pick<DialAuthorizer, 'apps' | 'groupsOf'>;
+  readonly authorizer: Pick<DialAuthorizer, 'served' | 'groupsOf'>;
 }
 
 export interface AuthorizedPublishedDial extends SignedDialFields {
@@ -147,7 +147,7 @@ export class TokenSessions {
   dropOutdated(): void {
     this.#statements.discardAll((key) => {
       const [app = '', token = '', , user = '', , lasting] = key.split(' ');
-      const cookieOf = lasting === undefined ? undefined : this.#deps.authorizer.apps.get(app);
+      const cookieOf = lasting === undefined ? undefined : this.#deps.authorizer.served.apps.get(app);
       return app !== '' && key !== this.#formatKey(app, token, decodeURIComponent(user), cookieOf);
     });
   }

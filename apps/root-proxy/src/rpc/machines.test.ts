@@ -144,7 +144,7 @@ test('10,000 sites at five root proxies fit in one response and are collected on
       mayAudit: () => false,
       mayDial: () => true,
       labels: undefined,
-      allowedNetworks: () => [],
+      overview: { allowedNetworks: () => [] },
     },
   });
   t.after(() => directory.close());

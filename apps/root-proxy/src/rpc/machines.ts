@@ -37,7 +37,7 @@ export interface MachineDirectoryDeps {
   readonly history: MachineHistory;
   readonly dials: Pick<DialRouter, 'reportTraffic'>;
   readonly peers: Pick<PeerPool, 'names' | 'get'>;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'mayDial' | 'allowedNetworks' | 'labels'>;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'mayDial' | 'overview' | 'labels'>;
 }
 
 /**

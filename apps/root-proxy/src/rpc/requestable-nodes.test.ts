@@ -79,8 +79,8 @@ test('counts the requests that wait for an approver, except their own', () => {
   const texts = { policy: '', rules: encodeDistributedPolicy(policy) };
   const pendingRequests = ['alice', 'carol'].map((user) => ({ user, rules: ['on-call'] }));
   authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [], pendingRequests });
-  assert.equal(authorizer.countWaitingRequests('carol'), 1);
-  assert.equal(authorizer.countWaitingRequests('bob'), undefined);
+  assert.equal(authorizer.overview.countWaitingRequests('carol'), 1);
+  assert.equal(authorizer.overview.countWaitingRequests('bob'), undefined);
 });
 
 test('lists only the apps that the user could open after an approval', () => {

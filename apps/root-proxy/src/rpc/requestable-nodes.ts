@@ -5,20 +5,7 @@ import { access } from '@xylem/wire/access';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { readNetworkList } from '../tunnels/offered-networks.ts';
 
-type Authorizer = Pick<
-  DialAuthorizer,
-  | 'listApprovedRequests'
-  | 'mayRequestAny'
-  | 'requestablePorts'
-  | 'apps'
-  | 'findRequestableAppRule'
-  | 'labels'
-  | 'approvedRequests'
-  | 'findExpiry'
-  | 'findNetworkExpiry'
-  | 'expiringPrivileges'
-  | 'hasExpiringRules'
->;
+type Authorizer = Pick<DialAuthorizer, 'overview' | 'served' | 'labels' | 'approvedRequests' | 'findExpiry'>;
 
 /** Protobuf overhead per list entry: its tag and length. */
 const FRAMING_BYTES = 8;
@@ -36,7 +23,7 @@ export function withRequestableNodes(
   user: string,
   authorizer: Authorizer,
 ): access.ListNodesResponse {
-  const found = all && authorizer.mayRequestAny(user) ? listRequestableNodes(all, user, authorizer) : [];
+  const found = all && authorizer.overview.mayRequestAny(user) ? listRequestableNodes(all, user, authorizer) : [];
   const approved = all ? listLatestRequests(user, authorizer) : [];
   const bare = {
     ...response,
@@ -82,7 +69,7 @@ export function withRequestableNodes(
 function listLatestRequests(user: string, authorizer: Authorizer): access.ApprovedRequestEnd[] {
   const findOriginal = (request: string): string =>
     authorizer.approvedRequests.find(({ id }) => id === request)?.originalId || request;
-  const ends = [...authorizer.listApprovedRequests(user)].sort(([, a], [, b]) => a - b);
+  const ends = [...authorizer.overview.listApprovedRequests(user)].sort(([, a], [, b]) => a - b);
   const latest = new Map(ends.map(([request, ms]) => [findOriginal(request), { request, untilMs: BigInt(ms) }]));
   return [...latest.values()];
 }
@@ -92,7 +79,7 @@ function listExpiringPorts(
   user: string,
   authorizer: Authorizer,
 ): readonly access.ExpiringPorts[] {
-  if (!authorizer.hasExpiringRules(user)) return [];
+  if (!authorizer.overview.hasExpiringRules(user)) return [];
   return [...leaves, ...absent].flatMap(({ leaf, nodes }) =>
     nodes.flatMap(({ name: node, ports: offered, databaseProtocol }) => {
       const isDatabase = databaseProtocol !== undefined;
@@ -110,7 +97,7 @@ function listPrivilegeEnds(
   user: string,
   authorizer: Authorizer,
 ): readonly access.ExpiringPrivilege[] {
-  if (!authorizer.hasExpiringRules(user)) return [];
+  if (!authorizer.overview.hasExpiringRules(user)) return [];
   // Read the SSH ports from the unfiltered list, because they are stripped from the user's list.
   const sshPorts = new Map(
     [...all.absent, ...all.leaves].flatMap(({ leaf, nodes }) =>
@@ -120,7 +107,7 @@ function listPrivilegeEnds(
   return [...leaves, ...absent].flatMap(({ leaf, nodes }) =>
     nodes.flatMap(({ name: node, databaseProtocol, ...offered }) => {
       const isDatabase = databaseProtocol !== undefined;
-      const ends = authorizer.expiringPrivileges(
+      const ends = authorizer.overview.expiringPrivileges(
         { user, leaf, node, isListedNode: true, isDatabase },
         { ...offered, sshPorts: sshPorts.get(`${node}.${leaf}`) },
       );
@@ -134,10 +121,10 @@ function listNetworkEnds(
   user: string,
   authorizer: Authorizer,
 ): readonly access.ExpiringNetwork[] {
-  if (!authorizer.hasExpiringRules(user)) return [];
+  if (!authorizer.overview.hasExpiringRules(user)) return [];
   return leaves.flatMap(({ leaf, networks }) =>
     readNetworkList(networks).flatMap((network) => {
-      const ms = authorizer.findNetworkExpiry(user, leaf, network);
+      const ms = authorizer.overview.findNetworkExpiry(user, leaf, network);
       return ms === undefined ? [] : { leaf, pattern: network.pattern, untilMs: BigInt(ms) };
     }),
   );
@@ -152,7 +139,10 @@ function listRequestableNodes(
     nodes.flatMap((node) => {
       const { name, databaseProtocol } = node;
       const isDatabase = databaseProtocol !== undefined;
-      const found = authorizer.requestablePorts({ user, leaf, node: name, isListedNode: true, isDatabase }, node);
+      const found = authorizer.overview.requestablePorts(
+        { user, leaf, node: name, isListedNode: true, isDatabase },
+        node,
+      );
       return [...Map.groupBy(found, ({ isReachable }) => isReachable)].map(([isReachable, byPort]) => {
         const rules = byPort.flatMap((each) => each.rules);
         const labels = formatLabels(getNodeLabels(authorizer.labels?.get(leaf), name));
@@ -179,10 +169,10 @@ function listRequestableApps(
   user: string,
   authorizer: Authorizer,
 ): readonly access.RequestableApp[] {
-  if (!authorizer.mayRequestAny(user)) return [];
+  if (!authorizer.overview.mayRequestAny(user)) return [];
   const sites = new Set([...leaves, ...absent].map(({ leaf }) => leaf));
-  return [...authorizer.apps].flatMap(([host, app]) => {
-    const rule = sites.has(app.leaf) && authorizer.findRequestableAppRule({ ...app, user, app: host });
+  return [...authorizer.served.apps].flatMap(([host, app]) => {
+    const rule = sites.has(app.leaf) && authorizer.overview.findRequestableAppRule({ ...app, user, app: host });
     return rule ? { host, rule: rule.name, maxDurationMs: BigInt(rule.requestable.maxDurationMs) } : [];
   });
 }

@@ -41,7 +41,7 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
       const listed = entries.length === 0 ? nodes : { ...nodes, apps: { entries } };
       if (includeRequestable !== true) return listed;
       if (delegation !== undefined) return withRequestableNodes(listed, undefined, user, authorizer);
-      const waitingRequests = authorizer.countWaitingRequests(user);
+      const waitingRequests = authorizer.overview.countWaitingRequests(user);
       return withRequestableNodes({ ...listed, waitingRequests }, all, user, authorizer);
     },
   }),
@@ -55,7 +55,7 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
       ]);
       return {
         ...new VisibleNodes(authorizer, caller.user).status(status),
-        waitingRequests: authorizer.countWaitingRequests(caller.user),
+        waitingRequests: authorizer.overview.countWaitingRequests(caller.user),
         changes,
       };
     },

@@ -9,11 +9,11 @@ interface NetworkOwner {
 
 /** Narrows the networks of a list entry to those that the user may dial. `networks` is undefined if none are left. */
 export function withVisibleNetworks<Entry extends NetworkOwner>(
-  authorizer: Pick<DialAuthorizer, 'allowedNetworks'>,
+  authorizer: Pick<DialAuthorizer, 'overview'>,
   user: string,
   entry: Entry,
 ): Entry & NetworkOwner {
   if (entry.networks === undefined) return entry;
-  const allowed = authorizer.allowedNetworks(user, entry.leaf, readNetworkList(entry.networks));
+  const allowed = authorizer.overview.allowedNetworks(user, entry.leaf, readNetworkList(entry.networks));
   return { ...entry, networks: toNetworksField(allowed).networks };
 }

@@ -57,19 +57,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly authorizer: Pick<
     DialAuthorizer,
-    | 'apps'
-    | 'appPins'
-    | 'http2'
-    | 'mayDial'
-    | 'mfaRequirement'
-    | 'hasMfaRule'
-    | 'hasOwnRules'
-    | 'hadApp'
-    | 'epoch'
-    | 'cutsOpenConnections'
-    | 'published'
-    | 'publicationsAt'
-    | 'version'
+    'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
   /** Reports a request that failed because of the app or the route to it. */
@@ -130,7 +118,8 @@ export class WebAppProxy {
     const name = normalizeHost(host ?? '');
     const { browsers, authorizer } = this.#deps;
     return (
-      name !== normalizeHost(browsers.page) && (authorizer.apps.has(name) || this.#publishedAt(name) !== undefined)
+      name !== normalizeHost(browsers.page) &&
+      (authorizer.served.apps.has(name) || this.#publishedAt(name) !== undefined)
     );
   }
 
@@ -142,8 +131,8 @@ export class WebAppProxy {
     const name = normalizeHost(host ?? '');
     const { browsers, authorizer } = this.#deps;
     if (browsers.page === '' || name === normalizeHost(browsers.page) || this.isApp(name)) return undefined;
-    if (authorizer.hadApp(name)) return 'removed';
-    return authorizer.apps.size > 0 && name.includes('.') && isIP(name) === 0 ? 'unknown' : undefined;
+    if (authorizer.served.hadApp(name)) return 'removed';
+    return authorizer.served.apps.size > 0 && name.includes('.') && isIP(name) === 0 ? 'unknown' : undefined;
   }
 
   /** Reports whether a client that offers both versions of HTTP gets HTTP/2. */
@@ -154,15 +143,16 @@ export class WebAppProxy {
   /** Reports whether the TLS handshake for a server name asks for a client certificate. */
   asksForCertificate(serverName: string): boolean {
     return (
-      this.isApp(serverName) && acceptsCertificates(this.#deps.authorizer.publicationsAt(normalizeHost(serverName)))
+      this.isApp(serverName) &&
+      acceptsCertificates(this.#deps.authorizer.served.publicationsAt(normalizeHost(serverName)))
     );
   }
 
   #protocolSettings(host: string): ProtocolSettings {
     const { authorizer } = this.#deps;
-    const upstream = authorizer.apps.get(host)?.options?.protocol;
+    const upstream = authorizer.served.apps.get(host)?.options?.protocol;
     return {
-      ...readHttp2Setting(authorizer.http2, host),
+      ...readHttp2Setting(authorizer.served.http2, host),
       upstream,
       bindsConnections: this.#connectionBound.get(host) === true,
     };
@@ -183,18 +173,18 @@ export class WebAppProxy {
   /** Like `of`, with each app's upstream and title. */
   listAllowed(user: string): readonly (readonly [host: string, app: Target & Pick<WebApp, 'title'>])[] {
     const { authorizer } = this.#deps;
-    const published = [...authorizer.published].filter(
+    const published = [...authorizer.served.published].filter(
       ([at, { keys }]) => parsePort(at) === undefined && keys === undefined,
     );
-    return [...authorizer.apps, ...published].filter(([host, app]) =>
-      authorizer.mayDial({ ...app, user, app: authorizer.apps.has(host) ? host : undefined }),
+    return [...authorizer.served.apps, ...published].filter(([host, app]) =>
+      authorizer.mayDial({ ...app, user, app: authorizer.served.apps.has(host) ? host : undefined }),
     );
   }
 
   /** Returns the apps that `host` may embed, and that the user may open without a second factor. */
   embeddedBy(host: string, user: string): readonly string[] {
     const { authorizer } = this.#deps;
-    return [...authorizer.apps].flatMap(([name, app]) => {
+    return [...authorizer.served.apps].flatMap(([name, app]) => {
       const isEmbedded = app.options?.embedOrigins?.some((origin) => new URL(origin).hostname === host) === true;
       const dial = { ...app, user, app: name };
       return isEmbedded && name !== host && authorizer.mayDial(dial) && !authorizer.hasMfaRule(dial) ? name : [];
@@ -204,7 +194,7 @@ export class WebAppProxy {
   /** Issues the pass that the web UI posts to the app's sign-in path. Rejects with an HttpStatusError. */
   async passFor(host: string, principal: UserPrincipal): Promise<string> {
     const { browsers, authorizer } = this.#deps;
-    const [app, { seal }] = [authorizer.apps.get(host), browsers];
+    const [app, { seal }] = [authorizer.served.apps.get(host), browsers];
     if (seal === undefined || app === undefined) throw new HttpStatusError(404, 'There is no such app.');
     const question = { target: app, app: host, principal, path: 'web-app', isRecorded: false } as const;
     const denial =
@@ -233,7 +223,7 @@ export class WebAppProxy {
         await exchange.respond({ status: 204, reason: undefined, headers: preflight }, undefined);
         return exchange.discardBody();
       }
-      if (request.path === APP_SIGN_IN_PATH && this.#deps.authorizer.apps.has(request.host))
+      if (request.path === APP_SIGN_IN_PATH && this.#deps.authorizer.served.apps.has(request.host))
         return await redeemSignInPass(request, this.#deps);
       if (request.publications[0]?.keys !== undefined && isShareLink(request))
         return await this.#keys.serveShareLink(request);
@@ -260,13 +250,15 @@ export class WebAppProxy {
   }
 
   #publishedAt(host: string): PublishedDial | undefined {
-    return parsePort(host) === undefined && !host.includes('/') ? this.#deps.authorizer.published.get(host) : undefined;
+    return parsePort(host) === undefined && !host.includes('/')
+      ? this.#deps.authorizer.served.published.get(host)
+      : undefined;
   }
 
   #resolve(exchange: HttpExchange, source: string, isTls: boolean, connection: ClientConnection): AppRequest {
     const host = normalizeHost(exchange.headers.host ?? '');
     const published = this.#publishedAt(host);
-    const app = this.#deps.authorizer.apps.get(host) ?? published;
+    const app = this.#deps.authorizer.served.apps.get(host) ?? published;
     if (this.#deps.authorizer.version === undefined)
       throw new HttpStatusError(503, 'The server is starting. Try again soon.');
     // A browser may reuse an app's HTTP/2 connection for the web UI, or for a TLS passthrough host that the same
@@ -277,7 +269,7 @@ export class WebAppProxy {
     const scheme = isLoopback(clientAddress) && !isTls ? 'http' : 'https';
     const rest = exchange.target.replace(ABSOLUTE_FORM, '');
     const path = rest.startsWith('/') || exchange.target === '*' ? rest : `/${rest}`;
-    const publications = this.#deps.authorizer.publicationsAt(host);
+    const publications = this.#deps.authorizer.served.publicationsAt(host);
     const isForOtherHost = normalizeHost(connection.serverName ?? host) !== host;
     const certificate = isForOtherHost ? undefined : connection.certificate;
     const verifiedAddress = connection.isAddressHidden === true ? undefined : clientAddress;
@@ -288,7 +280,7 @@ export class WebAppProxy {
     const isReused = isForOtherHost && exchange instanceof Http2Exchange && !('x-forwarded-for' in exchange.headers);
     if (isReused && admission !== 'public' && acceptsCertificates(publications) && !hasCredentials(request))
       throw new HttpStatusError(421, 'This host needs a connection of its own.');
-    const isWhole = admission === 'sign-in' && !this.#deps.authorizer.hasOwnRules(host);
+    const isWhole = admission === 'sign-in' && !this.#deps.authorizer.served.hasOwnRules(host);
     const authority = chooseAuthority({
       host,
       sent: exchange.headers.host ?? '',
@@ -314,7 +306,7 @@ export class WebAppProxy {
     const authorizeDial: AppClient['authorizeDial'] = async () => {
       const dial = await this.#deps.sessions.visit(published).catch(() => undefined);
       // Check again: the host may have been removed, or its keys changed, while waiting for the registry.
-      const current = this.#deps.authorizer.published.get(published.at);
+      const current = this.#deps.authorizer.served.published.get(published.at);
       if (dial === undefined || current === undefined || current.passthrough === true)
         throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
       return { ...dial, key: admit([current]).key };

@@ -111,7 +111,11 @@ test("without a cookie, a page leads to the sign-in, and only the app's own form
 test('a sign-in extends only to the embedded apps that the user may open without a second factor', () => {
   const apps = new Map(['panel', 'denied', 'mfa', 'board.example'].map((host) => [host, { options: EMBED }]));
   apps.set('called', { options: CORS });
-  const authorizer = { apps, mayDial: ({ app }) => app !== 'denied', hasMfaRule: ({ app }) => app === 'mfa' };
+  const authorizer = {
+    served: { apps },
+    mayDial: ({ app }) => app !== 'denied',
+    hasMfaRule: ({ app }) => app === 'mfa',
+  };
   const proxy = new WebAppProxy({ authorizer });
   assert.deepEqual([proxy.embeddedBy('board.example', 'alice'), proxy.embeddedBy('example', 'alice')], [['panel'], []]);
   proxy.close();

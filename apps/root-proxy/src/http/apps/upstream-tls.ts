@@ -7,7 +7,7 @@ import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import type { AppRequest } from './types.ts';
 
 export interface UpstreamTlsDeps {
-  readonly authorizer: Pick<DialAuthorizer, 'appPins'>;
+  readonly authorizer: Pick<DialAuthorizer, 'served'>;
   /**
    * Asks a registry to pin a certificate on first use. Resolves to the pin that the registry has stored for the app.
    */
@@ -32,7 +32,7 @@ export function upstreamTlsFor({ app, host }: AppRequest, deps: UpstreamTlsDeps)
 }
 
 async function verifyFirstUse(seen: wire.AppPin, { authorizer, pinCertificate }: UpstreamTlsDeps): Promise<void> {
-  const known = authorizer.appPins.find(({ host, target }) => host === seen.host && target === seen.target);
+  const known = authorizer.served.appPins.find(({ host, target }) => host === seen.host && target === seen.target);
   const { fingerprint: trusted } =
     known ??
     (await pinCertificate(seen).catch((error: unknown) => {

@@ -17,7 +17,7 @@ import { probeApp } from '../apps/probe.ts';
 
 export interface AppServices {
   readonly apps: WebAppProxy;
-  readonly authorizer: Pick<DialAuthorizer, 'apps'>;
+  readonly authorizer: Pick<DialAuthorizer, 'served'>;
   readonly browsers: BrowserSessions;
   readonly overview: Pick<DeploymentOverview, 'fleet'>;
   readonly signIn: WebSignIn;
@@ -38,7 +38,7 @@ export const APP_OPERATIONS: readonly Operation<AppServices>[] = [
 function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServices): void {
   const host = URL.parse(request.url ?? '', 'http://localhost')?.searchParams.get('host') ?? '';
   const isStray = apps.classifyStrayHost(request.headers.host) !== undefined;
-  sendJsonResponse(response, { title: authorizer.apps.get(host)?.title, isStray });
+  sendJsonResponse(response, { title: authorizer.served.apps.get(host)?.title, isStray });
 }
 
 async function listTiles({ response, principal }: UserWebCall, { apps, overview }: AppServices): Promise<void> {
@@ -72,7 +72,7 @@ function offers({ nodes }: Pick<access.TunnelStatus, 'nodes'>, { node, port }: T
 async function openApp({ request, response, principal }: UserWebCall, services: AppServices): Promise<void> {
   const { apps, authorizer, browsers } = services;
   const host = wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '';
-  const isLasting = authorizer.apps.get(host)?.signInTtlMs !== undefined;
+  const isLasting = authorizer.served.apps.get(host)?.signInTtlMs !== undefined;
   sendJsonResponse(response, {
     pass: await apps.passFor(host, principal),
     embedded: apps.embeddedBy(host, principal.user),
@@ -92,6 +92,6 @@ async function endLogin({ request, response, source }: WebCall, { browsers, sign
 
 async function probe({ request, response, principal }: UserWebCall, { apps, authorizer }: AppServices): Promise<void> {
   const host = wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '';
-  if (!authorizer.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
+  if (!authorizer.served.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
   sendJsonResponse(response, await probeApp(apps, host, principal));
 }

@@ -17,7 +17,7 @@ const MAX_POLICY_CALL_BYTES = 1_048_576;
 
 export interface ConsoleServices {
   readonly proxy: string;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'hasMoreThanApps'>;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'overview'>;
   readonly apps: WebAppProxy;
   readonly browsers: BrowserSessions;
   readonly calls: BrowserRpcBridge;
@@ -31,7 +31,7 @@ export const CONSOLE_OPERATIONS: readonly Operation<ConsoleServices>[] = [
     handle: ({ response, principal: { user, notAfterMs, token } }, { proxy, authorizer, apps, browsers }) => {
       const rights = { isAdmin: authorizer.isAdmin(user), mayAudit: authorizer.mayAudit(user) };
       const own = apps.of(user);
-      const hasOnlyApps = own.length > 0 && !rights.mayAudit && !authorizer.hasMoreThanApps(user);
+      const hasOnlyApps = own.length > 0 && !rights.mayAudit && !authorizer.overview.hasMoreThanApps(user);
       const receipt = browsers.receiptFor(token);
       sendJsonResponse(response, { user, notAfterMs, proxy, ...rights, apps: own, hasOnlyApps, receipt });
     },

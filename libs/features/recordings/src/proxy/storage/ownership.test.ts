@@ -41,7 +41,7 @@ test("A105: a new user with a removed user's name cannot list, search or play th
     trust: () => world.credentials.authority.ca,
     fetchStatement: (request) => registry.unary(RegistryService.getSession, request, WAIT_MS),
     refusal: () => undefined,
-    authorizer: { apps: new Map(), groupsOf: () => [] },
+    authorizer: { served: { apps: new Map() }, groupsOf: () => [] },
   });
   const enter = async (): Promise<AuthenticatedUser> => {
     // Tokens have whole seconds, and the previous holder of the name was revoked in this one.

@@ -1,0 +1,22 @@
+import type { Delegation, Target } from '@xylem/base';
+import type { carry } from '@xylem/wire';
+
+/** A dial to authorise. Port 0 means that the user gave no port; it is later resolved to the node's only port. */
+export interface DialAccessRequest extends Target {
+  readonly user: string;
+  readonly delegation?: Delegation | undefined;
+  /** Whether the session is recorded, on this root proxy or on the one that forwarded the dial. */
+  readonly isRecorded?: boolean | undefined;
+  /** Set if the dial uses or requests a sealed lane. */
+  readonly seal?: object | undefined;
+  readonly userRequest?: Pick<carry.UserRequest, 'who' | 'wantsHostKey' | 'app'> | undefined;
+  /** The app that a question without a `userRequest` is about. */
+  readonly app?: string | undefined;
+  readonly resume?: object | undefined;
+  /** Set if the dial goes to an agent that cannot record. */
+  readonly lacksAgentRecording?: boolean | undefined;
+  /** Whether `node` names a listed node rather than a host in a network. Undefined if the agent has not reported it. */
+  readonly isListedNode?: boolean | undefined;
+  /** Whether `node` is a database. Undefined if the agent has not reported it. */
+  readonly isDatabase?: boolean | undefined;
+}

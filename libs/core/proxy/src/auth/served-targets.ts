@@ -1,0 +1,111 @@
+import { BoundedMap } from '@xylem/base';
+import { findSharedAppHost, decodeAppsWithOptions, listRuleApps } from '@xylem/policy';
+import type { Policy, WebApp } from '@xylem/policy';
+import type { registry as wire } from '@xylem/wire/registry';
+import type { DialAccessRequest } from './dial-access-request.ts';
+
+/** A target that a user has published for access without a Xylem client. */
+export interface PublishedDial extends DialAccessRequest {
+  /** The public port or host name. */
+  readonly at: string;
+  /** If set, clients must present one of these keys. */
+  readonly keys?: readonly wire.PublicationKey[];
+  /** Set for TLS passthrough: the node terminates TLS, not the root proxy. */
+  readonly passthrough?: true;
+  /** If set, clients must connect from one of these networks. */
+  readonly sources?: readonly string[];
+}
+
+export type PublicationLists = Pick<wire.Security, 'published'> &
+  Partial<Pick<wire.Security, 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications'>>;
+
+const MAX_PAST_APPS = 2_000;
+
+/** The web apps and publications that this root proxy serves. */
+export class ServedTargets {
+  /** The certificates that HTTPS apps presented on first use. */
+  appPins: readonly wire.AppPin[] = [];
+  /** Whether browsers get HTTP/2. */
+  http2: wire.Security['http2'];
+  /** The publications that users have requested, whether or not the policy allows them. */
+  #publications: readonly PublishedDial[] = [];
+  /** Published targets that the policy allows, by public port or host name. */
+  #published: ReadonlyMap<string, PublishedDial> = new Map();
+  #byHost: ReadonlyMap<string, readonly PublishedDial[]> = new Map();
+  #apps: ReadonlyMap<string, WebApp> = new Map();
+  readonly #pastApps = new BoundedMap<string, true>(MAX_PAST_APPS);
+  #appsWithRules: ReadonlySet<string> = new Set();
+  readonly #mayPublish: (dial: PublishedDial) => boolean;
+
+  constructor(mayPublish: (dial: PublishedDial) => boolean) {
+    this.#mayPublish = mayPublish;
+  }
+
+  /** Returns the host names of the apps whose options this release cannot read. */
+  setApps(policy: Policy, appsWithOptions: string): readonly string[] {
+    const { apps, unreadable } = decodeAppsWithOptions(appsWithOptions);
+    const [before, all] = [this.#apps, [...(policy.apps ?? []), ...apps]];
+    this.#apps = new Map(all.map(([host, app]) => [host, { ...app, ...policy.appExtras?.get(host) }]));
+    for (const host of before.keys()) if (!this.#apps.has(host)) this.#pastApps.set(host, true);
+    this.#appsWithRules = new Set(policy.rules.flatMap(listRuleApps).map(({ host }) => host));
+    return unreadable;
+  }
+
+  setPublications(lists: PublicationLists): void {
+    const { published, keyedHosts = [], appKeys = [], passthroughHosts = [], limitedPublications = [] } = lists;
+    const keyed = [...keyedHosts, ...appKeys].flatMap(({ published: one, keys, pathKeys, limitedKeys }) =>
+      one === undefined ? [] : { ...one, keys: [...keys, ...pathKeys, ...limitedKeys] },
+    );
+    const passed = passthroughHosts.map((one) => ({ ...one, passthrough: true as const }));
+    const limited = limitedPublications.flatMap(({ published: one, sources, requiresKey, keys, passthrough }) =>
+      one === undefined ? [] : { ...one, sources, ...(requiresKey && { keys }), ...(passthrough && { passthrough }) },
+    );
+    this.#publications = [...published, ...keyed, ...passed, ...limited].flatMap(({ target, ...rest }) =>
+      target === undefined ? [] : { ...target, ...rest },
+    );
+    this.checkPublications();
+  }
+
+  checkPublications(candidates = this.#publications): void {
+    const allowed = candidates.filter((one) => this.#mayPublish(one));
+    this.#published = new Map(allowed.map((one) => [one.at, one]));
+    this.#byHost = Map.groupBy(allowed, ({ at }) => findSharedAppHost(at) ?? at);
+  }
+
+  get apps(): ReadonlyMap<string, WebApp> {
+    return this.#apps;
+  }
+
+  /** Whether an app with this host name was removed while this process ran. */
+  hadApp(host: string): boolean {
+    return this.#pastApps.get(host) === true;
+  }
+
+  /** Whether the policy treats an app differently from the rest of its port. */
+  hasOwnRules(app: string): boolean {
+    return this.#appsWithRules.has(app);
+  }
+
+  get published(): ReadonlyMap<string, PublishedDial> {
+    return this.#published;
+  }
+
+  /**
+   * Returns the publication at a host name or, for an app in the policy, the publications that store the app's keys.
+   */
+  publicationsAt(host: string): readonly PublishedDial[] {
+    return this.#byHost.get(host) ?? [];
+  }
+
+  /** Removes the published targets whose rule has expired. */
+  dropExpiredPublications(): void {
+    this.checkPublications([...this.#published.values()]);
+  }
+
+  /** Returns the earliest time after `nowMs` at which a key expires, or Infinity. */
+  findNextKeyExpiry(nowMs: number): number {
+    return this.#publications
+      .flatMap(({ keys = [] }) => keys.filter(({ expiresAtMs }) => expiresAtMs > nowMs))
+      .reduce((next, { expiresAtMs }) => Math.min(next, expiresAtMs), Infinity);
+  }
+}
