@@ -10,7 +10,7 @@ import { NodeList } from '@xylem/agent/nodes/list';
 import { machineFingerprint } from '@xylem/agent/nodes/machine';
 import { OwnerGate } from '@xylem/agent/owner/gate';
 import { PLAIN_PROTOCOL } from '@xylem/agent/protocols/plain';
-import { DialAuthenticator } from '@xylem/agent/trust/dial-admission';
+import { DialAuthenticator } from '@xylem/agent/trust/dial-authenticator';
 import { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { isAgentId, isLeafId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';

@@ -6,7 +6,7 @@
  * checked against a current policy.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { DialReplayCache } from '@xylem/agent/trust/dial-admission';
+import type { DialReplayCache } from '@xylem/agent/trust/dial-authenticator';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { errorMessage } from '@xylem/base';
 import { RESUME_TIMEOUT_MS } from '@xylem/connection';

@@ -10,7 +10,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrantBench } from '@xylem/agent/testing/grants';
-import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
+import { DialReplayCache } from '@xylem/agent/trust/dial-authenticator';
 import { ResumableConnections, SocketEndpoint } from '@xylem/connection';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { startTelemetry } from '@xylem/service';

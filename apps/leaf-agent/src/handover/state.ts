@@ -10,7 +10,7 @@
  * of a grant, needs a new version.
  */
 import type { GrantSnapshot } from '@xylem/agent/grants/open-grants';
-import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
+import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-authenticator';
 import { parseJson } from '@xylem/base';
 import { RESET_REASONS } from '@xylem/connection';
 import type { ResumableSnapshot } from '@xylem/connection';

@@ -1,6 +1,6 @@
 import type { DialVerdict } from '@xylem/agent/grants/issuer';
-import { DIAL_DENIAL_CAUSES, isVisitor } from '@xylem/agent/trust/dial-admission';
-import type { DialDenialCause, DialRefusal } from '@xylem/agent/trust/dial-admission';
+import { DIAL_DENIAL_CAUSES, isVisitor } from '@xylem/agent/trust/dial-authenticator';
+import type { DialDenialCause, DialRefusal } from '@xylem/agent/trust/dial-authenticator';
 import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
+import { DialReplayCache } from '@xylem/agent/trust/dial-authenticator';
 import { VerificationBackoff } from './gossip-verification.ts';
 
 const MINUTE_MS = 60_000;

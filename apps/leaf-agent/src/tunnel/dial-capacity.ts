@@ -1,7 +1,7 @@
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
-import { isVisitor } from '@xylem/agent/trust/dial-admission';
-import type { DialRequester } from '@xylem/agent/trust/dial-admission';
+import { isVisitor } from '@xylem/agent/trust/dial-authenticator';
+import type { DialRequester } from '@xylem/agent/trust/dial-authenticator';
 import { checkMemoryBudget, isMemoryLow } from '@xylem/connection';
 import type { FairShares, Principal, Share } from '@xylem/connection';
 import { checkDescriptorReserve } from '@xylem/net';

@@ -44,7 +44,7 @@ import {
 } from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
-import { chooseAdmission, findPublicEntry, hasCredentials } from './admission.ts';
+import { chooseAdmission, findPublicEntry, hasCredentials } from './auth-method.ts';
 import type { AppRequest, ClientConnection } from './types.ts';
 import { dialUpstream } from './upstream-dial.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';

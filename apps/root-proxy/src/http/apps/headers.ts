@@ -4,7 +4,7 @@ import { isSessionCookie } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
 import { addCorsHeaders, removeFrameValidators, restrictFraming } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
-import { dependsOnSource } from './admission.ts';
+import { dependsOnSource } from './auth-method.ts';
 import type { AppRequest } from './types.ts';
 import { readAuthorizationKey } from '../../published/keys.ts';
 import { limitPageEncodings } from './manifest-links.ts';

@@ -11,7 +11,7 @@ import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeList } from '../nodes/list.ts';
 import type { OwnerGate } from '../owner/gate.ts';
-import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
+import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-authenticator.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
 /** Limit on the length of an account name in refusals and the audit log, because the client chooses the name. */

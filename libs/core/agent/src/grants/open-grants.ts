@@ -7,7 +7,7 @@ import type { NodeList } from '../nodes/list.ts';
 import type { OwnerGate } from '../owner/gate.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';
-import { DELEGATION_EXPIRED, isVisitor } from '../trust/dial-admission.ts';
+import { DELEGATION_EXPIRED, isVisitor } from '../trust/dial-authenticator.ts';
 
 /**
  * Added to the close reason when an account is withdrawn and the agent cannot tell which account the connection uses.

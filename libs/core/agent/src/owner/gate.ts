@@ -23,7 +23,7 @@ import type { tunnel } from '@xylem/wire';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
-import type { DialActor, DialRequester } from '../trust/dial-admission.ts';
+import type { DialActor, DialRequester } from '../trust/dial-authenticator.ts';
 import { locateRevokedKeys, readLock, readUpgradeSigners } from './lock.ts';
 import type { LockSettings, SiteLock } from './lock.ts';
 import { locateSiteKey, readSiteKey } from './site-key.ts';

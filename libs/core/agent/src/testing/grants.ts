@@ -16,7 +16,7 @@ import type { OfferedNetwork } from '../networks/schema.ts';
 import { NodeList } from '../nodes/list.ts';
 import type { ListedNode } from '../nodes/list.ts';
 import { OwnerGate } from '../owner/gate.ts';
-import type { DialRequester } from '../trust/dial-admission.ts';
+import type { DialRequester } from '../trust/dial-authenticator.ts';
 import { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
 const DOMAIN = 'xylem.internal';

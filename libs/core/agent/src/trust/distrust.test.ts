@@ -6,7 +6,7 @@ import type { CertificateIssuer } from '@xylem/pki';
 import { StatementVerifier } from '@xylem/pki/statements';
 import { GrantBench, createAuthority } from '../testing/grants.ts';
 import { SigningRegistry, buildSessionProof } from '../testing/registry.ts';
-import { DialAuthenticator } from './dial-admission.ts';
+import { DialAuthenticator } from './dial-authenticator.ts';
 
 const DOMAIN = 'xylem.internal';
 const NODES = ['db', 'web'].map((name, index) => ({ name, ports: [{ port: 80, address: `10.9.0.${index + 1}:80` }] }));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashPublicationKey } from '@xylem/api';
 import { acceptsCertificates } from '../../published/keys.ts';
-import { chooseAdmission, dependsOnSource } from './admission.ts';
+import { chooseAdmission, dependsOnSource } from './auth-method.ts';
 import { KeyAuthenticator } from './key-authenticator.ts';
 import { authenticateAppRequest } from './sign-in.ts';
 

@@ -6,7 +6,7 @@ import { endorseDelegation } from '@xylem/pki/signers';
 import { StatementSigner, StatementVerifier, signDial, unsignedDial } from '@xylem/pki/statements';
 import { createAuthority } from '../testing/grants.ts';
 import { SigningRegistry, buildSessionProof } from '../testing/registry.ts';
-import { DialAuthenticator, DialReplayCache } from './dial-admission.ts';
+import { DialAuthenticator, DialReplayCache } from './dial-authenticator.ts';
 
 const DIAL = { user: 'alice', leaf: 'berlin', node: 'db', port: 22 };
 const DELEGATION = { id: '000000000001', name: 'ci', untilMs: 5_000, scope: [] };
