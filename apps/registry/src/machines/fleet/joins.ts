@@ -1,6 +1,6 @@
 /**
  * Joins devices that present a fleet token. A join has two steps. Registration spends one use of the token and records
- * the device. Admission, which may follow an administrator's approval, assigns a name and issues the certificate.
+ * the device. Enrolment, which may follow an administrator's approval, assigns a name and issues the certificate.
  * Devices are identified by token and key, so a repeated request never spends a second use.
  */
 import { createHash } from 'node:crypto';
@@ -122,7 +122,7 @@ export class FleetJoinService {
       recordedKey: key,
       succession: { buildLineage: (issued) => startLineage(issued, token.unattendedReturn) },
       details: { token: fleetTokenFingerprint(hash), device: id, labels: token.labels.join(',') },
-      authorize: (_key, existing) => this.#planAdmission(id, name, token, existing),
+      authorize: (_key, existing) => this.#planEnrolment(id, name, token, existing),
     });
     return { kind: 'joined', device, enrolment };
   }
@@ -209,7 +209,7 @@ export class FleetJoinService {
   }
 
   /** Returns the conditions and writes that are committed together with the device's identity. */
-  async #planAdmission(
+  async #planEnrolment(
     id: string,
     name: FleetName,
     token: FleetTokenRecord,

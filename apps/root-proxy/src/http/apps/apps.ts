@@ -44,7 +44,7 @@ import {
 } from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
-import { chooseAdmission, findPublicEntry, hasCredentials } from './auth-method.ts';
+import { chooseAuthMethod, findPublicEntry, hasCredentials } from './auth-method.ts';
 import type { AppRequest, ClientConnection } from './types.ts';
 import { dialUpstream } from './upstream-dial.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
@@ -235,7 +235,7 @@ export class WebAppProxy {
       await this.#forwarder.forward(exchange, this.#route(request, client));
     } catch (error) {
       const failure =
-        request?.admission === 'sign-in' && needsSecondFactor(error)
+        request?.authMethod === 'sign-in' && needsSecondFactor(error)
           ? secondFactorRequired(request, this.#deps, error.message)
           : error;
       const fail = (): void => this.#fail(exchange, failure, request, client?.user ?? '');
@@ -275,12 +275,12 @@ export class WebAppProxy {
     const verifiedAddress = connection.isAddressHidden === true ? undefined : clientAddress;
     const client = { source, clientAddress, verifiedAddress, certificate };
     const request = { exchange, path, app, publications, host, scheme, ...client } as const;
-    const admission = chooseAdmission(request);
+    const authMethod = chooseAuthMethod(request);
     // The client was not asked for this host's certificate. A load balancer would not present one on any connection.
     const isReused = isForOtherHost && exchange instanceof Http2Exchange && !('x-forwarded-for' in exchange.headers);
-    if (isReused && admission !== 'public' && acceptsCertificates(publications) && !hasCredentials(request))
+    if (isReused && authMethod !== 'public' && acceptsCertificates(publications) && !hasCredentials(request))
       throw new HttpStatusError(421, 'This host needs a connection of its own.');
-    const isWhole = admission === 'sign-in' && !this.#deps.authorizer.served.hasOwnRules(host);
+    const isWhole = authMethod === 'sign-in' && !this.#deps.authorizer.served.hasOwnRules(host);
     const authority = chooseAuthority({
       host,
       sent: exchange.headers.host ?? '',
@@ -288,7 +288,7 @@ export class WebAppProxy {
       page: this.#deps.browsers.page,
       destination: connection.destination,
     });
-    return { ...request, admission, authority };
+    return { ...request, authMethod, authority };
   }
 
   #identifyVisitor(request: AppRequest): AppClient {
@@ -299,7 +299,7 @@ export class WebAppProxy {
       this.#keys.assertSource(request, publications[0]?.sources);
       const current = { ...request, publications };
       return (
-        (request.admission === 'public' ? findPublicEntry(current) : undefined) ?? this.#keys.authenticate(current)
+        (request.authMethod === 'public' ? findPublicEntry(current) : undefined) ?? this.#keys.authenticate(current)
       );
     };
     const { published, key } = admit(request.publications);
@@ -316,8 +316,8 @@ export class WebAppProxy {
   }
 
   async #identify(request: AppRequest): Promise<AppClient> {
-    const { app, host, admission } = request;
-    if (admission !== 'sign-in') return this.#identifyVisitor(request);
+    const { app, host, authMethod } = request;
+    if (authMethod !== 'sign-in') return this.#identifyVisitor(request);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, signedInUntilMs, ask, reauthorize } = session;
     // Rules with `mfa` do not close open connections, so none lasts longer than an ordinary login.
@@ -342,7 +342,7 @@ export class WebAppProxy {
       poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
       serverKey: host,
       dial: async (expectedDials) => {
-        const path = request.admission === 'sign-in' ? 'web-app' : 'published-host';
+        const path = request.authMethod === 'sign-in' ? 'web-app' : 'published-host';
         const spareLanes = isNavigation(exchange) ? LANES_FOR_PAGE : expectedDials;
         const order = { ...(await client.authorizeDial()), path, source, traceparent, spareLanes } as const;
         const transport = await dialUpstream(this.#deps.dials, order, (grant) => client.grant?.granted(grant));
@@ -385,7 +385,7 @@ export class WebAppProxy {
       this.#deps.onFailure({ app, to: formatTarget(request.app), user, source, status, cause, detail });
     }
     const reply = { ...failure, headers: addCorsHeaders(failure.headers, request) };
-    const home = request.admission === 'sign-in' ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
+    const home = request.authMethod === 'sign-in' ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
     exchange.fail(explainToBrowser(exchange, reply, { name: request.app.title ?? request.host, home }));
   }
 }

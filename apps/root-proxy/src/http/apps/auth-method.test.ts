@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashPublicationKey } from '@xylem/api';
 import { acceptsCertificates } from '../../published/keys.ts';
-import { chooseAdmission, dependsOnSource } from './auth-method.ts';
+import { chooseAuthMethod, dependsOnSource } from './auth-method.ts';
 import { KeyAuthenticator } from './key-authenticator.ts';
 import { authenticateAppRequest } from './sign-in.ts';
 
@@ -36,11 +36,11 @@ function request(verifiedAddress?: string, certificate?: string, headers = {}, k
 }
 
 function decide(...args: Parameters<typeof request>) {
-  const admission = chooseAdmission(request(...args));
+  const authMethod = chooseAuthMethod(request(...args));
   try {
-    return admission === 'key'
+    return authMethod === 'key'
       ? new KeyAuthenticator({ record() {} }).authenticate(request(...args)).key.name
-      : admission;
+      : authMethod;
   } catch (error) {
     return error.status;
   }

@@ -8,7 +8,7 @@ import { readAppCookie } from './form-posts.ts';
 import { isWithinPrefix, presentsKey } from './key-authenticator.ts';
 import type { AppRequest } from './types.ts';
 
-type Request = Omit<AppRequest, 'admission' | 'authority'>;
+type Request = Omit<AppRequest, 'authMethod' | 'authority'>;
 
 interface PublicEntry {
   readonly published: PublishedDial;
@@ -16,7 +16,7 @@ interface PublicEntry {
   readonly key?: registry.PublicationKey;
 }
 
-export function chooseAdmission(request: Request): AppRequest['admission'] {
+export function chooseAuthMethod(request: Request): AppRequest['authMethod'] {
   const [first] = request.publications;
   if (first?.at === request.host) return first.keys === undefined ? 'public' : 'key';
   if (hasAccessToken(request)) return 'sign-in';

@@ -73,7 +73,7 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   const headers: HeaderList = [['Xylem-Outcome', error.outcome]];
   // Hide the denial message from anonymous visitors. It reveals the node's name, and suggests a remedy that they cannot
   // use.
-  const isHidden = request !== undefined && request.admission !== 'sign-in' && error.outcome === 'denied';
+  const isHidden = request !== undefined && request.authMethod !== 'sign-in' && error.outcome === 'denied';
   return {
     status,
     text: `${isHidden ? 'Access to this app is restricted. Ask its publisher.' : reason}\n`,
@@ -91,7 +91,7 @@ function upstreamFailure(
 ): AppFailure {
   // Omit the remedy for published apps: their clients are anonymous, and the remedies refer to a policy entry that
   // published apps do not have.
-  const isListed = request?.admission === 'sign-in';
+  const isListed = request?.authMethod === 'sign-in';
   const upstream = isListed ? formatTarget(request.app) : 'the app';
   const remedy = isListed ? REMEDIES[cause] : undefined;
   const text = `Cannot forward the request to ${upstream}: ${detail}.\n${remedy === undefined ? '' : `${remedy}\n`}`;

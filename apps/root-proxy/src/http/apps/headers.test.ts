@@ -16,7 +16,7 @@ test('a client cannot send a controlled header under any spelling that an upstre
 });
 
 test('a visitor reaches the app without identity headers', () => {
-  const request = { app, exchange: { headers: {} }, admission: 'public', authority: 'tv.example', publications: [] };
+  const request = { app, exchange: { headers: {} }, authMethod: 'public', authority: 'tv.example', publications: [] };
   const headers = buildAppRequestHeaders([['Xylem-User', 'alice']], request, { user: '', assertion: '' });
   assert.deepEqual(
     headers.map(([name]) => name),
@@ -64,7 +64,7 @@ test('the identity headers repeat the claims, and a comma in a name does not mak
 });
 
 test('a response keeps what concerns only its own host, or the domain that it was given', () => {
-  const request = { admission: 'public', publications: [], app: { options: { cookieDomain: 'apps.example' } } };
+  const request = { authMethod: 'public', publications: [], app: { options: { cookieDomain: 'apps.example' } } };
   for (const [name, value, expected] of [
     ['Set-Cookie', 'a=1; domain = .Apps.example ; Secure', 'a=1; domain = .Apps.example ; Secure'],
     ['Set-Cookie', 'a=1; Domain=apps.example; Domain=example', 'a=1; Domain=apps.example'],

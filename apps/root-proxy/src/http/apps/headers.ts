@@ -88,7 +88,7 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
 
 export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
-  if (request.admission === 'public')
+  if (request.authMethod === 'public')
     return addCorsHeaders(dependsOnSource(request) ? markPrivate(headers, status) : headers, request);
   const guarded = restrictFraming(markPrivate(headers, status), status, request);
   return addCorsHeaders([...guarded, ...offerFormPostCookie(request)], request);
@@ -96,7 +96,7 @@ export function buildClientResponseHeaders(fields: HeaderList, status: number, r
 
 /** Returns the trailers, or the headers of an interim response, to send to the client. */
 export function buildClientResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
-  const isPublic = request.admission === 'public' && !dependsOnSource(request);
+  const isPublic = request.authMethod === 'public' && !dependsOnSource(request);
   return confineResponseFields(isPublic ? fields : removeCacheFields(fields), request);
 }
 

@@ -7,7 +7,7 @@ import { addManifestCredentials } from './manifest-links.ts';
 
 const GZIP = ['Content-Encoding', 'gzip'];
 const request = {
-  admission: 'key',
+  authMethod: 'key',
   scheme: 'https',
   authority: 'app.test',
   exchange: { headers: { 'sec-fetch-dest': 'document' } },

@@ -14,8 +14,8 @@ const TOKEN = /<(?:link|base)\s[^<>]{1,2048}>|<!(?=--)|<(script|style|title|\/he
 /** The start of a tag, or of the end of a comment, that the next chunk may complete. */
 const UNFINISHED_TOKEN = /<[^<>]{0,2048}$|--?$/;
 
-function isProtectedPage({ admission, exchange }: AppRequest): boolean {
-  return admission !== 'public' && exchange.headers['sec-fetch-dest'] !== undefined && mayLoadTab(exchange);
+function isProtectedPage({ authMethod, exchange }: AppRequest): boolean {
+  return authMethod !== 'public' && exchange.headers['sec-fetch-dest'] !== undefined && mayLoadTab(exchange);
 }
 
 /** Limits Accept-Encoding to gzip for protected pages, because gzip needs little memory to decompress and edit. */

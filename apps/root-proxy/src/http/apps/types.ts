@@ -20,7 +20,7 @@ export interface AppRequest {
   readonly path: string;
   readonly app: WebApp;
   /** How this request is authenticated. An app that has keys accepts either a key or a sign-in. */
-  readonly admission: 'public' | 'key' | 'sign-in';
+  readonly authMethod: 'public' | 'key' | 'sign-in';
   /** The publication at this host name or, for an app in the policy, the publications that store the app's keys. */
   readonly publications: readonly PublishedDial[];
   /** The app's host name, normalized and without a port. */

@@ -21,7 +21,7 @@ export interface ConnectHandlerDeps {
   readonly recorder: Pick<ProxyRecorder, 'connectAnswered'>;
 }
 
-type Admission =
+type Authentication =
   | { readonly ok: true; readonly user: AuthenticatedUser }
   | { readonly ok: false; readonly refusal: ConnectRejection };
 
@@ -35,12 +35,12 @@ export class ConnectHandler {
 
   /** Takes over the request's sockets. */
   async serve(request: HttpConnectRequest): Promise<void> {
-    const admission = await this.#admit(request);
+    const authentication = await this.#authenticate(request);
     // The client may have disconnected during authentication.
     if (request.socket.destroyed) return;
-    if (!admission.ok) return this.#refuse(request, '', admission.refusal);
-    const { user } = admission.user;
-    const answer = await this.#dial(request, admission.user);
+    if (!authentication.ok) return this.#refuse(request, '', authentication.refusal);
+    const { user } = authentication.user;
+    const answer = await this.#dial(request, authentication.user);
     if (answer === undefined) return;
     if (answer.outcome === 'connected') {
       this.#carry(request, answer.connection, answer.via);
@@ -50,7 +50,7 @@ export class ConnectHandler {
     }
   }
 
-  async #admit({ login, endAfter }: HttpConnectRequest): Promise<Admission> {
+  async #authenticate({ login, endAfter }: HttpConnectRequest): Promise<Authentication> {
     if (login.kind === 'none') return { ok: false, refusal: PROXY_AUTH_REQUIRED };
     const user = await this.#deps.sessions.enter(login.token);
     if (user.kind === 'refused') {

@@ -49,9 +49,9 @@ export class DialFence {
   }
 
   /** Returns an error message if the dial is stale. Otherwise raises the fence to `mark` and returns undefined. */
-  check(proxy: string, mark: FenceMark, admission: FenceSequence): string | undefined {
+  check(proxy: string, mark: FenceMark, sequence: FenceSequence): string | undefined {
     const known = this.#greatest.get(proxy);
-    const stale = known === undefined ? undefined : whyStale(mark, known, admission);
+    const stale = known === undefined ? undefined : whyStale(mark, known, sequence);
     if (known !== undefined && stale !== undefined)
       return `${stale} of root proxy ${proxy} is stale; it was superseded by ${seen(mark, known)}`;
     this.raise(proxy, mark);
@@ -64,10 +64,10 @@ export class DialFence {
   }
 }
 
-function whyStale(mark: FenceMark, known: Known, admission: FenceSequence): string | undefined {
+function whyStale(mark: FenceMark, known: Known, sequence: FenceSequence): string | undefined {
   const { incarnation, token } = known.mark;
   if (mark.incarnation === 0n) {
-    return incarnation > 0n && known.since > admission ? 'an unregistered instance' : undefined;
+    return incarnation > 0n && known.since > sequence ? 'an unregistered instance' : undefined;
   }
   if (mark.incarnation < incarnation) return `registration ${mark.incarnation}`;
   if (mark.incarnation > incarnation || mark.token === 0n || mark.token >= token) return undefined;

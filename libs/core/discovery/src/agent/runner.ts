@@ -21,7 +21,7 @@ export class AgentRunner {
   readonly discovery: AgentCore;
   readonly #fence: DialFence;
   readonly #driver: Driver<LeafEvent, LeafEffect>;
-  readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly admission: FenceSequence }>();
+  readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly sequence: FenceSequence }>();
 
   constructor(discovery: AgentCore, fence: DialFence, clock: Clock, host: AgentHost) {
     this.discovery = discovery;
@@ -41,7 +41,7 @@ export class AgentRunner {
   feed(event: LeafEvent): void {
     if (event.type === 'tunnelEstablished') {
       const { tunnel, proxy, incarnation } = event;
-      this.#tunnels.set(tunnel, { proxy, admission: this.#fence.admit(proxy, incarnation) });
+      this.#tunnels.set(tunnel, { proxy, sequence: this.#fence.admit(proxy, incarnation) });
     } else if (event.type === 'claimRecorded') {
       const tunnel = this.#tunnels.get(event.tunnel);
       if (tunnel !== undefined) this.#fence.raise(tunnel.proxy, event);
@@ -54,7 +54,7 @@ export class AgentRunner {
   /** Returns the reason to reject a user's dial on this tunnel as stale, or undefined if it may proceed. */
   whyStale(id: TunnelId, mark: FenceMark): string | undefined {
     const tunnel = this.#tunnels.get(id);
-    return tunnel === undefined ? 'the tunnel is closed' : this.#fence.check(tunnel.proxy, mark, tunnel.admission);
+    return tunnel === undefined ? 'the tunnel is closed' : this.#fence.check(tunnel.proxy, mark, tunnel.sequence);
   }
 
   stop(): void {
