@@ -28,7 +28,7 @@ import { openServers } from './api/server/open-servers.ts';
 import type { RegistryServers } from './api/server/open-servers.ts';
 import { openStore } from './store/open-store.ts';
 
-export { tuneHeapForStore } from './store/heap.ts';
+export { tuneHeapForStore } from './store/v8-heap.ts';
 
 export interface RegistryOverrides extends ServiceOverrides {
   readonly telemetry?: Telemetry;

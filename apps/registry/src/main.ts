@@ -4,7 +4,7 @@ import { isCredentialProblem } from '@xylem/api';
 import { runService } from '@xylem/service';
 import { start } from './app.ts';
 import { loadRegistryConfig } from './config.ts';
-import { tuneHeapForStore } from './store/heap.ts';
+import { tuneHeapForStore } from './store/v8-heap.ts';
 
 /** Shutdown deadline. It is longer than the close timeouts in app.ts plus one store operation. */
 const STOP_DEADLINE_MS = 8_000;

@@ -20,7 +20,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
-import { isRecentLogin } from '../accounts/users/login-times.ts';
+import { isRecentLogin } from '../accounts/users/issue-times.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type { CallTracer } from './call-tracer.ts';

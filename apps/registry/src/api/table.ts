@@ -13,7 +13,7 @@ import { LABEL_OPERATIONS } from '../machines/labels/operations.ts';
 import { DEVICE_LOGIN_OPERATIONS } from '../accounts/login/device-operations.ts';
 import { LOGIN_OPERATIONS } from '../accounts/login/operations.ts';
 import { ADDRESS_OPERATIONS } from '../cluster/addresses/operations.ts';
-import { ROOT_PROXY_OPERATIONS } from '../cluster/operations.ts';
+import { ROOT_PROXY_OPERATIONS } from '../cluster/root-proxy-operations.ts';
 import { SESSION } from '../cluster/membership/session-operations.ts';
 import { SITE_OPERATIONS } from '../machines/site-operations.ts';
 import { PRESENT_FACTOR } from '../accounts/mfa/operations.ts';

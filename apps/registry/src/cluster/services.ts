@@ -8,7 +8,7 @@ import type { CaService } from '../certificates/ca/ca-service.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
 import type { RegistryInventory } from '../machines/inventory/inventory.ts';
 import type { PublicAddresses } from './addresses/public-addresses.ts';
-import type { RootProxyApiCalls } from './api-calls.ts';
+import type { RootProxyApiCalls } from './live-state-calls.ts';
 import type { SecurityBroadcaster } from './updates/security-broadcaster.ts';
 import type { ChangeConfirmations } from './updates/confirmations.ts';
 import type { ServiceRoster } from './membership/roster.ts';

@@ -15,7 +15,7 @@ import {
 } from '@xylem/policy';
 import type { Policy, ReportedPorts, Rule, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
-import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-record.ts';
+import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-reports.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;

@@ -14,7 +14,7 @@ import {
   getOriginalId,
 } from '../../store/records/access-request-record.ts';
 import { LABELS_PREFIX } from '../../store/records/label-record.ts';
-import { addressReportSchema } from '../../machines/inventory/address-record.ts';
+import { addressReportSchema } from '../../machines/inventory/address-reports.ts';
 import { MAX_NODES, decodeInventoryEntry } from '../../machines/inventory/inventory.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { jsonDecoder } from '../../store/collection.ts';

@@ -1,7 +1,7 @@
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import type { LoginRecord } from './login-records.ts';
 import type { LoginService, UserLoginResult } from './logins.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 
 const MS_PER_SECOND = 1_000;
 

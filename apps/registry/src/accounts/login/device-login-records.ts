@@ -4,7 +4,7 @@ import * as z from 'zod';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
 import type { StoredRecord } from '../../store/collection.ts';
-import { issueSecret } from '../../store/secrets.ts';
+import { issueSecret } from '../../store/hashed-secrets.ts';
 
 const deviceLoginRecord = z.object({
   /** SHA-256 of the secret with which the device collects the login. */

@@ -10,7 +10,7 @@ import { runAudited } from '../../store/audited-change.ts';
 import { DeviceLoginStore } from './device-login-records.ts';
 import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
 import type { LoginService } from './logins.ts';
-import { hashSecret, isSameHash } from '../../store/secrets.ts';
+import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
 import type { LogoutServices } from './end-login.ts';
 import { revokeLogin } from './end-login.ts';
 

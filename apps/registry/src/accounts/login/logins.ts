@@ -33,7 +33,7 @@ import { PendingPasskeys } from '../mfa/pending-passkeys.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
 import type { RegistrySettings } from '../../config.ts';
 import type { BrowserKeys } from '../../certificates/ca/browser-keys.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 import type { FactorStore } from '../mfa/factors.ts';
 
 export interface LoginServiceDeps {

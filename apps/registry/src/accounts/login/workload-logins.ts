@@ -12,7 +12,7 @@ import type { CaService } from '../../certificates/ca/ca-service.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../../certificates/identities/enrolments.ts';
 import { planTokenLabels } from '../../machines/joining/token-labels.ts';
 import { formatWorkloadOwner } from '../../certificates/identities/workload-owner.ts';
-import { LoginTimeAllocator } from '../users/login-times.ts';
+import { LoginTimeAllocator } from '../users/issue-times.ts';
 import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../../store/records/workload-records.ts';
 import type { WorkloadRuleRecord } from '../../store/records/workload-records.ts';
 import type { UserLoginResult } from './logins.ts';

@@ -11,7 +11,7 @@ import type { UserStore } from '../users/users.ts';
 import { Collection } from '../../store/collection.ts';
 import type { RecordChange } from '../../store/collection.ts';
 import type { ChangeEntry } from '../../store/transaction.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 
 export interface FactorStoreDeps {
   readonly store: RegistryStore;

@@ -5,7 +5,7 @@ import * as z from 'zod';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
 import type { StoredRecord } from '../../store/collection.ts';
-import { issueSecret } from '../../store/secrets.ts';
+import { issueSecret } from '../../store/hashed-secrets.ts';
 
 const purpose = z.discriminatedUnion('kind', [
   /** A login that has passed its first factor. `request` is the PEM-encoded certificate request. */

@@ -1,7 +1,7 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { Collection } from '../../store/collection.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 
 /**
  * Stores when each login last verified a second factor. Records are keyed by a hash of the access token rather than by

@@ -21,8 +21,8 @@ import type { UserRecord } from '../../store/records/user-record.ts';
 import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-challenges.ts';
 import type { ChallengePurpose, ChallengeRecord } from './mfa-challenges.ts';
 import type { PasskeyService } from './passkeys.ts';
-import { hashSecret } from '../../store/secrets.ts';
-import { RECENT_LOGIN_MS } from '../users/login-times.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
+import { RECENT_LOGIN_MS } from '../users/issue-times.ts';
 
 export interface MfaServiceDeps {
   readonly store: RegistryStore;

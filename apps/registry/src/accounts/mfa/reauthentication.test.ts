@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { supportsReauthentication } from '../sso/provider-mfa.ts';
 import { openRegistryStore } from '../../store/registry-store.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 import { embedded } from '../../testing/world.ts';
 import { MfaService } from './mfa.ts';
 

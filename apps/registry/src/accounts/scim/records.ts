@@ -6,7 +6,7 @@ import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import { jsonDecoder } from '../../store/collection.ts';
-import { hashSecret } from '../../store/secrets.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
 
 export const SCIM_TOKENS_PREFIX = `${AUTHORITY_PREFIX}scim/tokens/`;
 export const SCIM_USERS_PREFIX = `${AUTHORITY_PREFIX}scim/users/`;

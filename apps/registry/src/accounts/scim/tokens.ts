@@ -4,7 +4,7 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { Secret } from '@xylem/pki';
 import { Collection } from '../../store/collection.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { hashSecret, isSameHash, issueSecret } from '../../store/secrets.ts';
+import { hashSecret, isSameHash, issueSecret } from '../../store/hashed-secrets.ts';
 import { SCIM_TOKENS_PREFIX, decodeScimToken } from './records.ts';
 import type { ScimTokenRecord } from './records.ts';
 

@@ -21,7 +21,7 @@ import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { AccountServices } from '../services.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
-import { isRecentLogin } from './login-times.ts';
+import { isRecentLogin } from './issue-times.ts';
 import { checkMayChangeCredentials } from './own-credentials.ts';
 import type { AccountOwner } from './own-credentials.ts';
 import { fingerprintSshKey } from './ssh-key.ts';

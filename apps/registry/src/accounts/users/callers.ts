@@ -3,7 +3,7 @@ import type { StreamPeer } from '@xylem/connection';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import type { RegistryRevocationChecker } from '../../certificates/identities/revocation-checker.ts';
-import { MAX_BACKDATING_MS } from './login-times.ts';
+import { MAX_BACKDATING_MS } from './issue-times.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';

@@ -7,7 +7,7 @@ import type { Invitation, Passkey, UserRecord } from '../../store/records/user-r
 import type { PasswordHasher } from './passwords.ts';
 import { checkAssignableGroups, checkUserLogins, checkUserName, validatePassword } from './users.ts';
 import type { UserStore } from './users.ts';
-import { hashSecret, isSameHash, issueSecret } from '../../store/secrets.ts';
+import { hashSecret, isSameHash, issueSecret } from '../../store/hashed-secrets.ts';
 import { editEmail } from './user-edit.ts';
 
 export interface InvitationServiceDeps {

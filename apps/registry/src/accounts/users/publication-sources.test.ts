@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { userKey } from '@xylem/pki';
-import { replayGrants } from '../../backup/replay/grants.ts';
+import { replayGrants } from '../../backup/replay/publications-and-requests.ts';
 import { keyedHostsKey } from './keyed-hosts.ts';
 import { addPublication, describeKeyChange } from './publication-keys.ts';
 import { parseSources } from './publication-sources.ts';

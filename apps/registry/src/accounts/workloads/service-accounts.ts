@@ -19,7 +19,7 @@ import type { UserStore } from '../users/users.ts';
 import { Collection } from '../../store/collection.ts';
 import type { StoredRecord } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, planDeletion, planWrite } from '../../store/transaction.ts';
-import { hashSecret, isSameHash, issueSecret } from '../../store/secrets.ts';
+import { hashSecret, isSameHash, issueSecret } from '../../store/hashed-secrets.ts';
 
 export interface ServiceAccountStoreDeps {
   readonly store: RegistryStore;

@@ -8,7 +8,7 @@ import { userKey } from '@xylem/pki';
 import { createPublicationKey, describeKeyChange } from '../../accounts/users/publication-keys.ts';
 import { decodeUser } from '../../store/records/user-record.ts';
 import { readHistory, selectEvents } from './events.ts';
-import { replayGrants } from './grants.ts';
+import { replayGrants } from './publications-and-requests.ts';
 import { RestoredStore } from './restored-store.ts';
 
 const HOST = 'hooks.apps.example';

@@ -17,7 +17,7 @@ import { replayDeployment } from './deployment.ts';
 import { readChangedLabels, readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
-import { listUnverifiedGrants, replayGrants } from './grants.ts';
+import { listUnverifiedGrants, replayGrants } from './publications-and-requests.ts';
 import { replayLabels } from './labels.ts';
 import type { LoggedChange } from './logged-change.ts';
 import { markKeysUnverified, replayMachines } from './machines.ts';

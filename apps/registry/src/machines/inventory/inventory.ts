@@ -5,7 +5,7 @@ import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import { scanJoinedAgents } from './joined-agents.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { addressReportSchema, rootReportSchema } from './address-record.ts';
+import { addressReportSchema, rootReportSchema } from './address-reports.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, recordUnknownAgents } from './unknown-agents.ts';
 import { jsonDecoder } from '../../store/collection.ts';
 

@@ -15,7 +15,7 @@ import type { CaService } from '../../certificates/ca/ca-service.ts';
 import type { EnrolmentResult } from '../../certificates/identities/enrolments.ts';
 import { planRename } from '../../certificates/identities/site-removals.ts';
 import { decideJoinSuccession } from '../../certificates/identities/succession.ts';
-import { isSameHash } from '../../store/secrets.ts';
+import { isSameHash } from '../../store/hashed-secrets.ts';
 import { mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
 import { planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
