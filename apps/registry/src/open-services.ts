@@ -1,4 +1,4 @@
-/** Creates the registry's features in the order of their layers, and connects them. */
+/** Creates the services of the registry's areas in their order, and connects them. */
 import { createHash } from 'node:crypto';
 import { formatCaPin } from '@xylem/api';
 import { parsePort } from '@xylem/base';
@@ -15,7 +15,7 @@ import { AccessReports } from './access/reports/reports.ts';
 import { getOriginalId } from './store/records/access-request-record.ts';
 import type { ListAgents } from './access/requests/request-coverage.ts';
 import { listRuleNames } from './access/requests/request-view.ts';
-import { openAccess } from './open-users-and-policy.ts';
+import { openUsersAndPolicy } from './open-users-and-policy.ts';
 import type { UsersAndPolicy } from './open-users-and-policy.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
@@ -90,7 +90,7 @@ export interface OpenedServices {
   readonly storeInitialPolicy: () => void;
 }
 
-/** The services that `openServices` adds to those of `openFeatures`. */
+/** The services that `openServices` adds to those of `openAreas`. */
 type LaterService = 'observer' | 'apps' | 'webCertificate' | 'selfSigned' | 'addresses' | 'resources' | 'accessReports';
 
 type CoreServices = Pick<
@@ -134,7 +134,7 @@ export async function openServices(
   const inventory = new RegistryInventory(store);
   const { passwordCost } = overrides;
   const listAgents: ListAgents = (isWanted) => scanOfferedNodes(store.mirror, isWanted);
-  const access = openAccess({ settings, records: store, audit, telemetry, listAgents, passwordCost });
+  const access = openUsersAndPolicy({ settings, records: store, audit, telemetry, listAgents, passwordCost });
   closers.push(() => access.close());
   await access.check();
   const revoked = new RegistryRevocationChecker({ mirror: store.mirror, domain, registry: settings.id, audit });
@@ -143,8 +143,8 @@ export async function openServices(
   const callers = new CallerChecker({ mirror: store.mirror, revoked, directory, hasExternalCa });
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
   const core = { store, caService, signer, verifier, replica, revoked, callers, inventory, ...access.services };
-  const features = await openFeatures(context, core);
-  if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, features.rotation));
+  const areas = await openAreas(context, core);
+  if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
   const acme = startAcme(context, core);
   const resources = openResources(context, core);
   const accessReports = new AccessReports({
@@ -156,7 +156,7 @@ export async function openServices(
   closers.push(() => accessReports.close());
   return {
     services: {
-      ...features,
+      ...areas,
       observer,
       addresses,
       resources,
@@ -190,7 +190,7 @@ function openResources(
   return resources;
 }
 
-async function openFeatures(context: Context, core: CoreServices): Promise<Omit<RegistryServices, LaterService>> {
+async function openAreas(context: Context, core: CoreServices): Promise<Omit<RegistryServices, LaterService>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
   const { store, caService, signer, verifier, activePolicy, directory, publications, callers } = core;
   const { domain, root = '', authority } = settings;

@@ -49,7 +49,7 @@ export type UsersAndPolicy = Pick<
   | 'receivers'
 >;
 
-interface OpenedAccess {
+interface OpenedUsersAndPolicy {
   readonly services: UsersAndPolicy;
   /** Rejects with an OperatingError if the webhook's files are unusable. */
   check(): Promise<void>;
@@ -61,7 +61,7 @@ interface OpenedAccess {
   close(): void;
 }
 
-export interface AccessServicesOptions {
+export interface UsersAndPolicyOptions {
   readonly settings: RegistrySettings;
   readonly records: RegistryStore;
   readonly audit: AuditLog;
@@ -73,8 +73,8 @@ export interface AccessServicesOptions {
 
 const RETRY_MS = 1_000;
 
-/** Creates the access services. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
-export function openAccess(options: AccessServicesOptions): OpenedAccess {
+/** Creates the services that keep users and the policy. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
+export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersAndPolicy {
   const { settings, records, audit, telemetry, passwordCost } = options;
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();

@@ -1,4 +1,4 @@
-import { StatementVerifier } from '@xylem/pki/statements';
+import type { StatementVerifier } from '@xylem/pki/statements';
 import type { RegistrySettings } from '../config.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CaService } from '../certificates/ca/ca-service.ts';
@@ -12,7 +12,7 @@ import type { AppPinStore } from './apps/app-pins.ts';
 import type { Http2SettingStore } from './apps/http2-setting.ts';
 import type { GrantIssuer } from './grants/grant-issuer.ts';
 
-/** What the operations of this area may use. Each list of operations picks the members that it needs. */
+/** What the operations of this area may use, except those of `policy`, which is an earlier layer. */
 export interface AccessServices {
   readonly settings: RegistrySettings;
   readonly domain: string;

@@ -2,9 +2,8 @@ import { CountQuota } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { DEFAULT_BODY_BYTES } from '@xylem/operations/operation';
 import { toStatusError } from '../error-mapping.ts';
-import { MIB } from '../config/request-sizes.ts';
 
-const MAX_LARGE_BYTES_PER_ROLE = 32 * MIB;
+const MAX_LARGE_BYTES_PER_ROLE = 32 * 1024 * 1024;
 
 /**
  * Reserves memory for a body. Throws a StatusError if too much is in use.

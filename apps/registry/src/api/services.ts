@@ -12,7 +12,7 @@ import type { AccountServices } from '../accounts/services.ts';
 import type { AccessServices } from '../access/services.ts';
 import type { ClusterServices } from '../cluster/services.ts';
 
-/** All services, which `open-services.ts` creates. An operation receives them as the narrower type that it declares. */
+/** All services, as `openServices` returns them. An operation receives them as the narrower type that it declares. */
 export interface RegistryServices extends MachineServices, AccountServices, AccessServices, ClusterServices {
   readonly selfSigned: SelfSignedCertificates;
   readonly sshSecrets: SshSecrets;

@@ -44,7 +44,7 @@ import {
   newPasskey,
 } from '../accounts/users/account-operations.ts';
 import type { RegistryServices } from './services.ts';
-import { endLogin } from '../accounts/login/end-login.ts';
+import { endListedLogin } from '../accounts/login/end-login.ts';
 
 type Services = Pick<
   RegistryServices,
@@ -158,7 +158,7 @@ export const USER_ROUTES: readonly Operation<Services>[] = [
       mayRemoveAccess: ({ end }) => end !== undefined,
       handle: async ({ end }, context, { user, issuedAtMs }) => {
         const { logins, address } = context;
-        if (end !== undefined) await endLogin(context, user, end, address);
+        if (end !== undefined) await endListedLogin(context, user, end, address);
         return { current: issuedAtMs, logins: await logins.listLogins(user) };
       },
     },

@@ -1,5 +1,5 @@
 import type { AuditLog } from '@xylem/audit';
-import { StatementSigner } from '@xylem/pki/statements';
+import type { StatementSigner } from '@xylem/pki/statements';
 import type { RegistrySettings } from '../config.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CaService } from '../certificates/ca/ca-service.ts';

@@ -97,3 +97,7 @@ export class RegistryRequestError extends Error {
 export function notFoundError(code: 'invalid' | 'absent', message: string, remedy = ''): RegistryRequestError {
   return new RegistryRequestError(code, message, remedy, { reason: 'not-found' });
 }
+
+export function invalidError(message: string, remedy: string): RegistryRequestError {
+  return new RegistryRequestError('invalid', message, remedy);
+}

@@ -4,15 +4,13 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { requireLogin, verifySignature } from '@xylem/operations/proofs';
+import type { ProofServices } from '@xylem/operations/proofs';
 import { readTarget, signedBody } from '@xylem/operations/request-body';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
 import type { AccessServices } from '../services.ts';
 
-type Services = Pick<
-  AccessServices,
-  'activePolicy' | 'caService' | 'callers' | 'domain' | 'grants' | 'settings' | 'verifier'
->;
+type Services = ProofServices & Pick<AccessServices, 'activePolicy' | 'grants' | 'settings'>;
 
 /** Operations that provide the signed statements and policy decisions needed to authorize dials. */
 export const GRANT_OPERATIONS: readonly Operation<Services>[] = [

@@ -1,5 +1,5 @@
 import { isName, normalizeUserName, parseTarget } from '@xylem/base';
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { invalidError } from '@xylem/operations/errors';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { Period, ReportFilter } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
@@ -20,7 +20,7 @@ const CLOCK_TOLERANCE_MS = 60_000;
 /** Throws a RegistryRequestError for invalid input. A period ends at `nowMs` at the latest. */
 export function readReportInput(request: admin.GetAccessReportRequest, nowMs: number): ReportInput {
   const user = request.user === '' ? undefined : normalizeUserName(request.user.replace(/^user[/:]/, ''));
-  if (user === undefined && request.user !== '') throw invalid('invalid user name', 'see: xylem users ls');
+  if (user === undefined && request.user !== '') throw invalidError('invalid user name', 'see: xylem users ls');
   const labels = rejectInvalidLabels(() => parseLabelSelector(request.labels));
   return {
     user,
@@ -35,21 +35,22 @@ function readTarget(text: string): ReportFilter {
   if (text === '') return {};
   if (isName(text.toLowerCase())) return { leaf: text.toLowerCase() };
   const parsed = parseTarget(text, 'optional');
-  if (!parsed.ok) throw invalid(parsed.problem, 'a site name alone selects all of its nodes');
+  if (!parsed.ok) throw invalidError(parsed.problem, 'a site name alone selects all of its nodes');
   const { leaf, node, port } = parsed.target;
   return { leaf, node, port: port === 0 ? undefined : port };
 }
 
 function readPeriod({ at, since, until }: admin.GetAccessReportRequest, nowMs: number): Period | undefined {
   if (at !== '' && (since !== '' || until !== ''))
-    throw invalid('"at" cannot be combined with "since" or "until"', 'specify either a time or a period');
-  if (since === '' && until !== '') throw invalid('the period has an end but no start', 'also specify "since"');
+    throw invalidError('"at" cannot be combined with "since" or "until"', 'specify either a time or a period');
+  if (since === '' && until !== '') throw invalidError('the period has an end but no start', 'also specify "since"');
   if (at === '' && since === '') return undefined;
   const fromMs = at === '' ? readTime('since', since) : readTime('at', at);
-  if (fromMs > nowMs + CLOCK_TOLERANCE_MS) throw invalid(`${at || since} is in the future`, 'choose an earlier time');
+  if (fromMs > nowMs + CLOCK_TOLERANCE_MS)
+    throw invalidError(`${at || since} is in the future`, 'choose an earlier time');
   const untilMs = at === '' ? (until === '' ? Infinity : readTime('until', until)) : fromMs + 1;
   if (untilMs <= fromMs)
-    throw invalid(
+    throw invalidError(
       `the period ends at ${until}, which is not after its start`,
       'choose an end that is later than the start',
     );
@@ -58,9 +59,5 @@ function readPeriod({ at, since, until }: admin.GetAccessReportRequest, nowMs: n
 
 function readTime(field: string, text: string): number {
   if (timestamp.safeParse(text).success) return Date.parse(text);
-  throw invalid(`invalid time in "${field}"`, 'write a time such as 2026-03-01T14:30:00Z');
-}
-
-function invalid(message: string, remedy: string): RegistryRequestError {
-  return new RegistryRequestError('invalid', message, remedy);
+  throw invalidError(`invalid time in "${field}"`, 'write a time such as 2026-03-01T14:30:00Z');
 }

@@ -12,7 +12,7 @@ import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-record
 import type { LoginService } from './logins.ts';
 import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
 import type { LogoutServices } from './end-login.ts';
-import { revokeLogin } from './end-login.ts';
+import { endLogin } from './end-login.ts';
 
 export interface DeviceLoginDeps extends LogoutServices {
   readonly domain: string;
@@ -129,7 +129,7 @@ export class DeviceLoginService {
     }
     const { issuedAtMs, notAfterMs } = verified;
     if (device.user !== undefined && device.user !== user) {
-      await revokeLogin(this.#deps, user, issuedAtMs, notAfterMs, address);
+      await endLogin(this.#deps, user, issuedAtMs, notAfterMs, address);
       throw new RegistryRequestError('denied', 'the terminal asked to log in as another user', 'sign in as that user');
     }
     const { sessions } = logins.mfa;

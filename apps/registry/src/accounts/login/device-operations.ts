@@ -4,11 +4,12 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { authenticateToken } from '@xylem/operations/proofs';
+import type { ProofServices } from '@xylem/operations/proofs';
 import * as z from 'zod';
 import type { AccountServices } from '../services.ts';
 import type { DeviceLoginService } from './device-logins.ts';
 
-type Services = Pick<AccountServices, 'caService' | 'callers' | 'deviceLogins' | 'domain' | 'settings' | 'verifier'>;
+type Services = ProofServices & Pick<AccountServices, 'deviceLogins' | 'settings'>;
 
 const MAX_LABEL = 64;
 /**

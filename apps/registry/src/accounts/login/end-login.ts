@@ -12,7 +12,7 @@ export interface LogoutServices {
 }
 
 /** Revokes the certificate and the access token of one login, and its sign-ins to apps. */
-export async function revokeLogin(
+export async function endLogin(
   { store, audit, logins: { loginStore } }: LogoutServices,
   name: string,
   issuedAtMs: number,
@@ -36,13 +36,13 @@ export async function revokeLogin(
 }
 
 /** Ends a login that is listed for the user, and resolves with whether there was one. */
-export async function endLogin(
+export async function endListedLogin(
   services: LogoutServices,
   user: string,
   issuedAtMs: number,
   address: string,
 ): Promise<boolean> {
   const login = (await services.logins.listLogins(user)).find((each) => each.issuedAtMs === issuedAtMs);
-  if (login !== undefined) await revokeLogin(services, user, issuedAtMs, login.notAfterMs, address);
+  if (login !== undefined) await endLogin(services, user, issuedAtMs, login.notAfterMs, address);
   return login !== undefined;
 }

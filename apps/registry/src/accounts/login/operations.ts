@@ -31,11 +31,11 @@ import type { AccountServices } from '../services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
 import { DELEGATION_OPERATIONS, revokeDelegation } from './delegation-operations.ts';
-import { endLogin, revokeLogin } from './end-login.ts';
+import { endListedLogin, endLogin } from './end-login.ts';
 
 type Services = Pick<
   AccountServices,
-  'activePolicy' | 'audit' | 'caService' | 'callers' | 'domain' | 'logins' | 'settings' | 'store' | 'verifier'
+  'caService' | 'callers' | 'domain' | 'activePolicy' | 'audit' | 'logins' | 'settings' | 'store' | 'verifier'
 >;
 
 /** Chosen so that the token and a certificate request fit within the body size limit. */
@@ -174,7 +174,7 @@ export const LOGIN_OPERATIONS: readonly Operation<Services>[] = [
     mayRemoveAccess: true,
     foundIf: 'ended',
     handle: async ({ issuedAtMs }, context) => ({
-      ended: await endLogin(context, context.callerName, Number(issuedAtMs), context.address),
+      ended: await endListedLogin(context, context.callerName, Number(issuedAtMs), context.address),
     }),
   }),
 ];
@@ -186,17 +186,20 @@ async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentCall 
     if (token.kind === 'refused') {
       // The sign-in to an app can outlast the token.
       const expired = await verifier.accessToken(body.accessToken, MAX_ACCESS_LIFETIME_MS);
-      if (expired.kind === 'verified' && (await endLogin(context, expired.content.user, expired.issuedAtMs, address)))
+      if (
+        expired.kind === 'verified' &&
+        (await endListedLogin(context, expired.content.user, expired.issuedAtMs, address))
+      )
         return {};
       throw new RegistryRequestError('token-refused', token.detail);
     }
-    await revokeLogin(context, token.content.user, token.issuedAtMs, token.expiresAtMs, address);
+    await endLogin(context, token.content.user, token.issuedAtMs, token.expiresAtMs, address);
     return {};
   }
   const { identity, issuedAtMs, notAfterMs } = verifySignature(body, context);
   if (!isLogin(identity)) throw new RegistryRequestError('invalid', 'only users can log out');
   const { user, delegation } = identity;
-  if (delegation === undefined) await revokeLogin(context, user, issuedAtMs, notAfterMs, address);
+  if (delegation === undefined) await endLogin(context, user, issuedAtMs, notAfterMs, address);
   else await revokeDelegation(user, { parentAtMs: issuedAtMs, delegation }, context);
   return {};
 }

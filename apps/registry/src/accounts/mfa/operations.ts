@@ -4,6 +4,7 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
 import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateToken, checkSignature } from '@xylem/operations/proofs';
+import type { ProofServices } from '@xylem/operations/proofs';
 import { accessTokenField, deviceField, webAuthnField } from '@xylem/operations/request-body';
 import { loginId } from '@xylem/pki';
 import * as z from 'zod';
@@ -11,7 +12,7 @@ import type { AccountServices } from '../services.ts';
 import { completeLogin } from '../login/complete-login.ts';
 import type { PassedChallenge } from './mfa.ts';
 
-type Services = Pick<AccountServices, 'caService' | 'callers' | 'domain' | 'logins' | 'verifier'>;
+type Services = ProofServices & Pick<AccountServices, 'logins'>;
 
 const passkey = webAuthnField<AuthenticationResponseJSON>().optional();
 const answerBody = z.strictObject({

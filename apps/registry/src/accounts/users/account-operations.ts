@@ -11,6 +11,7 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import type { Call, EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { authenticateConnection, authenticateToken } from '@xylem/operations/proofs';
+import type { ProofServices } from '@xylem/operations/proofs';
 import type { PresentedToken, SignedLogin } from '@xylem/operations/proofs';
 import { PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
 import { loginId } from '@xylem/pki';
@@ -29,21 +30,20 @@ import { getUserGroups, hasUsablePassword } from '../../store/records/user-recor
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { isEnabledAdmin } from './user-warnings.ts';
 
-type Services = Pick<
-  AccountServices,
-  | 'activePolicy'
-  | 'caService'
-  | 'callers'
-  | 'domain'
-  | 'factors'
-  | 'invitations'
-  | 'logins'
-  | 'ownCredentials'
-  | 'pin'
-  | 'root'
-  | 'users'
-  | 'verifier'
->;
+type Services = ProofServices &
+  Pick<
+    AccountServices,
+    | 'activePolicy'
+    | 'callers'
+    | 'domain'
+    | 'factors'
+    | 'invitations'
+    | 'logins'
+    | 'ownCredentials'
+    | 'pin'
+    | 'root'
+    | 'users'
+  >;
 
 const password = z.string().max(2_048);
 export const newPasskey = z.strictObject({
@@ -285,7 +285,7 @@ async function changeFactor(
   change: FactorChange,
   currentPassword: string | undefined,
 ): Promise<ChangeResult> {
-  const [{ logins }, { factors }, { record, address }] = [services, services, owner];
+  const [{ logins, factors }, { record, address }] = [services, owner];
   const isPasskey = change.action === 'add-passkey' || change.action === 'remove-passkey';
   await logins.mfa.authorizeFactorChange(token.content.user, token.text, isPasskey ? 'passkey' : 'totp');
   await authorizeChange(services, owner, token, change.action, currentPassword);

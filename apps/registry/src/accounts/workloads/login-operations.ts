@@ -8,6 +8,7 @@ import { isUserName } from '@xylem/base';
 import { enrolmentOperation } from '@xylem/operations/operation';
 import type { EnrolmentCall, Operation } from '@xylem/operations/operation';
 import { checkSignature } from '@xylem/operations/proofs';
+import type { ProofServices } from '@xylem/operations/proofs';
 import {
   ID_TOKEN_LIMITS,
   certificateRequestField,
@@ -20,7 +21,7 @@ import type { AccountServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { completeLogin } from '../login/complete-login.ts';
 
-type Services = Pick<AccountServices, 'caService' | 'callers' | 'domain' | 'logins' | 'verifier' | 'workloadLogins'>;
+type Services = ProofServices & Pick<AccountServices, 'domain' | 'logins' | 'workloadLogins'>;
 
 const idTokenBody = z.strictObject({
   idToken: z.string().min(1).max(MAX_WORKLOAD_TOKEN_LENGTH),

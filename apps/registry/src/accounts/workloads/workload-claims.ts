@@ -1,5 +1,5 @@
 /** Validates and evaluates the claim requirements of workload rules. */
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { invalidError } from '@xylem/operations/errors';
 import { matchesPattern } from '@xylem/policy';
 import type { WorkloadRuleRecord } from '../../store/records/workload-records.ts';
 
@@ -60,24 +60,30 @@ const PUBLIC_ISSUERS: ReadonlyMap<string, ReadonlyMap<string, RegExp>> = new Map
 /** Throws a RegistryRequestError unless the requirements are well formed and identify a workload. */
 export function checkClaimRequirements(issuer: string, claims: readonly Requirement[]): void {
   if (claims.length > MAX_CLAIMS || claims.some(({ patterns }) => patterns.length > MAX_PATTERNS))
-    throw invalid(`a rule can have at most ${MAX_CLAIMS} claims with ${MAX_PATTERNS} values each`, 'split the rule');
+    throw invalidError(
+      `a rule can have at most ${MAX_CLAIMS} claims with ${MAX_PATTERNS} values each`,
+      'split the rule',
+    );
   for (const { claim, patterns } of claims) {
     if (patterns.length > 0 && [claim, ...patterns].every((text) => text !== '' && text.length <= MAX_TEXT)) continue;
     const remedy = `the name and each value must have 1 to ${MAX_TEXT} characters`;
-    throw invalid(`invalid claim ${JSON.stringify(claim.slice(0, 60))}`, remedy);
+    throw invalidError(`invalid claim ${JSON.stringify(claim.slice(0, 60))}`, remedy);
   }
   const isPinned = ({ claim, patterns }: Requirement): boolean =>
     !GENERIC_CLAIMS.has(claim.replace(/^\//, '')) && patterns.every((pattern) => /[\p{L}\p{N}]/u.test(pattern));
   if (!claims.some(isPinned)) {
     const remedy = 'add a claim that identifies the workload, such as --claim repository=acme/app or --claim sub=...';
-    throw invalid('the rule pins no claim, so it would accept every token of the issuer', remedy);
+    throw invalidError('the rule pins no claim, so it would accept every token of the issuer', remedy);
   }
   const owners = PUBLIC_ISSUERS.get(issuer);
   const pinsOwner = ({ claim, patterns }: Requirement): boolean =>
     patterns.every((pattern) => owners?.get(claim)?.test(pattern) === true);
   if (owners === undefined || claims.some(pinsOwner)) return;
   const remedy = `pin one of these claims, with no wildcard in the owner's name: ${[...owners.keys()].join(', ')}`;
-  throw invalid(`anyone can obtain tokens from ${issuer}, and the rule does not pin the owner of the workload`, remedy);
+  throw invalidError(
+    `anyone can obtain tokens from ${issuer}, and the rule does not pin the owner of the workload`,
+    remedy,
+  );
 }
 
 /** Returns the claims of a token that do not meet the requirements, with their values in the token. */
@@ -120,8 +126,4 @@ function readClaim(payload: object, claim: string): readonly string[] {
     .flatMap((item) =>
       typeof item === 'string' || typeof item === 'number' || typeof item === 'boolean' ? [String(item)] : [],
     );
-}
-
-function invalid(detail: string, remedy: string): RegistryRequestError {
-  return new RegistryRequestError('invalid', detail, remedy);
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import type { AuditLog } from '@xylem/audit';
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { RegistryRequestError, invalidError } from '@xylem/operations/errors';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { VersionedRecord } from '@xylem/pki';
 import * as z from 'zod';
@@ -84,7 +84,7 @@ export class WorkloadRuleStore {
     if (read.record !== undefined && !replace)
       throw new RegistryRequestError('exists', `workload rule ${rule.name} already exists`, 'add --replace');
     if (read.record === undefined && this.cached.length >= MAX_RULES)
-      throw invalid(`the limit of ${MAX_RULES} workload rules has been reached`, 'remove some, or use wildcards');
+      throw invalidError(`the limit of ${MAX_RULES} workload rules has been reached`, 'remove some, or use wildcards');
     const record = { ...rule, createdAtMs: read.record?.createdAtMs ?? Date.now() };
     const { issuer, account, leaf } = rule;
     const claims = rule.claims.map(({ claim, patterns }) => `${claim}=${patterns.join('|')}`).join(' ');
@@ -129,24 +129,27 @@ export class WorkloadRuleStore {
   }: RuleInput): Promise<Pick<RuleInput, 'ttlSeconds' | 'labels'>> {
     const { store, users, userTtlMs } = this.#deps;
     if ((account === '') === (leaf === ''))
-      throw invalid('a workload rule grants either a service account or a site', 'specify --service-account or --site');
+      throw invalidError(
+        'a workload rule grants either a service account or a site',
+        'specify --service-account or --site',
+      );
     if (leaf !== '') {
-      if (!isName(leaf)) throw invalid('invalid site name', NAME_RULE);
-      if (ttlSeconds !== 0) throw invalid('a lifetime applies only to a service account', 'omit --ttl');
+      if (!isName(leaf)) throw invalidError('invalid site name', NAME_RULE);
+      if (ttlSeconds !== 0) throw invalidError('a lifetime applies only to a service account', 'omit --ttl');
       const parsed = rejectInvalidLabels(() => parseLabels(labels));
       await checkTokenLabels(store, leaf, parsed);
       return { ttlSeconds, labels: [...formatLabels(parsed)] };
     }
-    if (labels.length > 0) throw invalid('labels apply only to a site', 'omit --label');
+    if (labels.length > 0) throw invalidError('labels apply only to a site', 'omit --label');
     if (getServiceAccountId((await users.find(account)).record) === undefined)
-      throw invalid(
+      throw invalidError(
         `${JSON.stringify(account.slice(0, 128))} is not a service account`,
         'create it: xylem service-accounts add',
       );
     const maxSeconds = Math.floor(userTtlMs / 1_000);
     if (ttlSeconds === 0) return { ttlSeconds: getRuleDefaults(this.#deps).ttlSeconds, labels };
     if (ttlSeconds >= MIN_LOGIN_TTL_S && ttlSeconds <= maxSeconds) return { ttlSeconds, labels };
-    throw invalid(
+    throw invalidError(
       `invalid login lifetime of ${ttlSeconds} s`,
       `use ${MIN_LOGIN_TTL_S} s to ${maxSeconds} s (authority.userTtlMs)`,
     );
@@ -155,19 +158,20 @@ export class WorkloadRuleStore {
 
 function checkRule(rule: RuleInput): void {
   const { name, issuer, audience, claims, jwks, ca } = rule;
-  if (!isName(name)) throw invalid('invalid workload rule name', NAME_RULE);
+  if (!isName(name)) throw invalidError('invalid workload rule name', NAME_RULE);
   if (issuer === '' || issuer.length > MAX_URL || (jwks === '' && !isSafeUrl(issuer)))
-    throw invalid(
+    throw invalidError(
       `invalid issuer ${JSON.stringify(issuer.slice(0, 100))}`,
       "write the https:// URL in the token's iss claim",
     );
   if (audience === '' || audience.length > MAX_URL)
-    throw invalid('the rule needs an audience', 'add --audience with a name that only this root cluster uses');
+    throw invalidError('the rule needs an audience', 'add --audience with a name that only this root cluster uses');
   checkClaimRequirements(issuer, claims);
-  if (ca !== '' && jwks !== '') throw invalid('a CA applies only to fetched keys', 'omit --ca-file or --jwks-file');
-  if (ca !== '' && !isCertificate(ca)) throw invalid('the CA file contains no certificate', 'use a PEM file');
+  if (ca !== '' && jwks !== '')
+    throw invalidError('a CA applies only to fetched keys', 'omit --ca-file or --jwks-file');
+  if (ca !== '' && !isCertificate(ca)) throw invalidError('the CA file contains no certificate', 'use a PEM file');
   if (Buffer.byteLength(JSON.stringify(rule)) > MAX_RULE_BYTES)
-    throw invalid(`the rule is larger than ${MAX_RULE_BYTES} bytes`, 'remove unused keys or certificates');
+    throw invalidError(`the rule is larger than ${MAX_RULE_BYTES} bytes`, 'remove unused keys or certificates');
 }
 
 /** Validates a pasted JSON Web Key Set and returns it as `trimKeySet` does. */
@@ -179,9 +183,9 @@ export function readKeySet(text: string): string {
     ({ keys } = keySet.parse(JSON.parse(text)));
     for (const key of keys) createPublicKey({ key, format: 'jwk' });
   } catch {
-    throw invalid('the keys are not a valid JSON Web Key Set', remedy);
+    throw invalidError('the keys are not a valid JSON Web Key Set', remedy);
   }
-  if (keys.some((key) => 'd' in key || 'priv' in key)) throw invalid('the key set contains a private key', remedy);
+  if (keys.some((key) => 'd' in key || 'priv' in key)) throw invalidError('the key set contains a private key', remedy);
   return trimKeySet(text);
 }
 
@@ -200,8 +204,4 @@ function isCertificate(pem: string): boolean {
   } catch {
     return false;
   }
-}
-
-function invalid(detail: string, remedy: string): RegistryRequestError {
-  return new RegistryRequestError('invalid', detail, remedy);
 }

@@ -12,7 +12,7 @@ const OWN_ADDRESS = '127.0.0.1:0';
 
 /** Lets the notifier use the API as the local administrator, so that it sees what `xylem doctor` sees. */
 export function startNotifier(services: RegistryServices, dispatcher: Dispatcher): ProblemNotifier {
-  const { settings, domain, receivers, apiCalls, rollbacks } = services;
+  const { settings, domain, apiCalls, rollbacks } = services;
   const user = `${ADMIN_PREFIX}${settings.id}`;
   const uris = [identityUri({ kind: 'user', user }, domain)];
   const peer = {
@@ -30,7 +30,6 @@ export function startNotifier(services: RegistryServices, dispatcher: Dispatcher
   const { mirror } = services.store;
   return new ProblemNotifier({
     ...services,
-    receivers: receivers,
     sources: {
       registry,
       isUnsupported: (error) => error instanceof StatusError && error.code === Status.UNIMPLEMENTED,

@@ -35,5 +35,10 @@ test('each kind of stored record has a replay case, or a reason why it needs non
   const kinds = new Set(Array.from(sources.matchAll(KEY), ([, kind]) => kind));
   const cases = readFiles('apps/registry/src/backup/replay/*.test.ts');
   const unreplayed = [...kinds].filter((kind) => !new RegExp(`^ *> [~+-] ${kind}(?![\\w-])`, 'm').test(cases));
-  assert.deepEqual(unreplayed.sort(), Object.values(WITHOUT_CASE).flat().sort());
+  assert.deepEqual(new Set(unreplayed), new Set(Object.values(WITHOUT_CASE).flat()));
+  assert.doesNotMatch(
+    sources,
+    /\$\{AUTHORITY_PREFIX\}\$\{[A-Z]/,
+    'write the name of the record out, so that this test sees it',
+  );
 });

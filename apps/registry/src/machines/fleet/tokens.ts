@@ -1,6 +1,6 @@
 import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { invalidError } from '@xylem/operations/errors';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { generateFleetSecret } from '@xylem/api';
 import { joinTokenHash } from '@xylem/pki';
@@ -67,7 +67,7 @@ export class FleetTokenStore {
     const parsedLabels = rejectInvalidLabels(() => parseLabels(options.labels));
     await checkTokenLabels(store, leaf, parsedLabels);
     if ((await this.list()).length >= MAX_TOKENS)
-      throw invalid(`the limit of ${MAX_TOKENS} fleet tokens has been reached`, 'remove some: xylem tokens rm');
+      throw invalidError(`the limit of ${MAX_TOKENS} fleet tokens has been reached`, 'remove some: xylem tokens rm');
     const secret = generateFleetSecret();
     const hash = joinTokenHash(secret.reveal());
     const labels = formatLabels(parsedLabels);
@@ -107,28 +107,25 @@ export class FleetTokenStore {
 
 function validateOptions({ leaf, isShared, maxUses, ttlSeconds, ephemeralSeconds }: FleetTokenOptions): void {
   const shown = JSON.stringify(leaf.slice(0, 80));
-  if (maxUses < 1 || maxUses > MAX_USES) throw invalid(`invalid number of uses ${maxUses}`, `use 1 to ${MAX_USES}`);
+  if (maxUses < 1 || maxUses > MAX_USES)
+    throw invalidError(`invalid number of uses ${maxUses}`, `use 1 to ${MAX_USES}`);
   if (ttlSeconds < 1 || Math.max(ttlSeconds, ephemeralSeconds) > MAX_TTL_DAYS * SECONDS_PER_DAY)
-    throw invalid(
+    throw invalidError(
       `the lifetime and the offline limit of a fleet token must be between 1 s and ${MAX_TTL_DAYS} days`,
       'choose a duration in that range',
     );
   if (isShared && !isName(leaf))
-    throw invalid(`invalid shared site name ${shown}`, 'use a name without placeholders, or omit --shared');
+    throw invalidError(`invalid shared site name ${shown}`, 'use a name without placeholders, or omit --shared');
   if (!isShared && isName(leaf)) {
-    throw invalid(
+    throw invalidError(
       `all devices would join the site ${leaf}, where each could receive connections meant for the others`,
       `use --site '${leaf}-{hostname}' for one site per device, or add --shared`,
     );
   }
   if (!isSiteTemplate(leaf)) {
-    throw invalid(
+    throw invalidError(
       `invalid site template ${shown}`,
       'use lowercase letters, digits, hyphens, {hostname} and {id}, for a name of at most 63 characters',
     );
   }
-}
-
-function invalid(detail: string, remedy: string): RegistryRequestError {
-  return new RegistryRequestError('invalid', detail, remedy);
 }

@@ -18,8 +18,8 @@ const addressRecord = z.object({
 export type AddressRecord = z.output<typeof addressRecord>;
 
 export const MAX_RETIRED = 64;
-export const ADDRESSES_ID = 'addresses';
-export const ADDRESSES_KEY = `${AUTHORITY_PREFIX}${ADDRESSES_ID}`;
+export const ADDRESSES_KEY = `${AUTHORITY_PREFIX}addresses`;
+export const ADDRESSES_ID = ADDRESSES_KEY.slice(AUTHORITY_PREFIX.length);
 export const NO_ADDRESSES: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [], retired: [] };
 
 export const decodeAddresses = jsonDecoder(addressRecord);
