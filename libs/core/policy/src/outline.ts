@@ -1,4 +1,5 @@
 /** Lists the policy entries for each user and group, as plain data for display. Runs in Node and in browsers. */
+import { PolicyDocument } from './file/document.ts';
 import { formatTargetPattern } from './file/grammar.ts';
 import { readPolicy } from './file/read-policy.ts';
 import { formatLabelSelector } from './labels/selector.ts';
@@ -18,6 +19,9 @@ export interface RuleOutline {
   /** Such as `reader` or `writer in orders`. */
   readonly databaseRoles: readonly string[];
   readonly untilMs: number | undefined;
+  readonly mfaMs: number | undefined;
+  /** The rule as it is written, if the other fields do not describe it in full. */
+  readonly text: string | undefined;
 }
 
 export interface SubjectOutline {
@@ -36,12 +40,34 @@ export interface PolicyOutline {
 export function outlinePolicyText(text: string): PolicyOutline | undefined {
   const outcome = readPolicy(text);
   if (!outcome.ok) return undefined;
-  const uses = listSubjectUses(outcome.policy).map((use) => ({ ...use, rule: use.rule && outlineRule(use.rule) }));
+  const texts = outcome.policy.rules.every(isSimpleRule) ? undefined : indexRuleTexts(text);
+  const outline = (rule: Rule): RuleOutline =>
+    outlineRule(rule, isSimpleRule(rule) ? undefined : (texts?.get(rule.name) ?? ''));
+  const uses = listSubjectUses(outcome.policy).map((use) => ({ ...use, rule: use.rule && outline(use.rule) }));
   return { groups: outcome.policy.groups, uses };
 }
 
-function outlineRule(rule: Rule): RuleOutline {
-  const { name, leaves, targets, labels, logins = [], untilMs } = rule;
+const SIMPLE_KEYS = ['name', 'effect', 'subjects', 'leaves', 'targets', 'labels', 'apps', 'logins', 'untilMs', 'mfaMs'];
+
+/** Whether an outline shows the whole rule. Only such a rule may be changed without an editor. */
+export function isSimpleRule(rule: Rule): boolean {
+  return Object.keys(rule).every((key) => SIMPLE_KEYS.includes(key));
+}
+
+function indexRuleTexts(text: string): ReadonlyMap<string | undefined, string> {
+  const document = new PolicyDocument(text);
+  const texts = new Map<string | undefined, string>();
+  for (let index = 0; document.has(['rules', index]); index += 1) {
+    const [start = 0, end = 0] = document.findRange(['rules', index]) ?? [];
+    const indent = ' '.repeat(start - text.lastIndexOf('\n', start) - 1);
+    const source = text.slice(start, end).trimEnd().replaceAll(`\n${indent}`, '\n');
+    texts.set(document.findEntry(['rules', index], 'name').value?.text, source);
+  }
+  return texts;
+}
+
+function outlineRule(rule: Rule, text: string | undefined): RuleOutline {
+  const { name, leaves, targets, labels, logins = [], untilMs, mfaMs } = rule;
   const selector = labels === undefined ? '' : formatLabelSelector(labels);
   return {
     name,
@@ -51,5 +77,7 @@ function outlineRule(rule: Rule): RuleOutline {
     logins,
     databaseRoles: describeDatabaseRoles([rule]),
     untilMs,
+    mfaMs,
+    text,
   };
 }

@@ -17,7 +17,7 @@ export type { AccessState } from './diff/diff-state.ts';
 export { sortByRisk } from './diff/risk.ts';
 export type { AccessRisk } from './diff/risk.ts';
 export type { PolicyAccessDiff };
-export { outlinePolicyText } from './outline.ts';
+export { isSimpleRule, outlinePolicyText } from './outline.ts';
 export type { PolicyOutline, RuleOutline, SubjectOutline } from './outline.ts';
 
 /** The users and identities that AdminService lists. */

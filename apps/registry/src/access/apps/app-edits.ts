@@ -1,11 +1,12 @@
 /** Changes one app in the text of the policy, and leaves the other lines as they are. */
 import { hash } from 'node:crypto';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { APP_KEYS, appSchema, formatSubject, parseRuleSubject } from '@xylem/policy';
+import { APP_KEYS, appSchema, formatSubject } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';
 import type { admin } from '@xylem/wire/admin';
 import type * as z from 'zod';
+import { findRule, normalizeSubject, setList } from '../policy/rule-edits.ts';
 
 /** Returns the app's YAML key as the policy spells it. The key may contain upper-case letters. */
 export function findAppKey(policy: YamlText, host: string): string | undefined {
@@ -47,13 +48,15 @@ export function putApp(
 
   const [portRule, appRule] = nameRules(host);
   const [withPort, withApp] = [listSubjects(edited, portRule), listSubjects(edited, appRule)];
-  const absent = disallow.find((subject) => ![...withPort, ...withApp].map(normalize).includes(normalize(subject)));
+  const absent = disallow.find(
+    (subject) => ![...withPort, ...withApp].map(normalizeSubject).includes(normalizeSubject(subject)),
+  );
   if (absent !== undefined)
     throw new RegistryRequestError(
       'invalid',
       `the app's own rule does not list ${JSON.stringify(absent)}; to change another rule, edit the output of xylem policy get, and run: xylem policy set FILE`,
     );
-  const isKept = (subject: unknown): boolean => !disallow.map(normalize).includes(normalize(subject));
+  const isKept = (subject: unknown): boolean => !disallow.map(normalizeSubject).includes(normalizeSubject(subject));
   const target = { sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
   if (upstream !== '' && withPort.length > 0) edited = edited.merge(['rules', findRule(edited, portRule)], target);
   edited = putRule(edited, portRule, [...withPort, ...allow].filter(isKept), target);
@@ -87,12 +90,6 @@ export function listOwnSubjects({ rules }: Policy, host: string): string[] {
   return [...new Set(own.flatMap(({ subjects }) => subjects.map(formatSubject)))];
 }
 
-/** Gives `Carol` and `user:carol` the same spelling. */
-function normalize(subject: unknown): string {
-  const parsed = parseRuleSubject(String(subject));
-  return parsed.ok && parsed.value !== undefined ? formatSubject(parsed.value) : String(subject);
-}
-
 function listSubjects(policy: YamlText, name: string): readonly unknown[] {
   const index = findRule(policy, name);
   return index === -1 ? [] : [policy.get(['rules', index, 'allow'])].flat();
@@ -105,17 +102,6 @@ function putRule(policy: YamlText, name: string, subjects: readonly unknown[], k
   return allow.length === 0 ? policy.remove(['rules'], index) : setList(policy, ['rules', index, 'allow'], allow);
 }
 
-/** Edits a list item by item, which preserves the YAML comments of unchanged items. */
-function setList(policy: YamlText, path: readonly (string | number)[], items: readonly unknown[]): YamlText {
-  const earlier = policy.get(path);
-  if (!Array.isArray(earlier)) return policy.set(path, items);
-  let edited = policy;
-  for (const item of items) if (!earlier.includes(item)) edited = edited.append(path, item);
-  for (let at = earlier.length - 1; at >= 0; at -= 1)
-    if (!items.includes(earlier[at])) edited = edited.remove(path, at);
-  return edited;
-}
-
 export function removeApp(policy: YamlText, host: string): YamlText {
   const edited = policy.delete(findAppKey(policy, host) ?? host, ['apps']);
   return nameRules(host).reduce((text, name) => putRule(text, name, []), edited);
@@ -125,8 +111,4 @@ export function removeApp(policy: YamlText, host: string): YamlText {
 function nameRules(host: string): readonly [portRule: string, appRule: string] {
   const stem = `${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;
   return [`app-${stem}`, `open-${stem}`];
-}
-
-function findRule(policy: YamlText, name: string): number {
-  return Object.keys(policy.get(['rules']) ?? []).findIndex((index) => policy.get(['rules', index, 'name']) === name);
 }

@@ -1,10 +1,10 @@
-import { isNetworkHost, lineDiff, formatPort, formatTarget, listFirst } from '@xylem/base';
+import { isNetworkHost, formatPort, formatTarget, listFirst } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { formatAccessDuration, formatExpiry, parseHostName, listClosedUpstreams, describeLosses } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
-import { YamlText } from '@xylem/service/yaml-text';
+import type { YamlText } from '@xylem/service/yaml-text';
 import type { access } from '@xylem/wire/access';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -14,7 +14,6 @@ import { ORDER_FAILURE_NAME, isRetryingEarly } from '../../certificates/web/acme
 import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent } from '../../machines/inventory/inventory.ts';
-import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
@@ -22,6 +21,7 @@ import { describePublishedHost, listPublications, readApps } from '../policy/hos
 import type { PolicyStore } from '../policy/policies.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
+import { editPolicyText } from '../policy/policy-editor.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -130,36 +130,23 @@ export class AppService {
   }
 
   async #edit(host: string, actor: string, change: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
-    const { policies, activePolicy, publications } = this.#deps;
+    const { activePolicy, publications } = this.#deps;
     await activePolicy.catchUp();
-    const { version, yaml } = await policies.get();
-    const { text } = change(new YamlText(yaml || 'rules: []\n'));
-    const unchanged = { managedBy: '', lines: [], revokedKeys: [], warnings: [] };
-    if (text === yaml) return unchanged;
-    const { record: owner } = await this.#deps.store.read(
-      ownerKey(getResourceId({ kind: 'Policy', name: 'policy' })),
-      decodeOwner,
-    );
     const listKeys = (): string[] =>
       publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
     const keys = listKeys();
-    const earlier = await policies.set(yaml, version, actor, true);
-    const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);
-    // `revokedKeys` replaces the warnings about them.
     const shared = listPublications(activePolicy.users).filter(({ isApp }) => isApp);
-    for (const loss of describeLosses([undefined, readApps(text)], shared)) known.add(loss);
-    const outcome = await policies.set(text, version, actor, owner !== undefined);
-    if (outcome.kind === 'invalid')
-      throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
-    if (outcome.kind === 'valid')
-      return { ...unchanged, managedBy: owner?.owner ?? '', lines: [...lineDiff(yaml, text)] };
-    await activePolicy.until((rules) => rules.version >= outcome.version);
+    const { version, text, managedBy, lines, warnings } = await editPolicyText(this.#deps, { actor, change });
+    if (version === 0) return { managedBy, lines: [...lines], revokedKeys: [], warnings: [] };
     await publications.removeObsoleteAppKeys();
     await activePolicy.catchUp();
+    // `revokedKeys` replaces the warnings about them.
+    const losses = describeLosses([undefined, readApps(text)], shared);
     return {
-      ...unchanged,
+      managedBy,
+      lines: [],
       revokedKeys: listKeys().length === 0 ? keys : [],
-      warnings: outcome.warnings.filter((each) => !known.has(each)),
+      warnings: warnings.filter((each) => !losses.includes(each)),
     };
   }
 
@@ -274,5 +261,8 @@ function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly acce
   if (online.some(({ lastProxy }) => lastProxy === '')) return '';
   // Skip the check for an address or DNS name in an offered network, because node lists never contain such hosts.
   if (offer !== undefined || isNetworkHost(node)) return '';
+  const ports = [...new Set(offers.flatMap((each) => each.ports))].map(formatPort);
+  if (ports.length > 0)
+    return `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`;
   return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (in a container, add --node=${node}=SERVICE:${port} to the agent's command)`;
 }

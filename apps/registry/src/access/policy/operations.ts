@@ -15,7 +15,7 @@ import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
-import type { PolicyStore, SetPolicyResult } from './policies.ts';
+import type { SetPolicyResult } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -24,14 +24,11 @@ import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { MIB } from '../../config/request-sizes.ts';
 import { findMeantApp, findReservation } from './listed-nodes.ts';
 import { RESERVED_NAMES } from '../../store/records/user-record.ts';
+import type { PolicyEditServices } from './policy-editor.ts';
+import { editAccess } from './access-forms.ts';
+import { describeUnknownTarget } from './unknown-targets.ts';
 
-interface Services {
-  readonly store: RegistryStore;
-  readonly policies: PolicyStore;
-  readonly activePolicy: ActivePolicy;
-}
-
-export const POLICY_OPERATIONS: readonly Operation<Services>[] = [
+export const POLICY_OPERATIONS: readonly Operation<PolicyEditServices>[] = [
   operation(AdminService.getPolicy, {
     route: 'GET /v1/policy',
     caller: 'auditor',
@@ -58,6 +55,15 @@ export const POLICY_OPERATIONS: readonly Operation<Services>[] = [
       return outcomeToWire(outcome);
     },
   }),
+  operation(AdminService.editPolicy, {
+    route: 'POST /v1/policy/edit',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: ({ checkOnly }) => !checkOnly,
+    // Each edit parses the policy several times.
+    rateLimit: { perSecond: 0.5, burst: 60 },
+    handle: (request, context) => editAccess(request, context, context.actor),
+  }),
   operation(AdminService.listPolicies, {
     route: 'GET /v1/policy/versions',
     caller: 'auditor',
@@ -82,7 +88,12 @@ export const POLICY_OPERATIONS: readonly Operation<Services>[] = [
       if (app !== undefined && activePolicy.known && policy.apps?.has(app) !== true)
         throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
-      const answer = { ...checkPolicy(activePolicy, request), app };
+      const decision = checkPolicy(activePolicy, request);
+      const unknownTarget = describeUnknownTarget(store.mirror, {
+        ...request,
+        port: decision.database?.port ?? request.port,
+      });
+      const answer = { ...decision, app, unknownTarget };
       const closing = answer.allowed && app === undefined ? findReservation(store.mirror, policy, request) : undefined;
       if (closing !== undefined) {
         const reason = `${formatTarget(request)} is closed to direct connections, because it leads to the upstream of the exclusive app ${closing.reservedFor?.[0]?.host}`;

@@ -147,7 +147,7 @@ export class PolicyStore {
       ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),
     ];
     if (checkOnly) return { kind: 'valid', warnings };
-    if ((read.record?.version ?? 0) !== expected) throw conflict(read.record?.version ?? 0, expected);
+    if ((read.record?.version ?? 0) !== expected) throw policyConflictError(read.record?.version ?? 0, expected);
     // Remove each publication while an app hides it, so that a failure halfway neither exposes nor destroys a service.
     const displaced = publications.filter(({ at, isApp }) => !isApp && displacesPublication(change, at));
     const { unpublish } = this.#deps;
@@ -229,7 +229,7 @@ export class PolicyStore {
     const done = await runAudited(audit, entry, () => store.commit(plan));
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
     if (done) return version;
-    throw conflict(undefined, version - 1);
+    throw policyConflictError(undefined, version - 1);
   }
 
   /** Deletes policy texts. Errors are ignored, because they only leave unreferenced texts behind. */
@@ -252,7 +252,7 @@ function toPolicyVersion({ version, setBy, setAtMs, text }: PolicyVersion): Poli
   return { version, setBy, setAtMs, text };
 }
 
-function conflict(found: number | undefined, expected: number): RegistryRequestError {
+export function policyConflictError(found: number | undefined, expected: number): RegistryRequestError {
   const cause = found === undefined ? 'another version was set concurrently' : `the current version is ${found}`;
   return new RegistryRequestError(
     'conflict',

@@ -108,6 +108,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   ResetUserMfa: { fields: nobody, allowedAs: Status.FAILED_PRECONDITION },
   CheckUserChange: { fields: () => ({ name: 'user', deactivate: true }) },
   SetPolicy: { fields: () => ({ yaml: 'rules: []', expectedVersion: 99n }), allowedAs: Status.ABORTED },
+  EditPolicy: { fields: () => ({ expectedVersion: 99n }), allowedAs: Status.ABORTED },
   GetApp: { fields: () => ({ host: 'none.example' }), allowedAs: ABSENT },
   RetryAppCertificate: { fields: () => ({ host: 'none.example' }), allowedAs: ABSENT },
   PutApp: { fields: () => ({ host: 'none.example', isUpdate: true }), allowedAs: ABSENT },

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { isRecord } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
-import { isAlias, isCollection, isMap, isNode, isSeq, visit } from 'yaml';
+import { isAlias, isCollection, isMap, isNode, isSeq, Lexer, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { effectivePairs, parseLeniently, readValues, resolveAlias } from './parse.ts';
 import type { YamlNode } from './parse.ts';
@@ -77,6 +77,26 @@ export class YamlText {
     if (rest.length === 0 && path.length > 0) return this.set(path, {});
     const index = map.items.findIndex((pair) => String(pair.key) === key);
     return this.#verify(removeItem(this.text, map, index), path, Object.fromEntries(rest));
+  }
+
+  /** Brings back each comment of `original` that the edits have removed, with its line, as a comment that says so. */
+  keepCommentsOf(original: YamlText): YamlText {
+    const kept = listComments(this.text).map(({ source }) => source);
+    const lost = listComments(original.text).filter(({ source }) => {
+      const index = kept.indexOf(source);
+      return index === -1 || kept.splice(index, 1).length === 0;
+    });
+    if (lost.length === 0) return this;
+    const end = /\r\n|\n/.exec(original.text)?.[0] ?? '\n';
+    const lines = lost.map(({ line }) => `# removed: ${line}${end}`).join('');
+    const firstChange = this.text.split('').findIndex((character, index) => character !== original.text[index]);
+    const at = this.text.lastIndexOf('\n', firstChange === -1 ? Infinity : firstChange) + 1;
+    try {
+      return this.#verify(splice(this.text, at, at, lines), [], this.#values);
+    } catch {
+      // The place of the change is inside a value that spans several lines.
+      return this.#verify(`${this.text.trimEnd()}${end}${lines}`, [], this.#values);
+    }
   }
 
   /**
@@ -157,6 +177,19 @@ export class YamlText {
     if (isDeepStrictEqual(edited.#values, withValue(this.#values, path, withStringScalars(value)))) return edited;
     throw new Error('the edit would also change other entries in the file');
   }
+}
+
+function listComments(text: string): readonly { readonly source: string; readonly line: string }[] {
+  const comments: { source: string; line: string }[] = [];
+  let offset = 0;
+  for (const source of new Lexer().lex(text)) {
+    // The lexer also emits control characters that are not part of the text.
+    if (!text.startsWith(source, offset)) continue;
+    const lineStart = text.lastIndexOf('\n', offset) + 1;
+    offset += source.length;
+    if (source.startsWith('#')) comments.push({ source: source.trim(), line: text.slice(lineStart, offset).trim() });
+  }
+  return comments;
 }
 
 function childOf(parent: unknown, key: string | number): unknown {

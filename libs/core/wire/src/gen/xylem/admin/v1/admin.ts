@@ -17,6 +17,7 @@ import {
   WebCertificateStatus,
 } from "../../access/v1/access.ts";
 import { LabelList } from "../../tunnel/v1/tunnel.ts";
+import { ResourceAccessChange } from "./resources.ts";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -682,6 +683,82 @@ export interface SetPolicyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Exactly one of `grant`, `revoke` and `role` must be set. */
+export interface EditPolicyRequest {
+  grant?: PolicyGrant | undefined;
+  revoke?: PolicyRevocation | undefined;
+  role?:
+    | PolicyRole
+    | undefined;
+  /** If set, the call fails with ABORTED unless this version is active. */
+  expectedVersion?:
+    | bigint
+    | undefined;
+  /** Reports the effect without storing it. */
+  checkOnly: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Adds an allow rule, unless a rule with the same keys lists the subject already. The values are those of a rule's keys. */
+export interface PolicyGrant {
+  /** A user's name, `group:NAME` or `everyone`. */
+  subject: string;
+  sites: string[];
+  /** Such as `web:22,80` or `*`. */
+  nodes: string[];
+  /** Such as `env=prod`. A node needs one of the values of each key. */
+  labels: string[];
+  logins: string[];
+  /** A date, or a time in RFC 3339. Empty for permanent access. */
+  until: string;
+  /** How recent a second factor must be, such as `1h`. Empty if none is required. */
+  mfa: string;
+  /** Also adds a record rule for the same subject and nodes. */
+  record: boolean;
+  /** The rule's name. If it is empty, the registry chooses one. */
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * Removes a subject from a rule of any effect, and the rule itself if no subject remains. Fails for a rule with keys
+ * other than those of a grant and `apps`.
+ */
+export interface PolicyRevocation {
+  subject: string;
+  rule: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PolicyRole {
+  subject: string;
+  /** `admin`, `auditor`, or `none` to remove the subject from both lists. */
+  role: string;
+  /** Permits a change after which no enabled user is an administrator. */
+  force: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface EditPolicyResponse {
+  /** The version that was edited. To store a checked edit, repeat it with this as `expected_version`. */
+  baseVersion: bigint;
+  /** The new version, or 0 if nothing was stored. */
+  version: bigint;
+  /** The owner of the files that manage the policy. If it is set, nothing was stored. */
+  managedBy: string;
+  /** The removed (`-`) and added (`+`) lines, among unchanged ones. Empty if the policy already has the effect. */
+  lines: string[];
+  /** Who gains and loses access, the most dangerous change first. */
+  access: ResourceAccessChange[];
+  accessOmitted: number;
+  accessIncomplete: boolean;
+  /** The warnings that the edit adds, such as a name that does not exist. */
+  warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface App {
   host: string;
   url: string;
@@ -945,7 +1022,11 @@ export interface CheckPolicyResponse {
     | CheckedDatabase
     | undefined;
   /** Present if an app was checked: its host name. */
-  app?: string | undefined;
+  app?:
+    | string
+    | undefined;
+  /** Present if no machine offers the node on that port: says which name is unknown. The decision does not depend on it. */
+  unknownTarget?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7333,6 +7414,687 @@ export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
   },
 };
 
+function createBaseEditPolicyRequest(): EditPolicyRequest {
+  return {
+    grant: undefined,
+    revoke: undefined,
+    role: undefined,
+    expectedVersion: undefined,
+    checkOnly: false,
+    _unknownFields: {},
+  };
+}
+
+export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
+  encode(message: EditPolicyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.grant !== undefined) {
+      PolicyGrant.encode(message.grant, writer.uint32(10).fork()).join();
+    }
+    if (message.revoke !== undefined) {
+      PolicyRevocation.encode(message.revoke, writer.uint32(18).fork()).join();
+    }
+    if (message.role !== undefined) {
+      PolicyRole.encode(message.role, writer.uint32(26).fork()).join();
+    }
+    if (message.expectedVersion !== undefined) {
+      if (BigInt.asUintN(64, message.expectedVersion) !== message.expectedVersion) {
+        throw new globalThis.Error("value provided for field message.expectedVersion of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.expectedVersion);
+    }
+    if (message.checkOnly !== false) {
+      writer.uint32(40).bool(message.checkOnly);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EditPolicyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEditPolicyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.grant = PolicyGrant.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.revoke = PolicyRevocation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.role = PolicyRole.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.expectedVersion = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.checkOnly = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<EditPolicyRequest>, I>>(base?: I): EditPolicyRequest {
+    return EditPolicyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<EditPolicyRequest>, I>>(object: I): EditPolicyRequest {
+    const message = createBaseEditPolicyRequest();
+    message.grant = (object.grant !== undefined && object.grant !== null)
+      ? PolicyGrant.fromPartial(object.grant)
+      : undefined;
+    message.revoke = (object.revoke !== undefined && object.revoke !== null)
+      ? PolicyRevocation.fromPartial(object.revoke)
+      : undefined;
+    message.role = (object.role !== undefined && object.role !== null)
+      ? PolicyRole.fromPartial(object.role)
+      : undefined;
+    message.expectedVersion = (object.expectedVersion !== undefined && object.expectedVersion !== null)
+      ? BigInt(object.expectedVersion)
+      : undefined;
+    message.checkOnly = object.checkOnly ?? false;
+    return message;
+  },
+};
+
+function createBasePolicyGrant(): PolicyGrant {
+  return {
+    subject: "",
+    sites: [],
+    nodes: [],
+    labels: [],
+    logins: [],
+    until: "",
+    mfa: "",
+    record: false,
+    name: "",
+    _unknownFields: {},
+  };
+}
+
+export const PolicyGrant: MessageFns<PolicyGrant> = {
+  encode(message: PolicyGrant, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.subject !== "") {
+      writer.uint32(10).string(message.subject);
+    }
+    for (const v of message.sites) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.nodes) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.labels) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.logins) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.until !== "") {
+      writer.uint32(50).string(message.until);
+    }
+    if (message.mfa !== "") {
+      writer.uint32(58).string(message.mfa);
+    }
+    if (message.record !== false) {
+      writer.uint32(64).bool(message.record);
+    }
+    if (message.name !== "") {
+      writer.uint32(74).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicyGrant {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicyGrant();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.sites.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.nodes.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.labels.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.logins.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.until = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.mfa = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.record = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PolicyGrant>, I>>(base?: I): PolicyGrant {
+    return PolicyGrant.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PolicyGrant>, I>>(object: I): PolicyGrant {
+    const message = createBasePolicyGrant();
+    message.subject = object.subject ?? "";
+    message.sites = object.sites?.map((e) => e) || [];
+    message.nodes = object.nodes?.map((e) => e) || [];
+    message.labels = object.labels?.map((e) => e) || [];
+    message.logins = object.logins?.map((e) => e) || [];
+    message.until = object.until ?? "";
+    message.mfa = object.mfa ?? "";
+    message.record = object.record ?? false;
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBasePolicyRevocation(): PolicyRevocation {
+  return { subject: "", rule: "", _unknownFields: {} };
+}
+
+export const PolicyRevocation: MessageFns<PolicyRevocation> = {
+  encode(message: PolicyRevocation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.subject !== "") {
+      writer.uint32(10).string(message.subject);
+    }
+    if (message.rule !== "") {
+      writer.uint32(18).string(message.rule);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicyRevocation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicyRevocation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rule = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PolicyRevocation>, I>>(base?: I): PolicyRevocation {
+    return PolicyRevocation.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PolicyRevocation>, I>>(object: I): PolicyRevocation {
+    const message = createBasePolicyRevocation();
+    message.subject = object.subject ?? "";
+    message.rule = object.rule ?? "";
+    return message;
+  },
+};
+
+function createBasePolicyRole(): PolicyRole {
+  return { subject: "", role: "", force: false, _unknownFields: {} };
+}
+
+export const PolicyRole: MessageFns<PolicyRole> = {
+  encode(message: PolicyRole, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.subject !== "") {
+      writer.uint32(10).string(message.subject);
+    }
+    if (message.role !== "") {
+      writer.uint32(18).string(message.role);
+    }
+    if (message.force !== false) {
+      writer.uint32(24).bool(message.force);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicyRole {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicyRole();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.role = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PolicyRole>, I>>(base?: I): PolicyRole {
+    return PolicyRole.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PolicyRole>, I>>(object: I): PolicyRole {
+    const message = createBasePolicyRole();
+    message.subject = object.subject ?? "";
+    message.role = object.role ?? "";
+    message.force = object.force ?? false;
+    return message;
+  },
+};
+
+function createBaseEditPolicyResponse(): EditPolicyResponse {
+  return {
+    baseVersion: 0n,
+    version: 0n,
+    managedBy: "",
+    lines: [],
+    access: [],
+    accessOmitted: 0,
+    accessIncomplete: false,
+    warnings: [],
+    unconfirmed: undefined,
+    _unknownFields: {},
+  };
+}
+
+export const EditPolicyResponse: MessageFns<EditPolicyResponse> = {
+  encode(message: EditPolicyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.baseVersion !== 0n) {
+      if (BigInt.asUintN(64, message.baseVersion) !== message.baseVersion) {
+        throw new globalThis.Error("value provided for field message.baseVersion of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.baseVersion);
+    }
+    if (message.version !== 0n) {
+      if (BigInt.asUintN(64, message.version) !== message.version) {
+        throw new globalThis.Error("value provided for field message.version of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.version);
+    }
+    if (message.managedBy !== "") {
+      writer.uint32(26).string(message.managedBy);
+    }
+    for (const v of message.lines) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.access) {
+      ResourceAccessChange.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.accessOmitted !== 0) {
+      writer.uint32(48).uint32(message.accessOmitted);
+    }
+    if (message.accessIncomplete !== false) {
+      writer.uint32(56).bool(message.accessIncomplete);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(66).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EditPolicyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEditPolicyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.baseVersion = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.version = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.managedBy = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.lines.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.access.push(ResourceAccessChange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.accessOmitted = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.accessIncomplete = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<EditPolicyResponse>, I>>(base?: I): EditPolicyResponse {
+    return EditPolicyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<EditPolicyResponse>, I>>(object: I): EditPolicyResponse {
+    const message = createBaseEditPolicyResponse();
+    message.baseVersion = (object.baseVersion !== undefined && object.baseVersion !== null)
+      ? BigInt(object.baseVersion)
+      : 0n;
+    message.version = (object.version !== undefined && object.version !== null) ? BigInt(object.version) : 0n;
+    message.managedBy = object.managedBy ?? "";
+    message.lines = object.lines?.map((e) => e) || [];
+    message.access = object.access?.map((e) => ResourceAccessChange.fromPartial(e)) || [];
+    message.accessOmitted = object.accessOmitted ?? 0;
+    message.accessIncomplete = object.accessIncomplete ?? false;
+    message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
 function createBaseApp(): App {
   return {
     host: "",
@@ -9569,6 +10331,7 @@ function createBaseCheckPolicyResponse(): CheckPolicyResponse {
     loginExpiries: [],
     database: undefined,
     app: undefined,
+    unknownTarget: undefined,
     _unknownFields: {},
   };
 }
@@ -9610,6 +10373,9 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
     }
     if (message.app !== undefined) {
       writer.uint32(194).string(message.app);
+    }
+    if (message.unknownTarget !== undefined) {
+      writer.uint32(202).string(message.unknownTarget);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9723,6 +10489,14 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
             message.app = reader.string();
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.unknownTarget = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9763,6 +10537,7 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
       ? CheckedDatabase.fromPartial(object.database)
       : undefined;
     message.app = object.app ?? undefined;
+    message.unknownTarget = object.unknownTarget ?? undefined;
     return message;
   },
 };
@@ -15781,6 +16556,19 @@ export const AdminServiceService = {
     responseSerialize: (value: SetPolicyResponse): Buffer => Buffer.from(SetPolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SetPolicyResponse => SetPolicyResponse.decode(value),
   },
+  /**
+   * Grants access, revokes it or assigns a role, by editing the policy's text. The policy keeps its comments. If files
+   * manage the policy, nothing is stored, and the response has the lines to change there.
+   */
+  editPolicy: {
+    path: "/xylem.admin.v1.AdminService/EditPolicy" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: EditPolicyRequest): Buffer => Buffer.from(EditPolicyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): EditPolicyRequest => EditPolicyRequest.decode(value),
+    responseSerialize: (value: EditPolicyResponse): Buffer => Buffer.from(EditPolicyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): EditPolicyResponse => EditPolicyResponse.decode(value),
+  },
   /** Lists the active policy version and the retained earlier ones, without their text. */
   listPolicies: {
     path: "/xylem.admin.v1.AdminService/ListPolicies" as const,
@@ -16170,6 +16958,11 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   getPolicy: handleUnaryCall<GetPolicyRequest, GetPolicyResponse>;
   /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy: handleUnaryCall<SetPolicyRequest, SetPolicyResponse>;
+  /**
+   * Grants access, revokes it or assigns a role, by editing the policy's text. The policy keeps its comments. If files
+   * manage the policy, nothing is stored, and the response has the lines to change there.
+   */
+  editPolicy: handleUnaryCall<EditPolicyRequest, EditPolicyResponse>;
   /** Lists the active policy version and the retained earlier ones, without their text. */
   listPolicies: handleUnaryCall<ListPoliciesRequest, ListPoliciesResponse>;
   /** Evaluates the policy for one dial and explains the decision. */

@@ -1,0 +1,58 @@
+import { lineDiff } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { YamlText } from '@xylem/service/yaml-text';
+import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import type { ActivePolicy } from './active-policy.ts';
+import { policyConflictError } from './policies.ts';
+import type { PolicyStore } from './policies.ts';
+
+export interface PolicyEditServices {
+  readonly store: RegistryStore;
+  readonly policies: PolicyStore;
+  readonly activePolicy: ActivePolicy;
+}
+
+interface PolicyEdit {
+  readonly actor: string;
+  readonly change: (text: YamlText) => YamlText;
+  readonly expectedVersion?: bigint | undefined;
+  readonly checkOnly?: boolean;
+}
+
+interface EditedPolicy {
+  readonly baseVersion: number;
+  /** The new version, or 0 if nothing was stored. */
+  readonly version: number;
+  readonly text: string;
+  /** The owner of the files that manage the policy, or an empty string. */
+  readonly managedBy: string;
+  readonly lines: readonly string[];
+  /** Only the warnings that the policy did not have before. */
+  readonly warnings: readonly string[];
+}
+
+/** Edits the stored policy's text in place. Stores nothing if files manage the policy, or if another edit came first. */
+export async function editPolicyText(
+  { store, policies, activePolicy }: PolicyEditServices,
+  { actor, change, expectedVersion, checkOnly = false }: PolicyEdit,
+): Promise<EditedPolicy> {
+  await activePolicy.catchUp();
+  const { version: baseVersion, yaml } = await policies.get();
+  if (Number(expectedVersion ?? baseVersion) !== baseVersion)
+    throw policyConflictError(baseVersion, Number(expectedVersion));
+  const before = new YamlText(yaml || 'rules: []\n');
+  const { text } = change(before).keepCommentsOf(before);
+  const unchanged = { baseVersion, version: 0, text, managedBy: '', lines: [], warnings: [] };
+  if (text === before.text) return unchanged;
+  const { record: owner } = await store.read(ownerKey(getResourceId({ kind: 'Policy', name: 'policy' })), decodeOwner);
+  const earlier = await policies.set(yaml, baseVersion, actor, true);
+  const known = new Set(earlier.kind === 'invalid' ? [] : earlier.warnings);
+  const outcome = await policies.set(text, baseVersion, actor, checkOnly || owner !== undefined);
+  if (outcome.kind === 'invalid')
+    throw new RegistryRequestError('invalid', `the policy would be invalid: ${outcome.problems.join('; ')}`);
+  const version = outcome.kind === 'set' ? outcome.version : 0;
+  await activePolicy.until((rules) => rules.version >= version);
+  const warnings = outcome.warnings.filter((each) => !known.has(each));
+  return { ...unchanged, version, managedBy: owner?.owner ?? '', lines: lineDiff(yaml, text), warnings };
+}
