@@ -23,6 +23,7 @@ export interface CheckPolicyOptions {
 export interface PolicyCheckResult {
   readonly text: string;
   readonly allowed: boolean;
+  readonly unknownTarget: string | undefined;
 }
 
 const DEFAULT_PORT = 22;
@@ -45,7 +46,7 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
     throw new CommandError(STATUS.protocol, "the registry is too old to check an app; check the app's node and port");
   if (account !== undefined && answer.database !== undefined)
     throw new CommandError(STATUS.usage, `${node}.${leaf} is a database; omit the account to list the user's roles`);
-  const { rule, logins, mfaMaxAgeSeconds, expiresAt } = answer;
+  const { rule, logins, mfaMaxAgeSeconds, expiresAt, unknownTarget } = answer;
   // An older registry ignores the account in the request, so check the account here too.
   const allowed = answer.allowed && (account === undefined || logins.includes(account));
   const reason = allowed === answer.allowed ? answer.reason : `${answer.reason}, but not as ${account}`;
@@ -54,6 +55,7 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
   if (json) {
     return {
       allowed,
+      unknownTarget,
       text: formatJsonOutput({
         user,
         login: account,
@@ -80,7 +82,11 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
   }
   const state = allowed ? 'allowed' : 'denied';
   const names = logins.length > 0 ? `; SSH logins: ${escapeUnprintable(describeCheckedLogins(answer))}` : '';
-  return { allowed, text: `${state}: ${escapeUnprintable(reason)}${names} (policy version ${version})\n` };
+  return {
+    allowed,
+    unknownTarget,
+    text: `${state}: ${escapeUnprintable(reason)}${names} (policy version ${version})\n`,
+  };
 }
 
 /** Adds the site to a node's name, if only one site has such a node. */

@@ -14,6 +14,7 @@ import { readInputFile } from '@xylem/client/terminal/text-file';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { checkPolicy } from './policy-check.ts';
 import { diffPolicy } from './policy-diff.ts';
+import { addPolicyEditCommands } from './policy-edits.ts';
 import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
 import { findBlankPolicyProblem } from '@xylem/policy';
@@ -107,7 +108,10 @@ async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): 
 
 const POLICY_EXAMPLE = `
 Examples:
-  Save the active policy, add a rule such as the one below, and apply the file.
+  xylem policy grant group:ops --site tokyo --node web:22 --login deploy
+  xylem policy role carol admin
+
+  For anything else, save the active policy, add a rule such as the one below, and apply the file.
 
   xylem policy get > policy.yaml
 
@@ -125,6 +129,7 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .description('manage the access policy')
     .helpCommand(false)
     .addHelpText('after', POLICY_EXAMPLE);
+  addPolicyEditCommands(policy, terminal);
   withAdminOptions(policy.command('get'))
     .description('print the active policy as editable YAML')
     .option('--version-number <number>', 'print an earlier version (see xylem policy history)', readVersion)
@@ -158,8 +163,11 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .action(async (user: string, target: string, options: CheckFlags, self: Command) => {
       const { group: groups = [], json = false } = options;
       const query = { user: readUserName(user), target, groups, json };
-      const { text, allowed } = await withRegistry(adminFlags(self), (registry) => checkPolicy(registry, query));
+      const { text, allowed, unknownTarget } = await withRegistry(adminFlags(self), (registry) =>
+        checkPolicy(registry, query),
+      );
       terminal.out(text);
+      if (unknownTarget !== undefined) terminal.note(`warning: ${escapeUnprintable(unknownTarget)}\n`);
       if (!allowed) process.exitCode = STATUS.denied;
     });
   withAdminOptions(policy.command('history'))

@@ -1,6 +1,7 @@
 /** Shows the effect of a single change before it is made, as `xylem diff` does for files. */
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, isName } from '@xylem/base';
 import { readPolicy } from '@xylem/policy';
+import { changeSiteLabels, emptySiteLabels, formatLabels, parseLabels } from '@xylem/policy/labels';
 import { diffAccess } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import { AdminService, ResourceService, fetchAllPages } from '@xylem/wire/admin';
@@ -9,7 +10,7 @@ import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { listAccessChanges } from '../../admin/access-changes.ts';
-import { fetchUsers } from '../../admin/admin-lists.ts';
+import { fetchAgents, fetchUsers } from '../../admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../admin/site-labels.ts';
 
 interface FetchedState extends AccessState {
@@ -50,6 +51,31 @@ export function previewAccess(before: FetchedState, after: AccessState, terminal
   if (isDryRun || diff.changes.length > 0 || diff.incomplete)
     terminal.note(`${listAccessChanges(diff).map(escapeUnprintable).join('\n')}\n`);
   return diff.incomplete || diff.changes.some(({ risk }) => risk === 'protection-removed');
+}
+
+/** Warns if the labels of a token or workload rule will change a site that has machines. A failed lookup is ignored. */
+export async function warnOfJoinLabels(
+  registry: Registry,
+  leaf: string,
+  pairs: readonly string[],
+  terminal: Terminal,
+): Promise<void> {
+  if (pairs.length === 0 || !isName(leaf)) return;
+  const agents = await fetchAgents(registry, leaf).catch(() => []);
+  const before =
+    agents.some((agent) => agent.leaf === leaf) && (await fetchAccessState(registry).catch(() => undefined));
+  if (!before) return;
+  const site = before.policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
+  const added = pairs.filter((pair) => !formatLabels(site.labels).includes(pair));
+  if (added.length === 0) return;
+  terminal.note(
+    `warning: after the join, ${escapeUnprintable(added.join(', '))} also applies to the machines that site ${leaf} already has\n`,
+  );
+  const siteLabels = new Map(before.policy.siteLabels).set(
+    leaf,
+    changeSiteLabels(site, { node: '', set: parseLabels(added), remove: [] }),
+  );
+  previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal);
 }
 
 /** Warns if `xylem apply` manages the resource, and returns whether it does. A failed lookup does not stop the change. */

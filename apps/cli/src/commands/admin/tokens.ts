@@ -15,6 +15,7 @@ import { fetchTokens } from '../../admin/admin-lists.ts';
 import { addFleetToken, fleetTokenRequest, formatTokenUses, withdrawToken } from './fleet-tokens.ts';
 import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
 import { printRegistryToken } from '../compat/registry-token.ts';
+import { warnOfJoinLabels } from './preview.ts';
 
 interface AddTokenOptions {
   readonly role: string;
@@ -216,9 +217,12 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
       if (options.role === 'registry') return printRegistryToken(terminal, json === true);
       const ttl = self.getOptionValueSource('ttl') === 'default' ? DEFAULT_FLEET_TOKEN_TTL : rest.ttl;
       const request = fleetTokenRequest({ ...rest, ttl }) ?? tokenRequest(rest);
-      const added = await withRegistry(adminFlags(self), (registry) =>
-        'maxUses' in request ? addFleetToken(registry, request) : addToken(registry, request),
-      );
+      const added = await withRegistry(adminFlags(self), async (registry) => {
+        const made = await ('maxUses' in request ? addFleetToken(registry, request) : addToken(registry, request));
+        if (rest.uses === undefined || rest.shared === true)
+          await warnOfJoinLabels(registry, request.leaf, formatLabels(parseLabels(rest.label ?? [])), terminal);
+        return made;
+      });
       const { token, fingerprint, expiresAtMs, explanation } = added;
       if (json === true) {
         const expiresAt = new Date(expiresAtMs).toISOString();

@@ -11,6 +11,7 @@ import { readInputFile } from '@xylem/client/terminal/text-file';
 import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { formatRootFlags, readSeconds } from './workload-options.ts';
 import { warnIfManaged } from './preview.ts';
+import { warnOfJoinLabels } from './preview.ts';
 
 interface RuleFlags extends JsonFlag {
   readonly issuer: string;
@@ -54,6 +55,7 @@ export function addWorkloadRulesCommand(program: Command, terminal: Terminal): v
         const response = await channel.unary(WorkloadService.putWorkloadRule, request, deadlineMs);
         const { rule = request.rule, root, warnings } = response;
         for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+        await warnOfJoinLabels({ channel, deadlineMs }, rule.leaf, rule.labels, terminal);
         if (flags.json === true)
           return formatJsonOutput({ ...describeRule(rule), root: root?.address, pin: root?.pin });
         const command = `xylem ${rule.leaf === '' ? 'login' : 'join'} ${formatRootFlags(root)} --id-token-file FILE`;
