@@ -4,7 +4,7 @@ export { AccountScreen } from './account/screen.tsx';
 export { InvitationScreen } from './account/invitation.tsx';
 export { AdministrationScreen } from './administration/screen.tsx';
 export { AuditScreen } from './audit/audit.tsx';
-export { AddSiteDialog } from './sites/add-site.tsx';
+export { AddMachineDialog, AddSiteDialog } from './sites/add-site.tsx';
 export { AccessScreen } from './access/screen.tsx';
 export { ApprovalScreen } from './mfa/approval.tsx';
 export { answerChallenge, verifySession } from './mfa/dialog.tsx';

@@ -28,7 +28,10 @@ export function TokensTab() {
           <Section title="Fleet tokens" description="One token with which many devices join." tools={create}>
             <TokenTable noun="fleet token" shown={all.filter(({ fleet }) => fleet !== undefined)} />
           </Section>
-          <Section title="Unused join tokens" description="Each admits one machine. “Add a site” creates one.">
+          <Section
+            title="Unused join tokens"
+            description="Each admits one machine. “Add a site” and “Add a machine” create one."
+          >
             <TokenTable noun="join token" shown={all.filter(({ fleet }) => fleet === undefined)} />
           </Section>
         </>

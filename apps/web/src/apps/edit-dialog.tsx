@@ -6,6 +6,7 @@ import { AccountForm } from '../account/form.tsx';
 import { fetchUsers } from '../administration/lists.ts';
 import { call } from '../calls.ts';
 import { assertGroupsPrefixed } from '../people/group-names.ts';
+import { Tick } from '../ui/choice.tsx';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
@@ -36,14 +37,7 @@ export function EditAppDialog({ current, onSaved, onClose }: EditDialogProps) {
   const set = (name: string, value: string): void => void (form.value = { ...form.value, [name]: value });
   const bind = (name: string) => ({ value: form.value[name] ?? '', onType: (typed: string) => set(name, typed) });
   const tick = (name: string, label: string) => (
-    <label class="tick">
-      <input
-        type="checkbox"
-        checked={form.value[name] === 'true'}
-        onChange={({ currentTarget }) => set(name, currentTarget.checked ? 'true' : '')}
-      />
-      {label}
-    </label>
+    <Tick label={label} value={form.value[name] === 'true'} onTick={(isOn) => set(name, isOn ? 'true' : '')} />
   );
   const submit = async (): Promise<void> => {
     const request = toRequest(before, form.value);

@@ -4,7 +4,7 @@ import { parseLabelKey, splitLabelList } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
-import { confirmLabelChange } from '../machines/label-review.tsx';
+import { confirmLabelChange } from '../access-forms/preview.tsx';
 import { parseLabelField } from '../machines/labels.tsx';
 import { formatCount } from '../sites/sites.ts';
 import type { Site } from '../sites/sites.ts';

@@ -3,9 +3,12 @@ import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { useMemo } from 'preact/hooks';
+import { useEffect, useMemo } from 'preact/hooks';
+import { GrantButton } from '../access-forms/grant-button.tsx';
 import { loadReport } from '../access-report/question.ts';
 import { call } from '../calls.ts';
+import { PolicyUses } from '../people/policy-uses.tsx';
+import { policyOutline } from '../people/state.ts';
 import { linkToAccessReport, linkToRequest, linkToUser } from '../route.ts';
 import { formatCount } from '../sites/sites.ts';
 import { Query, QueryResult } from '../ui/query.tsx';
@@ -56,10 +59,15 @@ async function fetchAllowedUsers(machine: access.Machine): Promise<readonly Allo
 
 /** Lists the users whom the policy allows to reach a node of the machine. For administrators and auditors only. */
 export function MachineAccess({ machine }: { readonly machine: access.Machine }) {
+  const outline = policyOutline.value.value;
   const query = useMemo(
     () => new Query(() => fetchAllowedUsers(machine)),
-    [JSON.stringify([machine.nodes, machine.networks])],
+    [JSON.stringify([machine.nodes, machine.networks]), JSON.stringify(outline?.uses)],
   );
+  useEffect(() => void policyOutline.refresh(), []);
+  const rules = new Set(query.value.value?.flatMap(({ rows = [] }) => rows.map(({ rule }) => rule)));
+  const uses = outline?.uses.filter(({ role, rule }) => role === 'allow' && rules.has(rule?.name ?? '')) ?? [];
+  const [only, ...others] = machine.nodes;
   return (
     <>
       <QueryResult query={query} what="users">
@@ -91,11 +99,16 @@ export function MachineAccess({ machine }: { readonly machine: access.Machine })
           )
         }
       </QueryResult>
-      <p>
+      {uses.length > 0 && <PolicyUses uses={uses} showsSubject />}
+      <p class="problem" role="alert">
+        {policyOutline.problem}
+      </p>
+      <div class="tools">
+        <GrantButton preset={{ place: machine.leaf, node: others.length === 0 ? (only?.name ?? '') : '' }} />
         <a class="button" href={linkToAccessReport({ target: machine.leaf })}>
           Report with requestable and past access
         </a>
-      </p>
+      </div>
     </>
   );
 }

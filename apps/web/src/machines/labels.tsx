@@ -10,7 +10,7 @@ import { LabelTags } from '../sites/label-tags.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { fetchOwners, ManagedNotice } from '../ui/managed.tsx';
-import { confirmLabelChange } from './label-review.tsx';
+import { confirmLabelChange } from '../access-forms/preview.tsx';
 
 interface LabelsProps {
   readonly machine: access.Machine;

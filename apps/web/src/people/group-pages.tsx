@@ -2,6 +2,9 @@ import { useSignal } from '@preact/signals';
 import { normalizeUserName } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { ComponentChildren } from 'preact';
+import { confirmMembership } from '../access-forms/preview.tsx';
+import { GrantButton } from '../access-forms/grant-button.tsx';
+import { RoleButton } from '../access-forms/role-button.tsx';
 import { AccountForm } from '../account/form.tsx';
 import { confirmChange } from '../administration/user-dialog.tsx';
 import { owners, users } from '../administration/users.tsx';
@@ -9,6 +12,7 @@ import { call } from '../calls.ts';
 import { linkToAccessReport, linkToGroup } from '../route.ts';
 import { formatCount } from '../sites/sites.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -96,11 +100,19 @@ function GroupPage({ name }: { readonly name: string }) {
           const group = groups.find((each) => each.name === name) ?? { name, members: new Map(), uses: [] };
           return (
             <>
-              <Section title="In the policy">
+              <Section
+                title="In the policy"
+                tools={
+                  <div class="tools">
+                    <GrantButton preset={{ subject: `group:${name}` }} />
+                    <RoleButton subject={`group:${name}`} />
+                  </div>
+                }
+              >
                 {group.uses.length > 0 ? (
                   <PolicyUses uses={group.uses} />
                 ) : (
-                  <Placeholder>The policy does not name this group. Group names are case-sensitive.</Placeholder>
+                  <Placeholder>This group has no access yet.</Placeholder>
                 )}
               </Section>
               <Section title={formatCount(group.members.size, 'member')}>
@@ -179,6 +191,7 @@ function AddMemberDialog({ group, onClose }: { readonly group: string; readonly 
     const owner = owners.value.get(name);
     if (owner !== undefined)
       throw new Error(`${name} is managed in files (owner: ${owner}). Edit those files and run xylem apply.`);
+    if (!(await confirmMembership(name, group))) return;
     await call(AdminService.updateUser, { ...NO_CHANGE, name, password: '', addGroups: [group] });
     onClose();
     await users.refresh();
@@ -186,13 +199,13 @@ function AddMemberDialog({ group, onClose }: { readonly group: string; readonly 
   return (
     <Dialog title={`Add a member to ${group}`} onClose={onClose}>
       <AccountForm verb="Add" onSubmit={submit}>
-        <label>
-          User
-          <input name="user" list="user-names" autocomplete="off" autocapitalize="none" required autofocus />
-        </label>
-        <datalist id="user-names">
-          {users.value.value?.map(({ name, groups }) => !groups.includes(group) && <option key={name} value={name} />)}
-        </datalist>
+        <Field
+          label="User"
+          name="user"
+          suggestions={users.value.value?.flatMap(({ name, groups }) => (groups.includes(group) ? [] : name)) ?? []}
+          required
+          autofocus
+        />
       </AccountForm>
     </Dialog>
   );

@@ -1,10 +1,15 @@
 import type { RuleOutline, SubjectOutline } from '@xylem/policy/review';
+import { formatApproximateDuration } from '@xylem/status/format';
+import { reviewAndApply } from '../access-forms/apply-edit.tsx';
+import { formatSubjectOf } from '../access-forms/role-button.tsx';
+import { session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { ROLE_NAMES } from './groups.ts';
-import { GroupTags } from './links.tsx';
+import { GroupTags, UserLink } from './links.tsx';
+import { policyOutline } from './state.ts';
 
 const SEVERITIES: Readonly<Partial<Record<SubjectOutline['role'], Severity>>> = {
   allow: 'good',
@@ -25,37 +30,71 @@ interface PolicyUsesProps {
 
 /** Lists the policy entries that apply to a user or group. */
 export function PolicyUses({ uses, showsSubject = false }: PolicyUsesProps) {
-  const headings = ['Effect', 'Applies to', ...(showsSubject ? [{ extra: 'Through' }] : [])];
+  const headings = ['Effect', 'Applies to', ...(showsSubject ? [{ extra: 'Through' }] : []), { unseen: 'Actions' }];
   return (
     <PagedTable label="Policy entries" headings={headings} items={uses}>
-      {({ subject, role, rule }) => (
-        <tr>
-          <th scope="row" class="wrap">
-            <State mood={SEVERITIES[role] ?? 'none'}>{ROLE_NAMES[role]}</State>
-            <small>{rule === undefined ? TOP_LEVEL[role]?.[0] : `Rule ${rule.name}`}</small>
-          </th>
-          <td class="wrap">{rule === undefined ? TOP_LEVEL[role]?.[1] : <RuleScope rule={rule} />}</td>
-          {showsSubject && (
-            <td class="dim extra">
-              {subject.kind === 'group' && <GroupTags groups={[subject.group]} />}
-              {subject.kind === 'user' && 'Their name'}
-              {subject.kind === 'everyone' && 'Everyone'}
-            </td>
-          )}
-        </tr>
-      )}
+      {(use) => <Row use={use} showsSubject={showsSubject} />}
     </PagedTable>
   );
 }
 
+function Row({ use, showsSubject }: { readonly use: SubjectOutline; readonly showsSubject: boolean }) {
+  const { subject, role, rule } = use;
+  return (
+    <tr>
+      <th scope="row" class="wrap">
+        <State mood={SEVERITIES[role] ?? 'none'}>{ROLE_NAMES[role]}</State>
+        <small>{rule === undefined ? TOP_LEVEL[role]?.[0] : `Rule ${rule.name}`}</small>
+      </th>
+      <td class="wrap">{rule === undefined ? TOP_LEVEL[role]?.[1] : <RuleScope rule={rule} />}</td>
+      {showsSubject && (
+        <td class="dim extra">
+          {subject.kind === 'group' && <GroupTags groups={[subject.group]} />}
+          {subject.kind === 'user' && <UserLink name={subject.user} />}
+          {subject.kind === 'everyone' && 'Everyone'}
+        </td>
+      )}
+      <td class="row-actions">{rule !== undefined && <RuleAction use={use} rule={rule} />}</td>
+    </tr>
+  );
+}
+
+function RuleAction({ use, rule }: { readonly use: SubjectOutline; readonly rule: RuleOutline }) {
+  if (session.value?.isAdmin !== true) return null;
+  if (rule.text !== undefined)
+    return (
+      <a class="button" href="/administration/policy" aria-label={`Edit as text: ${rule.name}`}>
+        Edit as text
+      </a>
+    );
+  const subject = formatSubjectOf(use);
+  const question = {
+    title: `Remove ${subject.replace(/^user:/, '').replace(/^group:/, 'the group ')} from rule ${rule.name}?`,
+    verb: 'Remove',
+  };
+  const remove = (): Promise<void> =>
+    policyOutline.reportErrors(() => reviewAndApply({ revoke: { subject, rule: rule.name } }, question));
+  return (
+    <button
+      type="button"
+      aria-haspopup="dialog"
+      aria-label={`Remove from rule ${rule.name}`}
+      onClick={() => void remove()}
+    >
+      Remove
+    </button>
+  );
+}
+
 function RuleScope({
-  rule: { sites, targets, labels, logins, databaseRoles, untilMs },
+  rule: { sites, targets, labels, logins, databaseRoles, untilMs, mfaMs, text },
 }: {
   readonly rule: RuleOutline;
 }) {
   const notes = [
     logins.length > 0 && `As ${logins.join(', ')}`,
     databaseRoles.length > 0 && `Database roles: ${databaseRoles.join(', ')}`,
+    mfaMs !== undefined && `Second factor from the last ${formatApproximateDuration(mfaMs)}`,
     untilMs !== undefined && `${untilMs > Date.now() ? 'Expires' : 'Expired'} ${formatRelativeTime(untilMs)}`,
   ];
   return (
@@ -73,6 +112,7 @@ function RuleScope({
         </>
       )}
       <small>{notes.filter(Boolean).join(' · ')}</small>
+      {text && <pre class="rule-text">{text}</pre>}
     </>
   );
 }

@@ -1,5 +1,7 @@
 import type { PolicyOutline } from '@xylem/policy/review';
 import type { admin } from '@xylem/wire/admin';
+import { GrantButton } from '../access-forms/grant-button.tsx';
+import { RoleButton } from '../access-forms/role-button.tsx';
 import { buildUserRow, STATUS_SEVERITY } from '../administration/user-list.ts';
 import { editUser, owners, UserDialogs, users, UserWarnings } from '../administration/users.tsx';
 import { PublicationTable, usePublications } from '../published/screen.tsx';
@@ -90,12 +92,18 @@ function UserSections({ user }: { readonly user: admin.User }) {
       <Section
         title="In the policy"
         description="The access report lists the nodes that these entries cover, and also includes approved requests."
+        tools={
+          <div class="tools">
+            <GrantButton preset={{ subject: `user:${user.name}` }} />
+            <RoleButton subject={`user:${user.name}`} />
+          </div>
+        }
       >
         <QueryResult query={policyOutline} what="the policy">
           {(policy) => {
             const uses = findUserUses(user.name, groups, policy);
             if (uses.length > 0) return <PolicyUses uses={uses} showsSubject />;
-            return <Placeholder>Nothing in the policy applies to this user.</Placeholder>;
+            return <Placeholder>This user has no access yet.</Placeholder>;
           }}
         </QueryResult>
       </Section>

@@ -1,42 +1,58 @@
 import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { splitLabelList } from '@xylem/policy/labels';
+import { confirmLabelChange } from '../access-forms/preview.tsx';
+import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { SignedInInstallInstructions } from '../install/instructions.tsx';
 import { sites } from '../live.ts';
+import { Choice } from '../ui/choice.tsx';
+import type { Option } from '../ui/choice.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
+import type { Site } from './sites.ts';
 
 const TTL_SECONDS = 3_600;
 
+interface DialogProps {
+  readonly onClose: () => void;
+}
+
+/** A join token, and the machines that its site had when it was created. */
+interface Invitation {
+  readonly site: string;
+  readonly token: string;
+  readonly earlier: readonly string[];
+}
+
+function findSite(name: string): Site | undefined {
+  return sites.value?.find((site) => site.name === name);
+}
+
+async function invite(site: string, pairs: string[]): Promise<Invitation> {
+  const earlier = findSite(site)?.machines.map(({ agent }) => agent) ?? [];
+  const request = { role: admin.Role.ROLE_AGENT, leaf: site, name: '', ttlSeconds: TTL_SECONDS };
+  const made = await call(AdminService.addToken, pairs.length === 0 ? request : { ...request, labels: { pairs } });
+  if (pairs.length === 0 || made.labels !== undefined) return { site, token: made.token, earlier };
+  await call(AdminService.removeToken, { fingerprint: made.fingerprint });
+  throw new Error('This registry cannot apply labels. Upgrade it, or leave the labels empty.');
+}
+
 /** Shows the join command for a new site and waits for its agent to connect. */
-export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
-  const name = useSignal('');
-  const labels = useSignal('');
-  const token = useSignal('');
-  const problem = useSignal('');
-  const submit = async (event: SubmitEvent): Promise<void> => {
-    event.preventDefault();
-    try {
-      const request = { role: admin.Role.ROLE_AGENT, leaf: name.value, name: '', ttlSeconds: TTL_SECONDS };
-      const pairs = splitLabelList(labels.value);
-      const made = await call(AdminService.addToken, pairs.length === 0 ? request : { ...request, labels: { pairs } });
-      if (pairs.length > 0 && made.labels === undefined) {
-        await call(AdminService.removeToken, { fingerprint: made.fingerprint });
-        throw new Error('This registry cannot apply labels. Upgrade it, or leave the labels empty.');
-      }
-      token.value = made.token;
-    } catch (error) {
-      problem.value = errorMessage(error);
-    }
+export function AddSiteDialog({ onClose }: DialogProps) {
+  const [name, labels, invitation] = [useSignal(''), useSignal(''), useSignal<Invitation | undefined>(undefined)];
+  const submit = async (): Promise<void> => {
+    const set = splitLabelList(labels.value);
+    const question = { title: `Give ${name.value} these labels?`, verb: 'Continue' };
+    if (set.length === 0 || (await confirmLabelChange([name.value], { node: '', set, remove: [] }, question)))
+      invitation.value = await invite(name.value, set);
   };
-  if (token.value !== '') return <JoinCommand site={name.value} token={token.value} onClose={onClose} />;
+  if (invitation.value !== undefined) return <JoinCommand {...invitation.value} onClose={onClose} />;
   return (
     <Dialog title="Add a site" onClose={onClose}>
-      <form class="fields" onSubmit={(event) => void submit(event)}>
+      <AccountForm verb="Continue" onSubmit={submit}>
         <Field
           label="Site name"
           value={name.value}
@@ -51,29 +67,42 @@ export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
           onType={(typed) => (labels.value = typed)}
           placeholder="e.g. env=prod, region=eu"
         />
-        <p class="problem" role="alert">
-          {problem}
-        </p>
-        <footer>
-          <button type="submit" class="main">
-            Continue
-          </button>
-        </footer>
-      </form>
+        {findSite(name.value) !== undefined && (
+          <p class="remark" role="status">
+            This site exists. The machine will join it, and the labels will apply to all of its machines.
+          </p>
+        )}
+      </AccountForm>
     </Dialog>
   );
 }
 
-interface JoinCommandProps {
-  readonly site: string;
-  readonly token: string;
-  readonly onClose: () => void;
+/** Like `AddSiteDialog`, for a further machine of an existing site. */
+export function AddMachineDialog({ site = '', onClose }: DialogProps & { readonly site?: string }) {
+  const [name, invitation] = [useSignal(site), useSignal<Invitation | undefined>(undefined)];
+  if (invitation.value !== undefined) return <JoinCommand {...invitation.value} onClose={onClose} />;
+  const options = sites.value?.map((each): Option => [each.name, each.name]) ?? [];
+  const labels = findSite(name.value)?.labels.join(', ');
+  return (
+    <Dialog title="Add a machine" onClose={onClose}>
+      <AccountForm verb="Continue" onSubmit={async () => (invitation.value = await invite(name.value, []))}>
+        <Choice label="Site" value={name.value} options={options} onChoose={(chosen) => (name.value = chosen)} />
+        <p class="dim">
+          Whoever may reach every node of this site{labels && `, or of its labels (${labels}),`} will also reach the new
+          machine.
+        </p>
+      </AccountForm>
+    </Dialog>
+  );
 }
 
-function JoinCommand({ site, token, onClose }: JoinCommandProps) {
-  const isOnline = sites.value?.some(({ name, held }) => name === site && held > 0) === true;
+function JoinCommand({ site, token, earlier, onClose }: Invitation & DialogProps) {
+  const joined = findSite(site)?.machines.find(
+    ({ agent, offline }) => offline === undefined && !earlier.includes(agent),
+  );
+  const isNewSite = earlier.length === 0;
   return (
-    <Dialog title={`Add ${site}`} onClose={onClose}>
+    <Dialog title={isNewSite ? `Add ${site}` : `Add a machine to ${site}`} onClose={onClose}>
       <p class="dim">
         Run this on a machine at {site} that can reach the site's servers. The command works once and expires in an
         hour.
@@ -82,7 +111,11 @@ function JoinCommand({ site, token, onClose }: JoinCommandProps) {
       <p class="dim">If xylem is not installed there yet, download it and join in one step.</p>
       <SignedInInstallInstructions joinToken={token} />
       <p role="status">
-        {isOnline ? <State mood="good">{site} is online</State> : <State mood="none">Waiting for {site}…</State>}
+        {joined ? (
+          <State mood="good">{isNewSite ? site : joined.agent} is online</State>
+        ) : (
+          <State mood="none">Waiting for {isNewSite ? site : 'the new machine'}…</State>
+        )}
       </p>
     </Dialog>
   );

@@ -3,7 +3,7 @@ import { ApprovedRequests } from '../access/approved-requests.tsx';
 import { RequestableNodes } from '../access/requestable-nodes.tsx';
 import { accessSummary } from '../access/summary.ts';
 import { omittedMachines, sites } from '../live.ts';
-import { session } from '../session.ts';
+import { mayAudit, session } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
@@ -53,6 +53,7 @@ export function SitesScreen() {
         all?.length !== 0 && (
           <>
             <Search label="Search sites, nodes, ports" text={siteSearch} />
+            {session.value?.isAdmin && <AddButton what="machine" />}
             {session.value?.isAdmin && <AddButton />}
           </>
         )
@@ -69,15 +70,17 @@ export function SitesScreen() {
   );
 }
 
-function AddButton() {
+function AddButton({ what = 'site' }: { readonly what?: 'site' | 'machine' }) {
   const open = (): void => {
     // Reload the page if the import fails, because a root proxy upgrade changes the chunk's file name.
-    import('../lazy-screens.ts').then((file) => (Adding.value = file.AddSiteDialog)).catch(() => location.reload());
+    import('../lazy-screens.ts')
+      .then((file) => (Adding.value = what === 'site' ? file.AddSiteDialog : file.AddMachineDialog))
+      .catch(() => location.reload());
   };
   return (
-    <button type="button" class="main" onClick={open}>
+    <button type="button" class={what === 'site' ? 'main' : undefined} onClick={open}>
       <Icon name="plus" />
-      Add a site
+      Add a {what}
     </button>
   );
 }
@@ -139,11 +142,16 @@ function NoSites() {
       </Empty>
     );
   if (accessSummary.value.requestable.length > 0) return null;
+  if (!mayAudit())
+    return (
+      <Empty title="You have no access yet">
+        <p>Ask an administrator to give you access to a machine or an app. It then appears here.</p>
+      </Empty>
+    );
   return (
     <Empty title="No site is connected yet">
       <p>
-        A site is a network whose servers you want to reach. Connect it by running one command on one of its machines
-        {session.value?.isAdmin ? '.' : '; ask an administrator for the command.'}
+        A site is a network whose servers you want to reach. Connect it by running one command on one of its machines.
       </p>
       {session.value?.isAdmin && <AddButton />}
     </Empty>

@@ -3,11 +3,14 @@ import { describeCheckedLogins } from '@xylem/audit/access-report';
 import { errorMessage, normalizeUserName, parseTarget } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
+import { useEffect } from 'preact/hooks';
 import { call } from '../../calls.ts';
+import { sites } from '../../live.ts';
 import { assertNoGroup } from '../../people/group-names.ts';
 import { Field } from '../../ui/field.tsx';
 import { State } from '../../ui/state.tsx';
 import { fetchUsers } from '../lists.ts';
+import { users } from '../users.tsx';
 
 const SSH_PORT = 22;
 
@@ -16,6 +19,11 @@ export function AccessCheck() {
   const user = useSignal('');
   const target = useSignal('');
   const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);
+  useEffect(() => void users.refresh(), []);
+  const nodes =
+    sites.value?.flatMap((site) =>
+      site.nodes.flatMap(({ name, networkPorts }) => (networkPorts ? [] : `${name}.${site.name}`)),
+    ) ?? [];
   const check = async (): Promise<void> => {
     assertNoGroup(user.value.trim(), await fetchUsers());
     const [, login, address = ''] = /^(?:(.+)@)?(.*)$/.exec(target.value.trim()) ?? [];
@@ -50,11 +58,18 @@ export function AccessCheck() {
       }}
     >
       <h2>Test the active policy</h2>
-      <Field label="User" value={user.value} onType={(typed) => (user.value = typed)} required />
+      <Field
+        label="User"
+        value={user.value}
+        onType={(typed) => (user.value = typed)}
+        suggestions={users.value.value?.map(({ name }) => name) ?? []}
+        required
+      />
       <Field
         label="Node or app"
         value={target.value}
         onType={(typed) => (target.value = typed)}
+        suggestions={nodes}
         placeholder="e.g. web.berlin:22"
         required
       />
@@ -71,10 +86,11 @@ export function AccessCheck() {
 function Verdict({ verdict }: { readonly verdict: admin.CheckPolicyResponse | string | undefined }) {
   if (verdict === undefined) return null;
   if (typeof verdict === 'string') return <p class="bad">{verdict}</p>;
-  const { allowed, reason, logins } = verdict;
+  const { allowed, reason, logins, unknownTarget } = verdict;
   return (
     <>
       <State mood={allowed ? 'good' : 'bad'}>{allowed ? 'Allowed' : 'Denied'}</State>
+      {unknownTarget !== undefined && <p class="bad">However, {unknownTarget}.</p>}
       <p class="dim">{reason}</p>
       {logins.length > 0 && <p class="dim">SSH logins: {describeCheckedLogins(verdict)}</p>}
     </>

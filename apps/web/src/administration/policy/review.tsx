@@ -1,6 +1,6 @@
 import { formatAccessDiffLimits, formatAffectedUsers, lineDiff } from '@xylem/base';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
-import type { admin } from '@xylem/wire/admin';
+import type { admin, resources } from '@xylem/wire/admin';
 import type { Confirmation } from '../../ui/confirm.tsx';
 import { policyChangeConfirmation } from '../confirmations.ts';
 
@@ -39,7 +39,9 @@ export function describeConcurrentEdit({ version, setBy }: admin.GetPolicyRespon
   return `${setBy.replace(/^user\//, '')} applied version ${version} while you were editing.`;
 }
 
-export function AccessChanges({ access }: { readonly access: PolicyAccessDiff }) {
+type AccessDiff = Omit<PolicyAccessDiff, 'changes'> & { readonly changes: readonly resources.ResourceAccessChange[] };
+
+export function AccessChanges({ access }: { readonly access: AccessDiff }) {
   const limits = formatAccessDiffLimits(access);
   if (access.changes.length + limits.length === 0) return <p class="dim">No access changes.</p>;
   return (
@@ -72,9 +74,12 @@ interface TextDiffProps {
   readonly after: string;
 }
 
-/** Shows the changed lines with two lines of context. */
 export function TextDiff({ label, before, after }: TextDiffProps) {
-  const all = lineDiff(before, after);
+  return <ChangedLines label={label} all={lineDiff(before, after)} />;
+}
+
+/** Shows the changed lines of a diff with two lines of context. */
+export function ChangedLines({ label, all }: { readonly label: string; readonly all: readonly string[] }) {
   const isNearChange = (index: number): boolean =>
     all.slice(Math.max(0, index - 2), index + 3).some((line) => !line.startsWith(' '));
   const lines = all.flatMap((line, index) => (isNearChange(index) ? line : isNearChange(index - 1) ? ' …' : []));

@@ -1,0 +1,48 @@
+export type Option = readonly [value: string, text: string];
+
+interface ChoiceProps {
+  readonly label: string;
+  readonly value: string;
+  readonly options: readonly Option[];
+  readonly onChoose: (value: string) => void;
+}
+
+/** A required choice. It shows a prompt while `value` is not among the options. */
+export function Choice({ label, value, options, onChoose }: ChoiceProps) {
+  const isChosen = options.some(([each]) => each === value);
+  return (
+    <label>
+      {label}
+      <select
+        aria-label={label}
+        required
+        value={isChosen ? value : ''}
+        onChange={({ currentTarget }) => onChoose(currentTarget.value)}
+      >
+        {!isChosen && <option value="">Choose…</option>}
+        {options.map(([each, text]) => (
+          <option key={each} value={each}>
+            {text}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+}
+
+export function Tick({
+  label,
+  value,
+  onTick,
+}: {
+  readonly label: string;
+  readonly value: boolean;
+  readonly onTick: (value: boolean) => void;
+}) {
+  return (
+    <label class="tick">
+      <input type="checkbox" checked={value} onChange={({ currentTarget }) => onTick(currentTarget.checked)} />
+      {label}
+    </label>
+  );
+}
