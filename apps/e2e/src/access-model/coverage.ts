@@ -131,6 +131,7 @@ export const ADMIN_METHODS: Readonly<
   checkUserChange: READS,
   getPolicy: READS,
   setPolicy: ['setPolicy', 'expireRule'],
+  editPolicy: ['editPolicy'],
   listPolicies: READS,
   checkPolicy: READS,
   listApps: READS,

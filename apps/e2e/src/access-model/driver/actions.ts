@@ -30,9 +30,10 @@ import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { endLogin, removeOwnSshKey, removeTotp } from './own-account.ts';
 import { forgetCertificates } from './paths/cli.ts';
-import { APP_HOSTS, KEEPER, formatPolicy } from './policy-text.ts';
+import { APP_HOSTS, KEEPER, formatPolicy, formatEdit } from './policy-text.ts';
 import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
 import { shareInWebUi, unshareInWebUi } from './web-keys.ts';
+import { applyForm } from '../oracle/forms.ts';
 
 /** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
 type Performer<Kind extends keyof Actions> = (
@@ -134,6 +135,12 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
 const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   reset,
   setPolicy: (deployment, { policy }) => deployment.setPolicy(policy),
+  async editPolicy(deployment, edit, { policy }) {
+    const request = admin.EditPolicyRequest.fromPartial(formatEdit(edit, deployment));
+    const { version } = await deployment.registry.call(AdminService.editPolicy, request);
+    // Nothing is stored if files manage the policy, or if a rule of another name already has the effect.
+    if (version === 0n) await deployment.setPolicy(applyForm(policy, edit) ?? policy);
+  },
   async setApp(deployment, { isPresent }, { policy: { apps: _apps, ...others } }) {
     const { registry, nodes } = deployment;
     const request = admin.PutAppRequest.fromPartial({ host: APP_HOSTS.first, upstream: nodes.locate('web:http').text });

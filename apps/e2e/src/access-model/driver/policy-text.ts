@@ -1,6 +1,7 @@
 /** Writes the oracle's policy as the document that an administrator would write. */
 import { stringify } from 'yaml';
 import type { Policy, Rule } from '../oracle/state.ts';
+import type { Actions } from '../oracle/steps.ts';
 import type { Place, Service } from '../oracle/world.ts';
 import { SUBNET, WEB_ADDRESS } from './nodes.ts';
 import type { Nodes } from './nodes.ts';
@@ -57,6 +58,20 @@ export function formatPolicy(
     rules: [...written, ...canaries],
   };
   return stringify(document, { aliasDuplicateObjects: false });
+}
+
+export function formatEdit(edit: Actions['editPolicy'], { nodes }: PolicyContext): object {
+  if ('role' in edit) return { role: edit };
+  if ('revoke' in edit) return { revoke: { subject: edit.subject, rule: edit.revoke } };
+  const { name, subjects, leaves, logins, labels = {}, until, mfa } = edit.grant;
+  const grant = {
+    ...{ name, subject: subjects[0], sites: leaves, logins, record: edit.isRecorded },
+    nodes: edit.grant.nodes?.map((entry) => formatEntry(entry, (service) => nodes.nodePort(service))),
+    labels: Object.entries(labels).map(([key, value]) => `${key}=${value}`),
+    until: until && TIMES[until],
+    mfa: mfa && MFA_AGES[mfa],
+  };
+  return { grant };
 }
 
 function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {

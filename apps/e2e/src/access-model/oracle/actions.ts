@@ -18,6 +18,7 @@ import type { State, User, Verdict, Scope } from './state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation } from './steps.ts';
 import { hostOf } from './world.ts';
+import { applyForm } from './forms.ts';
 
 const always = (): true => true;
 const nothing = (): void => undefined;
@@ -442,6 +443,10 @@ const DEPLOYMENT_EFFECTS = {
       void Object.assign(state, createState(), { connections: state.connections, nextUserId: state.nextUserId }),
   },
   setPolicy: withdrawal({ succeeds: always, apply: (state, { policy }) => setPolicy(state, policy) }),
+  editPolicy: withdrawal({
+    succeeds: ({ policy }, edit) => applyForm(policy, edit) !== undefined,
+    apply: (state, edit) => setPolicy(state, applyForm(state.policy, edit) ?? state.policy),
+  }),
   setApp: withdrawal({
     succeeds: ({ policy }, { isPresent }) =>
       when(isPresent !== (policy.apps !== undefined) && policy.rules.every(({ apps }) => !apps)),

@@ -1,5 +1,5 @@
 /** The steps of a run. They are plain data, so that a failure can print them. */
-import type { Labelled, OwnerConditions, PinnedKey, Policy, RequestScope, User, Verdict } from './state.ts';
+import type { Labelled, OwnerConditions, PinnedKey, Policy, Rule, RequestScope, User, Verdict } from './state.ts';
 import type { Account, Database, Path, Place, SigningKey, Site, SshChannel, Target, WITHDRAWABLE } from './world.ts';
 
 interface OfUser {
@@ -37,6 +37,11 @@ export interface Actions {
   /** Removes every user, rule and label, so that the next sequence does not depend on the previous one. */
   reset: object;
   setPolicy: { readonly policy: Policy };
+  /** Uses a form: adds an allow rule for one subject, removes a subject from a rule, or assigns a role. */
+  editPolicy:
+    | { readonly grant: Rule; readonly isRecorded?: boolean }
+    | { readonly revoke: string; readonly subject: string }
+    | { readonly role: 'admin' | 'auditor' | 'none'; readonly subject: string };
   /** Moves the `until` of a rule to the near future, and waits until it has passed. */
   expireRule: { readonly rule: string };
   /** Sets a label, or removes it if there is no value. */

@@ -2,6 +2,7 @@
 import type { Policy, Rule } from '../oracle/state.ts';
 import { CHANNELS, CREATED_ACCOUNT, DATABASE_ROLES, keysOf } from '../oracle/world.ts';
 import type { Random } from './random.ts';
+import type { Actions } from '../oracle/steps.ts';
 
 /** Two users with passwords, one with single sign-on, and a service account. */
 export const CAST = { passwords: ['alice', 'bob'], sso: 'sam', service: 'ci' } as const;
@@ -166,4 +167,20 @@ const EDITS: Readonly<
 export function editPolicy(random: Random, policy: Policy): Policy {
   const [, edit] = random.weighted(Object.values(EDITS), ([weight]) => weight);
   return edit(random, policy);
+}
+
+export function proposeForm(random: Random, { rules }: Policy, name: string): Actions['editPolicy'] {
+  const subject = random.pick(SUBJECTS);
+  if (random.chance(0.2)) return { role: random.pick(['admin', 'auditor', 'none']), subject };
+  if (rules.length > 0 && random.chance(0.5)) {
+    const rule = random.pick(rules);
+    return { revoke: rule.name, subject: random.pick(rule.subjects) };
+  }
+  const grant: Rule = {
+    ...{ name, effect: 'allow', subjects: [subject], leaves: ['berlin'], logins: [random.pick(['root', 'deploy'])] },
+    nodes: [random.pick(['web', 'web:ssh', 'web:echo', '*'])],
+    ...(random.chance(0.2) && { mfa: 'long' }),
+    ...(random.chance(0.2) && { until: random.pick(['later', 'passed']) }),
+  };
+  return { grant, isRecorded: random.chance(0.2) };
 }

@@ -17,7 +17,17 @@ import {
   keysOf,
 } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
-import { CAST, GROUPS, LABELS, NAMES, OTHER_GROUPS, editDatabaseRules, editPolicy, editApps } from './random-policy.ts';
+import {
+  CAST,
+  GROUPS,
+  LABELS,
+  NAMES,
+  OTHER_GROUPS,
+  editDatabaseRules,
+  editPolicy,
+  editApps,
+  proposeForm,
+} from './random-policy.ts';
 import { Random } from './random.ts';
 
 interface Source {
@@ -70,6 +80,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
       return { policy: edit(random, state.policy) };
     },
   ],
+  editPolicy: [6, ({ random, state, index }) => proposeForm(random, state.policy, `form-${index}`)],
   setApp: [1, ({ state }) => ({ isPresent: state.policy.apps === undefined })],
   expireRule: [8, ({ random, state }) => ({ rule: random.pickName(state.policy.rules.map(({ name }) => name)) })],
   label: [
