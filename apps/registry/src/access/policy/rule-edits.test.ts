@@ -45,7 +45,7 @@ for (const [what, request, expected] of [
   ['another role', { role: { subject: 'ada', role: 'auditor' } }, /^admins: \[\] # the owner\n.*auditors:\s+- ada/s],
   ['a role that is held', { role: { subject: 'user:ada', role: 'admin' } }, POLICY],
 ])
-  test(`edits the text for ${what}`, () =>
+  test(`edits the text for ${what as string}`, () =>
     assert[expected === POLICY ? 'equal' : 'match'](edit(POLICY, request), expected));
 
 for (const [request, message] of [
