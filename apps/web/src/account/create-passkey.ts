@@ -26,7 +26,11 @@ export async function createPasskey(
       excludeCredentials: existing.map((each) => ({ id: each.id, type: 'public-key' })),
     },
   }).catch((error: unknown) => {
-    throw error instanceof Error && error.name === 'NotAllowedError' ? new Error('No passkey was created.') : error;
+    throw error instanceof Error && error.name === 'NotAllowedError'
+      ? new Error(
+          'No passkey was created. Either you cancelled, or the browser refused, as it does after a certificate warning.',
+        )
+      : error;
   });
   return { name: deviceName(), response };
 }

@@ -68,7 +68,7 @@ export function userRemovalConfirmation(name: string, self: string): Confirmatio
 export function userResetConfirmation(name: string): Confirmation {
   return {
     title: `Reset the credentials of ${name}?`,
-    verb: 'Reset',
+    verb: 'Reset credentials',
     consequences: [
       'Their logins are revoked and their open connections are closed. Their password, second factors, passkeys and SSH keys are deleted.',
       'You get a single-use link with which they choose a new password or passkey.',

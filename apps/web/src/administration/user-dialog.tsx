@@ -86,6 +86,11 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
         }}
       >
         <Fields known={known} password={password} set={(change) => (draft.value = { ...known, ...change })} />
+        {!isNew && name !== self && (
+          <p>
+            <ResetButton confirmation={userResetConfirmation(name)} name={name} users={users} act={reset} />
+          </p>
+        )}
         <SecondFactorReset name={name} users={users} />
         <p class="problem" role="alert">
           {users.problem.value}
@@ -93,9 +98,6 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
         <footer>
           {!isNew && known.owner === undefined && (
             <RemoveButton name={name} onClick={() => void remove().catch(report)} />
-          )}
-          {!isNew && name !== self && (
-            <ResetButton confirmation={userResetConfirmation(name)} name={name} users={users} act={reset} />
           )}
           <button type="submit" class="main">
             {isNew ? 'Add' : 'Save'}
@@ -154,7 +156,7 @@ function ResetButton({ confirmation, name, users, act }: ResetButtonProps) {
   const onClick = (): void => void press().catch((error: unknown) => (users.problem.value = errorMessage(error)));
   const { verb } = confirmation;
   return (
-    <button type="button" class="quiet" aria-haspopup="dialog" aria-label={`${verb}: ${name}`} onClick={onClick}>
+    <button type="button" aria-haspopup="dialog" aria-label={`${verb}: ${name}`} onClick={onClick}>
       {verb}
     </button>
   );

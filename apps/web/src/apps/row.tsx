@@ -55,7 +55,7 @@ export function Row(props: RowProps) {
       <td class="row-actions">
         {details !== undefined && session.value?.isAdmin && <Actions app={details} {...props} />}
         {mayOpen && (
-          <a class="button" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
+          <a class="button main" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
             Open
           </a>
         )}
@@ -132,6 +132,7 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
       <ConfirmButton
         confirmation={confirmation}
         name={host}
+        isQuiet
         act={() => query.change(() => call(AdminService.removeApp, { host }).then(assertStored))}
       />
       {edited.value && (

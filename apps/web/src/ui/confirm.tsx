@@ -92,12 +92,14 @@ interface ConfirmButtonProps {
   readonly confirmation: Confirmation;
   /** The name of the item that the action affects. It is added to the button's label for screen readers. */
   readonly name: string;
+  /** Makes the button less prominent than its neighbours. */
+  readonly isQuiet?: boolean;
   /** Runs after confirmation. It must report its own errors. */
   readonly act: () => Promise<unknown>;
 }
 
 /** A button for a destructive action. */
-export function ConfirmButton({ confirmation, name, act }: ConfirmButtonProps) {
+export function ConfirmButton({ confirmation, name, isQuiet, act }: ConfirmButtonProps) {
   const isBusy = useSignal(false);
   const press = async (): Promise<void> => {
     if (isBusy.value || !(await askToConfirm(confirmation))) return;
@@ -107,7 +109,13 @@ export function ConfirmButton({ confirmation, name, act }: ConfirmButtonProps) {
   };
   const label = isBusy.value ? 'Wait…' : confirmation.verb;
   return (
-    <button type="button" aria-haspopup="dialog" aria-label={`${label}: ${name}`} onClick={() => void press()}>
+    <button
+      type="button"
+      class={isQuiet ? 'quiet' : undefined}
+      aria-haspopup="dialog"
+      aria-label={`${label}: ${name}`}
+      onClick={() => void press()}
+    >
       {label}
     </button>
   );
