@@ -19,7 +19,7 @@ test('the paths of earlier releases belong to a menu item', () => {
     Access: ['/access/', '/access/requests/1'],
     Users: ['/administration', '/administration/users', '/users/bob', '/groups/ops'],
     Policy: ['/administration/policy', '/administration/policy/'],
-    Audit: ['/audit', '/audit/sessions', '/access-report'],
+    Audit: ['/audit/changes', '/audit', '/audit/sessions', '/access-report'],
     Settings: ['tokens', 'upgrades', 'certificates', 'workloads', 'authority'].map((part) => `/administration/${part}`),
   }))
     for (const path of paths) assert.equal(findMenuItem(path)?.name, name, path);

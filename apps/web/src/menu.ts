@@ -33,7 +33,12 @@ export const MENU: readonly MenuItem[] = [
   {
     name: 'Audit',
     icon: 'audit',
-    views: { '/audit': 'Events', '/audit/sessions': 'Sessions', '/access-report': 'Access report' },
+    views: {
+      '/audit/changes': 'Changes',
+      '/audit': 'Events',
+      '/audit/sessions': 'Sessions',
+      '/access-report': 'Access report',
+    },
   },
   {
     name: 'Settings',

@@ -88,7 +88,7 @@ export class Pictures {
       .getByText(/size \d+/)
       .waitFor();
     await this.take('recording');
-    await page.getByRole('link', { name: 'Audit' }).click();
+    await openScreen(page, 'Audit', 'Events');
     await page.locator('summary').first().waitFor();
     await this.take('audit');
     await page.getByRole('link', { name: 'Sessions', exact: true }).click();

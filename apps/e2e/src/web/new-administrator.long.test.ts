@@ -204,4 +204,30 @@ describe('a new administrator', () => {
     await admin.locator('dialog .danger[aria-disabled=false]').click();
     await carol.getByLabel('Password').waitFor();
   });
+
+  test('finds who did each, without the connections and logins in between', async () => {
+    await openScreen(admin, 'Audit');
+    const line = (text) => admin.locator('summary').filter({ hasText: text });
+    for (const text of [
+      'tester disabled carol',
+      'tester invited carol',
+      'tester created join token',
+      'joined as berlin/a2',
+    ])
+      await line(text).first().waitFor();
+    assert.equal(await line(/connected to|signed in/).count(), 0);
+    await line('tester set the policy').first().click();
+    assert.match(await admin.getByRole('region', { name: /^Changes in version/ }).innerText(), /\+ admins: .*carol/);
+    await assertAccessible(admin, 'the changes');
+    const { out } = await deployment.xylem([
+      'audit',
+      '--changes',
+      '--identity-dir',
+      deployment.userDir,
+      '--root',
+      root,
+    ]);
+    assert.match(out, /tester disabled carol/);
+    assert.doesNotMatch(out, /connected to|signed in/);
+  });
 });

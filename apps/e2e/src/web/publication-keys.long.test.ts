@@ -203,7 +203,7 @@ test('no command opens a host with keys by accident', async () => {
 
 test('A247: keys appear by name, and their secrets in no log, file or request to the app', async () => {
   const { out: audit } = await xylem('audit --limit 1000');
-  assert.match(audit, /tester \(key hook\) .*app.berlin:80/);
+  assert.match(audit, /visitor \(key hook of tester\) .*app.berlin:80/);
   assert.match(audit, /revoked key guest/);
   assert.match(audit, /anonymous \(key brief\) .*expired key/);
   const { out: report } = await xylem('access report');

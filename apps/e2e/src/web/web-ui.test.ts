@@ -578,7 +578,7 @@ describe('the web UI', () => {
       await eventually(`an audit event that matches ${text}`, async () => {
         if ((await line(text).count()) > 0) return true;
         await openScreen(page, 'Sites');
-        await page.getByRole('link', { name: 'Audit' }).click();
+        await openScreen(page, 'Audit', 'Events');
         await line('').first().waitFor();
         return false;
       });
@@ -587,7 +587,7 @@ describe('the web UI', () => {
   });
 
   test('searches the audit logs of all services and exports the results', async () => {
-    await page.getByRole('link', { name: 'Audit' }).click();
+    await openScreen(page, 'Audit', 'Events');
     const line = (text: string) => page.locator('summary').filter({ hasText: text }).first();
     await line('tester connected to web.berlin:22').click();
     await page.locator('details[open]').getByText('by root-proxy p').waitFor();

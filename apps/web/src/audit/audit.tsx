@@ -23,9 +23,10 @@ import { readEvents, readSessions, SearchNotes } from './lines.ts';
 import type { RowPages } from './lines.ts';
 import { SessionTable } from './sessions.tsx';
 
-/** Defines how a view of the audit log (events or sessions) is loaded, rendered and exported. */
+/** Defines how a view of the audit log is loaded, rendered and exported. */
 interface View<Row> {
-  readonly what: 'events' | 'sessions';
+  readonly what: 'changes' | 'events' | 'sessions';
+  readonly title: string;
   readonly whenEmpty: string;
   readonly read: RowPages<Row>;
   readonly List: ComponentType<{ readonly rows: readonly Row[] }>;
@@ -35,6 +36,7 @@ interface View<Row> {
 
 const EVENTS: View<string> = {
   what: 'events',
+  title: 'Events',
   whenEmpty: 'Actions of users and administrators appear here.',
   read: readEvents,
   List: EventList,
@@ -47,8 +49,16 @@ const EVENTS: View<string> = {
   json: { name: 'audit', extension: 'jsonl', header: '', row: (text) => `${text}\n` },
 };
 
+const CHANGES: View<string> = {
+  ...EVENTS,
+  what: 'changes',
+  title: 'Changes',
+  whenEmpty: 'Changes to users, machines and the policy appear here.',
+};
+
 const SESSIONS: View<AuditSession> = {
   what: 'sessions',
+  title: 'Sessions',
   whenEmpty: 'Each connection to a node appears here, with the rule that allowed it.',
   read: readSessions,
   List: SessionTable,
@@ -76,6 +86,7 @@ const TYPING_MS = 250;
 
 export function AuditScreen() {
   useFiltersInUrl(FILTERS);
+  if (path.value === '/audit/changes') return <ViewScreen key="changes" view={CHANGES} />;
   return path.value === '/audit/sessions' ? (
     <ViewScreen key="sessions" view={SESSIONS} />
   ) : (
@@ -94,8 +105,8 @@ function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
     </>
   );
   return (
-    <Screen title={view.what === 'events' ? 'Events' : 'Sessions'} tools={tools}>
-      <AuditFilters showsSessions={view.what === 'sessions'} />
+    <Screen title={view.title} tools={tools}>
+      <AuditFilters view={view.what} />
       {problem.value !== '' && (
         <p class="problem" role="alert">
           {problem.value}
@@ -124,7 +135,7 @@ function useResults<Row>(view: View<Row>, problem: Signal<string>) {
     let partial = loaded;
     try {
       const notes = loaded?.notes ?? new SearchNotes();
-      const pages = loaded?.pages ?? view.read(readAuditQuery(view.what === 'sessions'), notes, PAGE);
+      const pages = loaded?.pages ?? view.read(readAuditQuery(view.what), notes, PAGE);
       let { rows = [], isDone = false } = loaded ?? {};
       const wanted = (loaded?.shown ?? 0) + PAGE;
       for (let sent = 0; isCurrent(); sent += 1) {
@@ -195,7 +206,7 @@ function ExportButton<Row>({ view, format, label, problem }: ExportButtonProps<R
   const save = async (): Promise<void> => {
     count.value = 0;
     try {
-      const query = readAuditQuery(view.what === 'sessions');
+      const query = readAuditQuery(view.what);
       const gaps = await downloadRows(view.read, query, format, (rows) => (count.value = rows));
       problem.value = gaps.length === 0 ? '' : `The download is incomplete: ${gaps.join('; ')}.`;
     } catch (error) {

@@ -1,7 +1,13 @@
+import { useSignal } from '@preact/signals';
 import { describeAuditDetail, describeAuditEvent, describeAuditReporter, parseAuditLine } from '@xylem/audit/view';
 import type { AuditLine } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
+import { AdminService } from '@xylem/wire/admin';
+import { useMemo } from 'preact/hooks';
+import { TextDiff } from '../administration/policy/review.tsx';
+import { call } from '../calls.ts';
 import { linkToAudit, linkToRecording, linkToRequest } from '../route.ts';
+import { Query, QueryResult } from '../ui/query.tsx';
 import { State } from '../ui/state.tsx';
 
 const DAY = new Intl.DateTimeFormat(undefined, { dateStyle: 'full' });
@@ -37,8 +43,9 @@ function Line({ line }: { readonly line: AuditLine }) {
   const { time, service, instance, kind: name, outcome, details } = line;
   const mood = outcome === 'denied' ? 'partly' : outcome === 'failed' ? 'bad' : undefined;
   const all = { ...details, outcome, kind: name, written: `by ${service} ${instance}` };
+  const isOpen = useSignal(false);
   return (
-    <details>
+    <details onToggle={({ currentTarget }) => (isOpen.value = currentTarget.open)}>
       <summary>
         <time dateTime={time}>{TIME.format(new Date(time))}</time>
         <span>
@@ -46,6 +53,9 @@ function Line({ line }: { readonly line: AuditLine }) {
         </span>
         <span class="dim">{mood === undefined ? hint : <State mood={mood}>{hint || outcome}</State>}</span>
       </summary>
+      {isOpen.value && name === 'policy.set' && outcome === 'done' && (
+        <PolicyChange version={Number(details['version'])} />
+      )}
       <dl>
         {Object.entries(all).map(([key, value]) => (
           <div key={key}>
@@ -58,6 +68,23 @@ function Line({ line }: { readonly line: AuditLine }) {
       </dl>
     </details>
   );
+}
+
+function PolicyChange({ version }: { readonly version: number }) {
+  const texts = useMemo(
+    () => new Query(() => Promise.all([fetchPolicyText(version - 1), fetchPolicyText(version)])),
+    [version],
+  );
+  return (
+    <QueryResult query={texts} what="the changed lines">
+      {([before, after]) => <TextDiff label={`Changes in version ${version}`} before={before} after={after} />}
+    </QueryResult>
+  );
+}
+
+async function fetchPolicyText(version: number): Promise<string> {
+  // In a request, version 0 would mean the active one.
+  return version > 0 ? (await call(AdminService.getPolicy, { version: BigInt(version) })).yaml : '';
 }
 
 function Detail({ name, value }: { readonly name: string; readonly value: string }) {

@@ -24,32 +24,42 @@ export const FILTERS = {
   until: signal(''),
 } as const;
 
+type ViewName = 'changes' | 'events' | 'sessions';
+
 /** Builds the query for the current filters. Throws a user-facing Error if a filter is invalid. */
-export function readAuditQuery(showsSessions: boolean): AuditQuery {
+export function readAuditQuery(view: ViewName): AuditQuery {
   const { q, show, user, label, request, session } = FILTERS;
   const { sinceMs, untilMs } = readPeriod(FILTERS);
-  const category = showsSessions ? '' : (CATEGORIES.get(show.value) ?? '');
+  const category = view === 'events' ? (CATEGORIES.get(show.value) ?? '') : '';
   const selector = splitLabelList(label.value);
-  return {
+  const common = {
     words: [category, ...q.value.split(/\s+/)].filter((word) => word !== ''),
     afterMs: BigInt(sinceMs),
     beforeMs: BigInt(untilMs),
     user: user.value.trim().replace(/^user\//, ''),
+  };
+  if (view === 'changes') return { ...common, changesOnly: true };
+  return {
+    ...common,
     labels: formatLabelSelector(parseLabelSelector(selector)) || undefined,
     request: request.value.trim().toLowerCase() || undefined,
     ids: session.value.trim().toLowerCase() || undefined,
   };
 }
 
-export function AuditFilters({ showsSessions }: { readonly showsSessions: boolean }) {
+export function AuditFilters({ view }: { readonly view: ViewName }) {
   const { show, user, label, request, session, since, until } = FILTERS;
   return (
     <div class="filters">
-      {!showsSessions && <ChoiceFilter label="Show" filter={show} choices={[...CATEGORIES.keys()]} />}
+      {view === 'events' && <ChoiceFilter label="Show" filter={show} choices={[...CATEGORIES.keys()]} />}
       <TextFilter label="User" filter={user} />
-      <TextFilter label="Labels" example="env=prod" filter={label} />
-      <TextFilter label="Request" filter={request} />
-      <TextFilter label="Session" filter={session} />
+      {view !== 'changes' && (
+        <>
+          <TextFilter label="Labels" example="env=prod" filter={label} />
+          <TextFilter label="Request" filter={request} />
+          <TextFilter label="Session" filter={session} />
+        </>
+      )}
       <PeriodFilters since={since} until={until} />
     </div>
   );

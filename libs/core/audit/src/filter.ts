@@ -2,6 +2,7 @@ import { parseDuration } from '@xylem/base';
 import { matchesLabelSelector, parseLabelSelector } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
+import { CHANGE_PATTERN, isChange } from './changes.ts';
 import { describeAuditEvent, isDeliveredLate, isInWording } from './wording.ts';
 import type { AuditLine } from './wording.ts';
 
@@ -83,6 +84,7 @@ export function createAuditMatcher(request: AuditQuery, onUnlabelled?: () => voi
   const startedBeforeMs = Number(request.startedBeforeMs ?? 0n) || Infinity;
   return (text) => {
     if (text.includes('"kind":"log.continued"')) return false;
+    if (request.changesOnly === true && !isChange(text)) return false;
     if (request.sessionsOnly === true && !SESSION_EVENT.test(text)) return false;
     if (ids.size > 0 && ![...text.matchAll(ID_DETAIL)].some(([, id = '']) => ids.has(id) || matchesId(id, request.ids)))
       return false;
@@ -134,7 +136,9 @@ function isLateFor(text: string, fromMs: bigint, untilMs: bigint): boolean {
  * Returns a global pattern that occurs in every line that matches a request, if the request implies one. Looking for it
  * is much faster than testing each line.
  */
-export function findRequiredText({ user, words, request, ids, occurredAfterMs }: AuditQuery): RegExp | undefined {
+export function findRequiredText(query: AuditQuery): RegExp | undefined {
+  const { user, words, request, ids, occurredAfterMs, changesOnly } = query;
+  if (changesOnly === true) return new RegExp(CHANGE_PATTERN, 'g');
   const choices = [
     occurredAfterMs === undefined ? [] : ['occurredAt'],
     ids?.split(',') ?? [],

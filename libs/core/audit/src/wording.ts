@@ -143,7 +143,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
 const VOCABULARY = [
   ...Object.values(WORDING).flatMap((wording) => Object.values(wording ?? {})),
   'failed to revoke, revoked the delegated login of; was refused a certificate renewal; resumed the connection to',
-  'got no decision on the request for; delegate key log.unreadable undefined',
+  'got no decision on the request for; disabled enabled; visitor published by; delegate key log.unreadable undefined',
 ]
   .join(' ')
   .toLowerCase();
@@ -168,12 +168,16 @@ interface Actor {
   readonly user: string;
   readonly delegate?: string | undefined;
   readonly publishedKey?: string | undefined;
+  /** The access path, such as `published-port`. */
+  readonly path?: string | undefined;
 }
 
-/** Formats a user's name, followed by any delegated login or key that was used, such as `alice (delegate script)`. */
-export function describeActor({ user, delegate, publishedKey }: Actor): string {
+/** Formats a user's name with any delegated login, such as `alice (delegate script)`. A visitor is not the publisher. */
+export function describeActor({ user, delegate, publishedKey, path }: Actor): string {
   if (delegate) return `${user} (delegate ${delegate})`;
-  return publishedKey ? `${user} (key ${publishedKey})` : user;
+  if (publishedKey)
+    return user === 'anonymous' ? `${user} (key ${publishedKey})` : `visitor (key ${publishedKey} of ${user})`;
+  return path?.startsWith('published-') === true && user !== 'anonymous' ? `visitor (published by ${user})` : user;
 }
 
 /**
@@ -182,7 +186,7 @@ export function describeActor({ user, delegate, publishedKey }: Actor): string {
  */
 export function describeAuditEvent(line: AuditLine): readonly [actor: string, action: string, subject: string] {
   const { kind, outcome, instance } = line;
-  const { delegate, delegation, publishedKey } = line.details;
+  const { delegate, delegation, publishedKey, path, effect } = line.details;
   const user = shortened(line.actor);
   // In this event the delegated login is the subject, not the actor.
   if (kind === 'user.logout' && delegation !== undefined)
@@ -194,7 +198,14 @@ export function describeAuditEvent(line: AuditLine): readonly [actor: string, ac
   // Do not name the delegate as the actor when an account is disabled: the agent did that, and the delegate only used
   // the account.
   const actingDelegate = kind === 'database.account-disabled' ? undefined : delegate?.toString();
-  const actor = describeActor({ user, delegate: actingDelegate, publishedKey: publishedKey?.toString() });
+  const actor = describeActor({
+    user,
+    delegate: actingDelegate,
+    publishedKey: publishedKey?.toString(),
+    path: path?.toString(),
+  });
+  if (kind === 'user.put' && outcome === 'done' && effect !== undefined)
+    return [actor, String(effect), shortened(line.subject)];
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)
@@ -218,6 +229,8 @@ export function isInWording(word: string): boolean {
 /** Returns the cause of a denial or failure, the ID and reason of an access request, or otherwise the client address. */
 export function describeAuditDetail({ kind, outcome, details }: AuditLine): string {
   if (kind.startsWith('access.') && outcome === 'done') return describeRequestStep(details);
+  if (kind === 'user.put' && outcome === 'done') return describeUserEdit(details);
+  if (kind === 'policy.set' && outcome === 'done') return `version ${details['version']}`;
   if (kind === 'labels.changed') return `from ${details['before'] || 'none'} to ${details['after'] || 'none'}`;
   if (kind === 'user.published' && outcome === 'done')
     return [
@@ -249,6 +262,15 @@ function describeRequestStep({ request, extends: extended, comment, reason }: Au
   const extension = extended === undefined ? '' : `, which extends ${extended}`;
   const name = request === undefined ? '' : `request ${request}${extension}`;
   return [name, comment ?? reason ?? ''].filter((part) => part !== '').join(': ');
+}
+
+function describeUserEdit({ addedGroups, removedGroups, password, effect }: AuditLine['details']): string {
+  const parts = [
+    addedGroups && `joined ${addedGroups}`,
+    removedGroups && `left ${removedGroups}`,
+    password === 'set' && effect !== 'added' && 'new password',
+  ];
+  return parts.filter(Boolean).join('; ');
 }
 
 function describeAccountChange({ user, reason, processes }: AuditLine['details']): string {

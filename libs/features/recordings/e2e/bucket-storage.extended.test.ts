@@ -143,7 +143,7 @@ describe('a bucket in SeaweedFS', () => {
   });
 
   test('its audit events are found and exported in the web UI', async () => {
-    await page.getByRole('link', { name: 'Audit' }).click();
+    await openScreen(page, 'Audit', 'Events');
     await page.getByLabel('Search events').fill('connected to vault dial.allowed');
     await page.getByLabel('User', { exact: true }).fill('tester');
     await page.getByLabel('Since').fill('1h');

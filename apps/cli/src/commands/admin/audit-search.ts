@@ -34,6 +34,7 @@ interface SearchOptions {
   readonly session?: string;
   readonly search?: string;
   readonly sessions?: boolean;
+  readonly changes?: boolean;
   readonly events?: boolean;
   readonly limit?: string;
   readonly requireComplete?: boolean;
@@ -66,6 +67,12 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
   return addClientCommand(program, 'audit', 'search the audit log for events or sessions, or verify audit files')
     .helpCommand(false)
     .option('--sessions', 'show one row per session instead of single events')
+    .addOption(
+      new Option('--changes', 'show only who changed users, machines, credentials or the policy').conflicts([
+        'sessions',
+        'label',
+      ]),
+    )
     .option('--label <key=value>', 'show the sessions on nodes that had this label at the time (repeatable)', append)
     .option('--request <id>', 'show the sessions that this access request allowed')
     .addOption(
@@ -95,7 +102,8 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
       const limit = readLimit(options);
       const source = openAuditSource(adminFlags(self), terminal);
       const impliesSessions = (options.label ?? options.request) !== undefined && options.session === undefined;
-      const showsSessions = options.sessions === true || (impliesSessions && options.events !== true);
+      const showsSessions =
+        options.sessions === true || (impliesSessions && (options.events ?? options.changes) !== true);
       await (showsSessions ? printSessions : printEvents)({ source, query, limit, options, terminal });
     });
 }
@@ -214,7 +222,7 @@ function buildQuery(options: SearchOptions): AuditQuery {
   const labels = label && formatLabelSelector(readLabelInput(() => parseLabelSelector(label)));
   const request = readId('--request', options.request, 'xylem access ls');
   const ids = readId('--session', options.session, 'xylem audit --sessions');
-  return { words, afterMs, beforeMs, user, labels, request, ids };
+  return { words, afterMs, beforeMs, user, labels, request, ids, changesOnly: options.changes };
 }
 
 function readId(flag: string, text: string | undefined, listing: string): string | undefined {

@@ -33,3 +33,12 @@ export function describeUserChange(record: UserRecord): z.output<typeof userChan
     ...(record.email !== undefined && { email: record.email }),
   };
 }
+
+/** Returns the details with which an event says in words what has changed. A restore does not read them. */
+export function describeEffect(before: UserRecord | undefined, after: UserRecord): Readonly<Record<string, string>> {
+  const state = after.disabled ? 'disabled' : 'enabled';
+  const effect = before === undefined ? 'added' : before.disabled === after.disabled ? 'changed' : state;
+  const [old, now] = [new Set(before?.groups), new Set(after.groups)];
+  const [addedGroups, removedGroups] = [[...now.difference(old)].join(', '), [...old.difference(now)].join(', ')];
+  return { effect, ...(addedGroups && { addedGroups }), ...(removedGroups && { removedGroups }) };
+}

@@ -10,7 +10,7 @@ import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
-import { describeUserChange } from './user-change.ts';
+import { describeEffect, describeUserChange } from './user-change.ts';
 import { applyUserEdit, checkMayHavePassword, editEmail } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
@@ -182,6 +182,7 @@ export class UserStore {
       disabled,
       password: password === undefined ? 'kept' : 'set',
       sshKeys: changed.sshKeys.length,
+      ...describeEffect(record, changed),
       ...(password !== undefined && keepsPublications && { keepsPublications }),
       ...(update.logins === undefined ? {} : { logins: update.logins.join(',').slice(0, 200) }),
     };

@@ -761,7 +761,11 @@ export interface SearchAuditRequest {
    * Returns only events that an agent delivered late, and that occurred from this Unix time in milliseconds until
    * `after_ms`. The bucket is not searched. Releases before 0.7 ignore this field.
    */
-  occurredAfterMs?: bigint | undefined;
+  occurredAfterMs?:
+    | bigint
+    | undefined;
+  /** Returns only changes to users, machines, credentials, the policy and the deployment. Releases before 0.8 ignore it. */
+  changesOnly?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7018,6 +7022,7 @@ function createBaseSearchAuditRequest(): SearchAuditRequest {
     sessionsOnly: undefined,
     startedBeforeMs: undefined,
     occurredAfterMs: undefined,
+    changesOnly: undefined,
     _unknownFields: {},
   };
 }
@@ -7068,6 +7073,9 @@ export const SearchAuditRequest: MessageFns<SearchAuditRequest> = {
         throw new globalThis.Error("value provided for field message.occurredAfterMs of type uint64 too large");
       }
       writer.uint32(88).uint64(message.occurredAfterMs);
+    }
+    if (message.changesOnly !== undefined) {
+      writer.uint32(96).bool(message.changesOnly);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7181,6 +7189,14 @@ export const SearchAuditRequest: MessageFns<SearchAuditRequest> = {
             message.occurredAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.changesOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7221,6 +7237,7 @@ export const SearchAuditRequest: MessageFns<SearchAuditRequest> = {
     message.occurredAfterMs = (object.occurredAfterMs !== undefined && object.occurredAfterMs !== null)
       ? BigInt(object.occurredAfterMs)
       : undefined;
+    message.changesOnly = object.changesOnly ?? undefined;
     return message;
   },
 };
