@@ -24,6 +24,8 @@ const UPLOAD_BYTES = 65_536;
 const SMALL_SERVER_MS = 3_600_000;
 /** An extra connection that takes this long to open counts as such a failure: the device or its link is too slow. */
 const SLOW_DIAL_MS = 3_000;
+/** That fallback is short, because the dial may only have waited for an agent that was restarting or stalled. */
+const SLOW_SERVER_MS = 60_000;
 
 type ConnectionHistory = Pick<PooledConnection, 'isExtra' | 'isAnswered'>;
 
@@ -106,7 +108,8 @@ export class Http1ConnectionPool {
     const maxIdle = this.#isSmallServer() ? BROWSER_CONNECTIONS : MAX_BROWSER_CONNECTIONS;
     for (const connection of this.#idle) {
       const isSurplus = this.#idle.length > maxIdle && connection.idleMs >= SHORT_IDLE_MS;
-      if (isSurplus || connection.isExpired || connection.idleMs >= maxIdleMs) this.#closeIdle(connection);
+      if (isSurplus || connection.isExpired || connection.idleMs >= maxIdleMs || this.#mustGiveWay(connection))
+        this.#closeIdle(connection);
     }
     const now = performance.now();
     for (const waiter of this.#waiting.filter(({ since }) => now - Math.max(since, this.#servedAt) >= WAIT_MS))
@@ -114,18 +117,24 @@ export class Http1ConnectionPool {
     this.#dispatch();
   }
 
-  #fallBack({ isExtra, isAnswered }: ConnectionHistory): void {
-    if (isExtra && !isAnswered) this.#server.smallUntil = performance.now() + SMALL_SERVER_MS;
+  #fallBack({ isExtra, isAnswered }: ConnectionHistory, forMs = SMALL_SERVER_MS): void {
+    if (isExtra && !isAnswered) this.#server.smallUntil = Math.max(this.#server.smallUntil, performance.now() + forMs);
   }
 
   #isSmallServer(): boolean {
     return performance.now() < this.#server.smallUntil;
   }
 
+  /** Whether an idle connection closes at once, because the next one may wait in the server's backlog for its place. */
+  #mustGiveWay({ isExtra }: PooledConnection): boolean {
+    return isExtra && this.isBlocked;
+  }
+
   #offer(connection: PooledConnection): void {
     this.#idle.push(connection);
     this.#dispatch();
     if (!this.#idle.includes(connection)) return;
+    if (this.#mustGiveWay(connection)) return this.#closeIdle(connection);
     this.#server.idle.set(connection, this);
     connection.startIdling(() => this.#closeIdle(connection));
   }
@@ -177,7 +186,7 @@ export class Http1ConnectionPool {
     try {
       const opened = await connectUpstream(waiter.route, 'http/1.1', Math.max(expectedDials, 0));
       this.#opening.delete(dial);
-      if (performance.now() - startedAt >= SLOW_DIAL_MS) this.#fallBack(dial);
+      if (performance.now() - startedAt >= SLOW_DIAL_MS) this.#fallBack(dial, SLOW_SERVER_MS);
       this.#offer(new PooledConnection(opened, isExtra));
     } catch (error) {
       this.#opening.delete(dial);

@@ -167,7 +167,7 @@ for (const [name, queued, next, passes] of [
 
 test('a POST replaces an idle connection that is too old for it, while other requests are in progress', async (t) => {
   const { seen, run } = simulate(t);
-  await run(6, 0, POLL);
+  await run(6, 0, { target: '/download' });
   await run(1, 1_000);
   assert.deepEqual([await run(1, 100, POST), seen.dials, seen.peak], [{ 200: 1 }, 8, 7]);
 });
@@ -184,6 +184,38 @@ for (const excess of ['refuse', 'close', 'backlog']) {
     const { seen, run } = simulate(t, { capacity: 7, excess });
     assert.deepEqual([await run(60, 4_000), seen.requests], [{ 200: 60 }, 60]);
     assert.ok(seen.peak <= 14, `${seen.peak} connections`);
+  });
+}
+
+for (const [capacity, ms] of [
+  [7, 2_000],
+  [4, 3_000],
+  [1, 11_000],
+]) {
+  test(`extra connections in the backlog of a server with ${capacity} workers do not wait a second each`, async (t) => {
+    const { run } = simulate(t, { capacity, excess: 'backlog' });
+    assert.deepEqual(await run(30, ms), { 200: 30 });
+  });
+}
+
+for (const [name, server, peak] of [
+  ['a slow dial holds browsers to six connections for only a minute', {}, 12],
+  ['a slow dial does not shorten the hour after a refusal', { capacity: 7, excess: 'close' }, 6],
+]) {
+  test(name, async (t) => {
+    const { seen, run, pass } = simulate(t, { dialMs: 3_000, ...server });
+    await run(8, 1_000);
+    await run(4, 55_000);
+    seen.capacity = Infinity;
+    for (const [user, expected] of [
+      ['bob', 6],
+      ['carol', peak],
+    ]) {
+      seen.expected = [];
+      await run(30, 0, { ...POLL, user });
+      assert.equal(seen.expected.length, expected);
+      await pass(9_000);
+    }
   });
 }
 
