@@ -18,7 +18,7 @@ const PEER_POLL_MS = 200;
  * other lanes.
  */
 const RELAY_DRAIN_MS = 3_000;
-/** With no other root proxy ready, the time allowed for requests. Only running transfers get longer. */
+/** With no other root proxy ready, the time allowed for traffic. Earlier transfers and app requests get longer. */
 const REQUESTS_MS = 10_000;
 /** The part of that time in which the last root proxy no longer accepts requests. */
 const CLOSED_MS = 1_000;
@@ -51,8 +51,14 @@ export async function drainAndStop(
   const stopped = new AbortController();
   const activity = new ActivityWatch(() => dials.listActivity());
   const isLast = !isPeerReady(id, link);
-  if (isLast)
-    await activity.quiet(REQUESTS_MS - CLOSED_MS, AbortSignal.timeout(Math.max(0, drain.deadlineMs - CLOSED_MS)));
+  const answered = frontDoor.answered();
+  if (isLast) {
+    const openMs = Math.max(0, drain.deadlineMs - CLOSED_MS);
+    await Promise.all([
+      withDeadline(answered, openMs),
+      activity.quiet(REQUESTS_MS - CLOSED_MS, AbortSignal.timeout(openMs)),
+    ]);
+  }
   ports.public.close();
   published.close();
   frontDoor.close();
@@ -63,7 +69,9 @@ export async function drainAndStop(
   // Agents that have nowhere to move need not be waited for.
   const left = Promise.race([tunnelServer.drain(drain.spreadMs, leftMs()), alone]);
   const relayed = withDeadline(relays.idle(), Math.min(RELAY_DRAIN_MS, leftMs())).then(() => relays.abortAll());
-  const quiet = alone.then(() => activity.quiet(isLast ? CLOSED_MS : REQUESTS_MS, stopped.signal));
+  const quiet = Promise.all([alone, answered]).then(() =>
+    activity.quiet(isLast ? CLOSED_MS : REQUESTS_MS, stopped.signal),
+  );
   const delivered = Promise.race([dials.idle(), quiet]).then(() => waitForSocketDelivery(leftMs()));
   await withDeadline(Promise.all([left, delivered, relayed]), leftMs());
   stopped.abort();

@@ -134,6 +134,18 @@ test('the last root proxy keeps serving while it waits for a download and a slow
   await stopped;
 });
 
+test('the last root proxy waits for a request that its app answers after more than 10 s', async (t) => {
+  const { app, proxy, browse, request } = await deployOne(t);
+  const slow = browse(proxy, '/slow');
+  const [held] = await once(app, 'held');
+  const stopped = proxy.stop();
+  await delay(11_500);
+  assert.deepEqual(await request(proxy, ['app']), { app: 'page' });
+  held.end('late');
+  assert.equal(await text(await slow), 'late');
+  await stopped;
+});
+
 test('requests wait for the policy and the agents of a root proxy that has just started', async (t) => {
   const { world, proxy, request, publish } = await deployOne(t);
   await world.join('berlin', 'a1');

@@ -60,7 +60,7 @@ interface ProxyHttpServerOptions {
   readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
   readonly apps: Pick<
     WebAppProxy,
-    'isApp' | 'prefersHttp2' | 'asksForCertificate' | 'allowsUpgrade' | 'serve' | 'close'
+    'isApp' | 'prefersHttp2' | 'asksForCertificate' | 'allowsUpgrade' | 'serve' | 'answered' | 'close'
   >;
   /** Reads client addresses from `X-Forwarded-For`. Without it, the header is ignored. */
   readonly forwardedFor?: ForwardedForResolver;
@@ -216,6 +216,11 @@ export class ProxyHttpServer {
     this.#browsers.set(stream, source);
     this.#http.emit('connection', stream);
     stream.resume();
+  }
+
+  /** Resolves when the apps have begun to answer the requests that have been forwarded so far. */
+  answered(): Promise<void> {
+    return this.#options.apps.answered();
   }
 
   /** Closes the connections that have not sent a request yet. Established connections stay open. */

@@ -27,6 +27,7 @@ export class HttpForwarder {
   readonly #http2 = new Http2UpstreamClient();
   /** Pool key suffixes for client connections that need dedicated upstream connections, as with NTLM authentication. */
   readonly #exclusive = new WeakMap<object, string>();
+  readonly #unanswered = new Set<Promise<UpstreamResponse>>();
   readonly #responseTimeoutMs: number;
 
   constructor(responseTimeoutMs = RESPONSE_TIMEOUT_MS) {
@@ -40,8 +41,10 @@ export class HttpForwarder {
   async forward(exchange: HttpExchange, route: UpstreamRoute): Promise<void> {
     assertForwardable(exchange);
     let response: UpstreamResponse | undefined;
+    const sent = this.#send(exchange, { ...route, poolKey: route.poolKey + this.#poolKeySuffix(exchange) });
+    this.#unanswered.add(sent);
     try {
-      response = await this.#send(exchange, { ...route, poolKey: route.poolKey + this.#poolKeySuffix(exchange) });
+      response = await sent.finally(() => this.#unanswered.delete(sent));
       await relayResponse(exchange, route, response);
     } catch (error) {
       void response?.release();
@@ -50,6 +53,11 @@ export class HttpForwarder {
     }
     await response.release();
     exchange.discardBody();
+  }
+
+  /** Resolves when every request that has been sent so far has the head of its response, or has failed. */
+  async answered(): Promise<void> {
+    await Promise.allSettled(this.#unanswered);
   }
 
   /** Closes the idle connections. Requests in progress continue. */

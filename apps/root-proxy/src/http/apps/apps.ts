@@ -244,6 +244,11 @@ export class WebAppProxy {
     }
   }
 
+  /** Resolves when the apps have begun to answer the requests that have been forwarded so far. */
+  answered(): Promise<void> {
+    return this.#forwarder.answered();
+  }
+
   /** Closes the idle connections to apps. Requests in progress continue. */
   close(): void {
     this.#forwarder.close();
