@@ -20,7 +20,7 @@ async function listen(t: TestContext, server: Server): Promise<number> {
 /** Starts a server and a proxy in front of it, and returns the request options that reach the proxy. */
 async function startProxy(t: TestContext, serve: RequestListener, timeoutMs?: number): Promise<RequestOptions> {
   const upstreamPort = await listen(t, createServer({ keepAliveTimeout: 0 }, serve));
-  const forwarder = new HttpForwarder(timeoutMs);
+  const forwarder = new HttpForwarder({ responseTimeoutMs: timeoutMs });
   t.after(() => forwarder.close());
   const proxy = createServer((incoming, response) => {
     const exchange = new Http1Exchange(incoming, response);

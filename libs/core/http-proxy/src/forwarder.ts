@@ -21,16 +21,23 @@ export function authenticatesConnection({ headers }: Pick<HttpExchange, 'headers
   return CONNECTION_AUTH.test(headers.authorization ?? '');
 }
 
+interface HttpForwarderOptions {
+  readonly responseTimeoutMs?: number | undefined;
+  /** The limit on data from HTTP/2 servers that waits for slow clients. By default, only each session has a limit. */
+  readonly maxUnreadBytes?: () => number;
+}
+
 /** Forwards requests to upstream servers, and pools the connections to them. */
 export class HttpForwarder {
   readonly #http1 = new Http1UpstreamClient();
-  readonly #http2 = new Http2UpstreamClient();
+  readonly #http2: Http2UpstreamClient;
   /** Pool key suffixes for client connections that need dedicated upstream connections, as with NTLM authentication. */
   readonly #exclusive = new WeakMap<object, string>();
   readonly #unanswered = new Set<Promise<UpstreamResponse>>();
   readonly #responseTimeoutMs: number;
 
-  constructor(responseTimeoutMs = RESPONSE_TIMEOUT_MS) {
+  constructor({ responseTimeoutMs = RESPONSE_TIMEOUT_MS, maxUnreadBytes }: HttpForwarderOptions = {}) {
+    this.#http2 = new Http2UpstreamClient(maxUnreadBytes);
     this.#responseTimeoutMs = responseTimeoutMs;
   }
 

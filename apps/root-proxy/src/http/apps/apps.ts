@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { isIP } from 'node:net';
 import { formatTarget, parsePort, BoundedMap } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import { availableMemoryBytes } from '@xylem/connection';
 import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import type { WebApp } from '@xylem/policy';
@@ -89,6 +90,8 @@ interface AppClient extends ForwardedIdentity {
 /** How long a connection to an app may outlive the user's login. */
 const GRACE_MS = 30_000;
 const MAX_BOUND_HOSTS = 1_000;
+/** The share of this process's memory for responses of HTTP/2 apps that wait for slow clients. */
+const UNREAD_MEMORY_SHARE = 1 / 4;
 /** The lanes to open while a page loads, so that they are ready for its scripts and pictures. */
 const LANES_FOR_PAGE = 11;
 /** Protocols that carry further HTTP requests, in which a client could set any header, such as `Xylem-User`. */
@@ -99,7 +102,7 @@ const ABSOLUTE_FORM = /^https?:\/\/[^/?#]*/i;
 /** A reverse proxy for web apps on nodes. Each app has its own host name. */
 export class WebAppProxy {
   readonly #deps: WebAppProxyDeps;
-  readonly #forwarder = new HttpForwarder();
+  readonly #forwarder = new HttpForwarder({ maxUnreadBytes: () => UNREAD_MEMORY_SHARE * availableMemoryBytes() });
   /** A digest of each app's settings, so that connections made with earlier settings are not reused. */
   readonly #digests = new WeakMap<WebApp, string>();
   readonly #grants: PoolGrants;

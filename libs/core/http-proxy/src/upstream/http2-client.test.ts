@@ -2,14 +2,16 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http2';
 import { connect } from 'node:net';
+import { Duplex } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { Http2UpstreamClient } from './http2-client.ts';
 
 const BODY = Buffer.alloc(200_000);
 
 /** Starts a server that sends BODY and then calls `finish`. Returns a function that requests it, and the connections. */
-async function start(t, finish) {
+async function start(t, finish, maxUnreadBytes = Infinity) {
   const sockets = { client: [], server: [] };
   const server = createServer({ maxSessionMemory: 1_000 }).on('connection', (socket) => sockets.server.push(socket));
   server.on('stream', (stream) => {
@@ -25,9 +27,9 @@ async function start(t, finish) {
     sockets.client.push(connect(server.address().port, '127.0.0.1'));
     return { stream: sockets.client.at(-1) };
   };
-  const client = new Http2UpstreamClient();
+  const client = new Http2UpstreamClient(() => maxUnreadBytes);
   const request = { method: 'GET', target: '/', headers: [['Host', 'app']], signal: new AbortController().signal };
-  return { send: () => client.send({ poolKey: 'alice', dial }, request), sockets };
+  return { send: (poolKey = 'alice') => client.send({ poolKey, dial }, request), sockets };
 }
 
 for (const [ending, saysGoaway, isWhole] of [
@@ -51,6 +53,29 @@ for (const [ending, saysGoaway, isWhole] of [
       ({ failure }) => failure,
     );
     assert.equal(received, isWhole ? BODY.length : 'reset');
+  });
+}
+
+for (const isWhole of [true, false]) {
+  test(`whoever leaves the most unread loses the newest ${isWhole ? 'whole' : 'running'} response`, async (t) => {
+    const streams = [];
+    const finish = (stream) => streams.push(isWhole ? stream.end() : stream);
+    const { send } = await start(t, finish, 3.5 * BODY.length);
+    const destroyed = t.mock.method(Duplex.prototype, 'destroy');
+    const responses = [];
+    for (const user of ['alice', 'alice', 'alice', 'bob']) responses.push(await send(user));
+    await eventually('a response is cut off', () => destroyed.mock.calls.some(({ arguments: [error] }) => error));
+    for (const stream of streams) stream.end();
+    const read = async ({ body }) => {
+      let bytes = 0;
+      try {
+        for await (const chunk of body.chunks) bytes += chunk.length;
+        return bytes;
+      } catch {
+        return `cut off at ${bytes}`;
+      }
+    };
+    assert.deepEqual(await Promise.all(responses.map(read)), [BODY.length, BODY.length, 'cut off at 0', BODY.length]);
   });
 }
 

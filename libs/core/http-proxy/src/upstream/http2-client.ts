@@ -8,6 +8,7 @@ import { firstEvent, ignoreError, writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
 import { connectUpstream, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
 import { ReplayableBody } from './replayable-body.ts';
+import { UnreadLimit } from './unread-limit.ts';
 
 /** How long a session without requests stays open. */
 const IDLE_MS = 30_000;
@@ -42,7 +43,13 @@ interface SharedSession {
 /** Sends requests over HTTP/2, with one session per pool key. Without TLS it uses prior knowledge (h2c). */
 export class Http2UpstreamClient {
   readonly #sessions = new Map<string, SharedSession>();
+  readonly #unread: UnreadLimit;
   #isClosed = false;
+
+  /** @param maxUnreadBytes The limit on response data that waits for slow clients, across all sessions. */
+  constructor(maxUnreadBytes = (): number => Infinity) {
+    this.#unread = new UnreadLimit(maxUnreadBytes);
+  }
 
   /** Resolves when the head of the final response has arrived. */
   async send(route: UpstreamRoute, request: UpstreamRequest): Promise<UpstreamResponse> {
@@ -81,7 +88,7 @@ export class Http2UpstreamClient {
     try {
       const connection = await shared.ready;
       session = connection.session;
-      const response = await exchange(connection, route, request);
+      const response = await exchange(connection, route, request, this.#unread);
       return { ...response, release: () => response.release().finally(leave) };
     } catch (error) {
       if (session?.closed === true || session?.destroyed === true) this.#forget(route.poolKey, shared);
@@ -143,8 +150,9 @@ async function openSession(route: UpstreamRoute): Promise<Connection> {
 
 async function exchange(
   connection: Connection,
-  { tls }: UpstreamRoute,
+  { tls, poolKey }: UpstreamRoute,
   request: UpstreamRequest,
+  unread: UnreadLimit,
 ): Promise<UpstreamResponse> {
   const { method, target, headers, body, acceptsTrailers } = request;
   const { session, streams } = connection;
@@ -165,6 +173,7 @@ async function exchange(
   request.signal.addEventListener('abort', abort);
   stream.on('error', ignoreError).once('close', () => request.signal.removeEventListener('abort', abort));
   streams.add(stream.once('close', () => streams.delete(stream)));
+  unread.add(stream, poolKey);
   let interimError: Error | undefined;
   stream.on('headers', (...event: HeadersEvent) => {
     try {
