@@ -16,7 +16,7 @@ for (const [kind, actor, details, isChange, sentence] of [
   ['dial.allowed', 'user/ada', { publishedKey: 'tv' }, false, 'visitor (key tv of ada) connected to bob'],
   ['dial.allowed', 'user/ada', { path: 'published-port' }, false, 'visitor (published by ada) connected to bob'],
 ])
-  test(`"${sentence}" is ${isChange ? 'a' : 'no'} change`, () => {
+  test(`"${sentence as string}" is ${isChange ? 'a' : 'no'} change`, () => {
     const origin = { time: new Date(1).toISOString(), service: 'registry', instance: 'r1' };
     const line = { ...origin, kind, actor, subject: 'user/bob', outcome: 'done', details };
     assert.equal(createAuditMatcher(QUERY)(JSON.stringify(line)), isChange);

@@ -38,7 +38,9 @@ export function describeUserChange(record: UserRecord): z.output<typeof userChan
 export function describeEffect(before: UserRecord | undefined, after: UserRecord): Readonly<Record<string, string>> {
   const state = after.disabled ? 'disabled' : 'enabled';
   const effect = before === undefined ? 'added' : before.disabled === after.disabled ? 'changed' : state;
-  const [old, now] = [new Set(before?.groups), new Set(after.groups)];
-  const [addedGroups, removedGroups] = [[...now.difference(old)].join(', '), [...old.difference(now)].join(', ')];
+  const listMissing = (groups: readonly string[], from: readonly string[]): string =>
+    groups.filter((group) => !from.includes(group)).join(', ');
+  const old = before?.groups ?? [];
+  const [addedGroups, removedGroups] = [listMissing(after.groups, old), listMissing(old, after.groups)];
   return { effect, ...(addedGroups && { addedGroups }), ...(removedGroups && { removedGroups }) };
 }
