@@ -29,6 +29,7 @@ import { listRegistries, openOutbound } from './outbound.ts';
 import type { Outbound } from './outbound.ts';
 import { AgentShutdown } from './shutdown.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
+import { watchApps } from '@xylem/agent/nodes/app-checks';
 
 export interface AgentOverrides extends ComponentOverrides {
   readonly logDestination?: NonNullable<TelemetryOptions['logDestination']>;
@@ -131,8 +132,11 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   for (const feature of features) feature.reload?.();
   site.started();
   agent.start();
+  const stopping = new AbortController();
+  if (config.appCheckIntervalMs > 0) void watchApps(components.appChecks, config.appCheckIntervalMs, stopping.signal);
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
   const prepare = (): Promise<void> => {
+    stopping.abort();
     upgrader?.stop();
     finder?.close();
     return audit.flush();

@@ -6,6 +6,7 @@ import type { AgentContext, AgentFeature, StartFeature } from '@xylem/agent/feat
 import { GrantIssuer } from '@xylem/agent/grants/issuer';
 import { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { NetworkGate } from '@xylem/agent/networks/gate';
+import type { AppCheckDeps } from '@xylem/agent/nodes/app-checks';
 import { NodeList } from '@xylem/agent/nodes/list';
 import { machineFingerprint } from '@xylem/agent/nodes/machine';
 import { OwnerGate } from '@xylem/agent/owner/gate';
@@ -60,6 +61,7 @@ export interface AgentComponents {
   readonly features: readonly AgentFeature[];
   readonly owner: OwnerGate;
   readonly site: SiteObserver;
+  readonly appChecks: AppCheckDeps;
 }
 
 interface AgentServices extends Outbound {
@@ -162,7 +164,8 @@ export function createAgent(
       },
     },
   );
-  return { agent: discovery, handover, tables, features, owner, site };
+  const appChecks = { policy, nodes, networks, owner, resolve: overrides.resolve };
+  return { agent: discovery, handover, tables, features, owner, site, appChecks };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

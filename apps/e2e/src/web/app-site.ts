@@ -31,8 +31,13 @@ export async function startAppSite(...ports: readonly number[]): Promise<AppSite
   return startAppSiteAt(await freeAddress(), {}, ports);
 }
 
-/** Like `startAppSite`, with the root proxy's address and further keys for the registry. */
-export async function startAppSiteAt(root: string, keys: object, ports: readonly number[]): Promise<AppSite> {
+/** Like `startAppSite`, with the root proxy's address and further keys for the registry and the agent. */
+export async function startAppSiteAt(
+  root: string,
+  keys: object,
+  ports: readonly number[],
+  agentKeys: object = {},
+): Promise<AppSite> {
   const port = Number(root.split(':')[1]);
   const registry = { keys: { root, ...keys }, env: {} };
   const deployment = await JoinedDeployment.create({
@@ -53,7 +58,7 @@ export async function startAppSiteAt(root: string, keys: object, ports: readonly
   const nodes = [
     { name: 'app', ports: ports.map((local, index) => ({ port: 80 + index, address: `127.0.0.1:${local}` })) },
   ];
-  await deployment.startAgent('berlin', 'a1', root, { keys: { nodes } });
+  await deployment.startAgent('berlin', 'a1', root, { keys: { nodes, ...agentKeys } });
   await deployment.recorder.until('a tunnel', () => deployment.recorder.events(EVENT.claimRecorded)[0], 120_000);
   const xylem: AppSite['xylem'] = async (line, expected = 0) => {
     const { status, out, err } = await deployment.xylem([

@@ -142,6 +142,8 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   const row = page.getByRole('row', { name: /^notes\.localhost/ });
   await page.goto(url('/apps', '127.0.0.1'));
   await signIn(page, 'tester');
+  await row.getByText('No known problem').waitFor();
+  await press('Test: notes.localhost');
   await row.getByText('Answers', { exact: true }).waitFor();
   await press('Edit: notes.localhost');
   await page.getByLabel('Open to').fill('family');

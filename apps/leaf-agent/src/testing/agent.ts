@@ -57,6 +57,7 @@ export async function startTestAgent(options: TestAgentOptions): Promise<TestAge
     agent: 'a1',
     root: `127.0.0.1:${options.rootPort}`,
     nodes: options.nodes ?? [{ name: 'web', ports: [{ port: 80, address: '127.0.0.1:9' }] }],
+    appCheckIntervalMs: 0,
     networks: [],
     databases: [],
     discover: serviceDiscoverySchema.parse({}),

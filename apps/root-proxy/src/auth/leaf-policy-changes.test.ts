@@ -73,6 +73,15 @@ test('updates are compared within a registry session, and only if both are reada
   assert.deepEqual(affected(2, 600_000, '{"unknown":1}'), LEAVES);
 });
 
+test("a site is affected when an app's upstream appears or disappears there", () => {
+  const withApps = (version, upstream) =>
+    inputs([], { version, appsWithOptions: JSON.stringify([['wiki.example', { upstream, hostHeader: 'wiki' }]]) });
+  const affected = (before, after) => LEAVES.filter(findAffectedLeaves(before, after));
+  assert.deepEqual(affected(inputs([]), withApps(2, 'wiki.bern:80')), ['bern']);
+  assert.deepEqual(affected(withApps(1, 'wiki.bern:80'), withApps(2, 'wiki.bern:80')), []);
+  assert.deepEqual(affected(withApps(1, 'wiki.bern:80'), withApps(2, 'wiki.tokyo:80')), ['bern', 'tokyo']);
+});
+
 test('a change to the rule of one of 10,000 sites requests one statement', async (t) => {
   const sites = Array.from({ length: 10_000 }, (_, index) => `site${index}`);
   const requested: string[] = [];

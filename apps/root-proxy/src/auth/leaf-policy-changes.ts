@@ -1,8 +1,8 @@
 /** Determines which leaf policies a change invalidates, so that registries do not have to sign all of them again. */
 import { isDeepStrictEqual } from 'node:util';
-import { unescapeUserName } from '@xylem/base';
+import { formatTarget, unescapeUserName } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/policy/labels';
-import { mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
+import { decodeAppsWithOptions, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { readReceivedPolicy } from '@xylem/proxy/auth/received-policy';
@@ -15,6 +15,8 @@ export interface LeafPolicyInputs {
   /** Group memberships from the registry's user records, by user name. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
   readonly userLoginsDigest?: string | undefined;
+  /** The encoded apps that `policy` lacks. */
+  readonly appsWithOptions?: string | undefined;
 }
 
 export type LeafFilter = (leaf: string) => boolean;
@@ -26,7 +28,9 @@ export function isListedInLeafPolicies({ identity }: { readonly identity: string
   return !identity.startsWith('leaf/');
 }
 
-type PolicyUpdate = PolicyTexts & Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'>;
+type PolicyUpdate = PolicyTexts &
+  Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'> &
+  Partial<Pick<wire.Security, 'appsWithOptions'>>;
 
 /** Tracks the policy updates that registries send, and compares each update with the previous one. */
 export class LeafPolicyTracker {
@@ -82,6 +86,7 @@ export class LeafPolicyTracker {
       policy: { ...policy, siteLabels: this.#siteLabels },
       groups: new Map(update.groups.map((entry) => [unescapeUserName(entry.user), entry.groups])),
       userLoginsDigest: update.userLoginsDigest,
+      appsWithOptions: update.appsWithOptions,
     };
   }
 }
@@ -122,11 +127,26 @@ export function findAffectedLeaves(
   }
   const removed = withoutRules(old, unchanged);
   const added = withoutRules(current, unchanged);
+  const withChangedApps = findLeavesWithChangedApps(before, after);
   return (leaf) => {
+    if (withChangedApps.has(leaf)) return true;
     const had = listRuleNames(removed, leaf);
     const has = listRuleNames(added, leaf);
     return !isDeepStrictEqual(had, has) || has.some((name) => !moved.has(name));
   };
+}
+
+/** Returns the leaf clusters in which an upstream has gained its first app or lost its last. Their agents check it. */
+function findLeavesWithChangedApps(before: LeafPolicyInputs, after: LeafPolicyInputs): ReadonlySet<string> {
+  if (before.version === after.version) return new Set();
+  const indexUpstreams = ({ policy, appsWithOptions = '' }: LeafPolicyInputs): ReadonlyMap<string, string> => {
+    const apps = [...(policy.apps?.values() ?? []), ...decodeAppsWithOptions(appsWithOptions).apps.values()];
+    return new Map(apps.map((app) => [formatTarget(app), app.leaf]));
+  };
+  const [old, current] = [indexUpstreams(before), indexUpstreams(after)];
+  return new Set(
+    [...old, ...current].flatMap(([target, leaf]) => (old.has(target) && current.has(target) ? [] : leaf)),
+  );
 }
 
 function indexByName(rules: readonly Rule[]): ReadonlyMap<string, Rule> {

@@ -246,6 +246,7 @@ export class World {
         transport: 'auto',
         learnAddresses: true,
         metered: false,
+        appCheckIntervalMs: 0,
         leaf,
         agent,
         root: `127.0.0.1:${this.balancerPort}`,

@@ -17,53 +17,56 @@ export interface AppRow {
   /** Undefined for a published host. */
   readonly details?: admin.App;
   readonly access: Query<admin.GetAppResponse>;
-  readonly probe: Signal<Probe | undefined>;
-  /** Fills `access` and `probe`, once. */
+  readonly probe: Signal<Probe | 'pending' | undefined>;
+  /** Fills `access`. Also tests the app if it is new or was changed since the list was first shown. */
   readonly load: () => void;
+  /** Fills `probe` by requesting the app's front page. The request is the user's own, and is audited as a session. */
+  readonly test: () => void;
 }
 
-/** A probe can take seconds, and a browser opens only six connections to the web UI. */
-const MAX_PROBES = 3;
-
-const probeQueues: Promise<unknown>[] = [];
-let probeCount = 0;
+/** The settings with which each app was last listed. */
+let listed: ReadonlyMap<string, string> | undefined;
 
 export async function fetchApps(): Promise<readonly AppRow[]> {
   await loadSession();
   const own = session.value?.apps ?? [];
-  const rows = new Map(own.map(({ host, address }) => [host, createRow(host, address, true)]));
+  const rows = new Map(own.map(({ host, address }) => [host, createRow(host, address, true, false)]));
   const pages = await fetchAllPages((page) => call(AdminService.listApps, page));
-  for (const details of pages.flatMap(({ apps }) => apps))
+  const all = pages.flatMap(({ apps }) => apps);
+  const settings = new Map(all.map(({ host, upstream, options }) => [host, JSON.stringify([upstream, options])]));
+  const before = listed ?? settings;
+  listed = settings;
+  for (const details of all)
     rows.set(details.host, {
-      ...createRow(details.host, details.upstream, rows.has(details.host)),
+      ...createRow(
+        details.host,
+        details.upstream,
+        rows.has(details.host),
+        before.get(details.host) !== settings.get(details.host),
+      ),
       details,
       title: details.options.find(({ name }) => name === 'title')?.values[0],
     });
   return [...rows.values()].sort((a, b) => a.host.localeCompare(b.host));
 }
 
-function createRow(host: string, upstream: string, mayOpen: boolean): AppRow {
+function createRow(host: string, upstream: string, mayOpen: boolean, isChanged: boolean): AppRow {
   const access = new Query(() => call(AdminService.getApp, { host }));
-  const probe = signal(mayOpen ? undefined : notChecked('The policy does not let you open it.'));
-  let isStarted = false;
-  const load = (): void => {
-    if (isStarted) return;
-    isStarted = true;
-    void access.refresh();
-    if (!mayOpen) return;
-    const queue = (probeCount += 1) % MAX_PROBES;
-    probeQueues[queue] = Promise.resolve(probeQueues[queue])
-      .then(() => requestProbe(host))
-      .catch((error: unknown) => notChecked(errorMessage(error)))
+  const probe: AppRow['probe'] = signal(undefined);
+  const test = (): void => {
+    probe.value = 'pending';
+    void requestProbe(host)
+      .catch((error: unknown) => ({ status: 0, outcome: 'denied', text: errorMessage(error) }))
       .then((result) => (probe.value = result));
   };
-  return { host, upstream, mayOpen, access, probe, load };
+  const load = (): void => {
+    if (access.value.value !== undefined) return;
+    void access.refresh();
+    if (mayOpen && isChanged) test();
+  };
+  return { host, upstream, mayOpen, access, probe, load, test };
 }
 
 async function requestProbe(host: string): Promise<Probe> {
   return (await (await apiRequest('POST', '/api/probe-app', JSON.stringify({ host }))).json()) as Probe;
-}
-
-function notChecked(text: string): Probe {
-  return { status: 0, outcome: 'denied', text };
 }

@@ -24,7 +24,7 @@ interface RowProps {
 }
 
 export function Row(props: RowProps) {
-  const { host, upstream, title, mayOpen, details, access, probe, load } = props.row;
+  const { host, upstream, title, mayOpen, details, access, probe, load, test } = props.row;
   useEffect(() => {
     if (details !== undefined) load();
   }, [load]);
@@ -50,6 +50,11 @@ export function Row(props: RowProps) {
               {detail && <small>{detail}</small>}
             </div>
           ))}
+        {app !== undefined && mayOpen && (
+          <button type="button" class="quiet" aria-label={`Test: ${host}`} onClick={test}>
+            Test now
+          </button>
+        )}
       </td>
 
       <td class="row-actions">

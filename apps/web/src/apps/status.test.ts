@@ -8,7 +8,9 @@ const failed = (outcome) => ({ status: 502, outcome, text: 'why' });
 
 test('each finding names what has failed', () => {
   for (const [app, probe, ...expected] of [
-    [{}, undefined, 'none Checking…'],
+    [{}, undefined, 'good No known problem'],
+    [{}, 'pending', 'none Checking…'],
+    [{ upstreamProblem: 'dead' }, undefined, 'bad Does not answer dead'],
     [{}, OK, 'good Answers'],
     [{}, { ...OK, status: 403 }, 'partly Answers with status 403'],
     [{}, { ...OK, status: 500 }, 'bad Answers with status 500'],

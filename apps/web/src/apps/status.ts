@@ -18,8 +18,8 @@ export interface Finding {
 
 type Problems = Pick<admin.App, 'upstreamProblem' | 'certificateState' | 'certificateProblem' | 'rulesProblem'>;
 
-/** @param probe Undefined while the request is in progress. */
-export function listFindings(app: Problems, probe: Probe | undefined): readonly Finding[] {
+/** @param probe Undefined if the user has not tested the app. */
+export function listFindings(app: Problems, probe: Probe | 'pending' | undefined): readonly Finding[] {
   const findings = [judgeUpstream(app.upstreamProblem, probe)];
   if (app.certificateState === 'failed')
     findings.push({ mood: 'bad', summary: 'No certificate, so browsers warn', detail: app.certificateProblem });
@@ -29,13 +29,14 @@ export function listFindings(app: Problems, probe: Probe | undefined): readonly 
   return findings;
 }
 
-function judgeUpstream(knownProblem: string, probe: Probe | undefined): Finding {
+function judgeUpstream(knownProblem: string, probe: Probe | 'pending' | undefined): Finding {
+  if (probe === 'pending') return { mood: 'none', summary: 'Checking…', detail: '' };
   if (probe?.outcome === '')
     return probe.status < 400
       ? { mood: 'good', summary: 'Answers', detail: '' }
       : { mood: probe.status < 500 ? 'partly' : 'bad', summary: `Answers with status ${probe.status}`, detail: '' };
   if (knownProblem !== '') return { mood: 'bad', summary: 'Does not answer', detail: knownProblem };
-  if (probe === undefined) return { mood: 'none', summary: 'Checking…', detail: '' };
+  if (probe === undefined) return { mood: 'good', summary: 'No known problem', detail: '' };
   if (probe.outcome === 'denied') return { mood: 'none', summary: 'Not checked', detail: probe.text };
   const summary = probe.outcome.startsWith('certificate-') ? "The app's own certificate is refused" : 'Does not answer';
   return { mood: 'bad', summary, detail: probe.text };

@@ -82,6 +82,14 @@ const schema = z.strictObject({
     .describe(
       'minimize idle traffic on a link that is charged by volume: the agent keeps only one tunnel, and sends just enough keepalives to keep the NAT mapping open',
     ),
+  appCheckIntervalMs: z
+    .int()
+    .min(0)
+    .max(86_400_000)
+    .default(60_000)
+    .describe(
+      "how often the agent opens a TCP connection to each of its site's web apps, to report those that are down; 0 turns the checks off, as an app that starts on demand may need",
+    ),
   nodes: nodesSchema
     .default([])
     .describe(

@@ -28,7 +28,14 @@ export {
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
 export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';
-export { findDialledApp, listClosedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';
+export {
+  MAX_CHECKED_UPSTREAMS,
+  findDialledApp,
+  listCheckedUpstreams,
+  listClosedUpstreams,
+  listRuleApps,
+  toAppHost,
+} from './rules/apps.ts';
 export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
 export { encodeEncryptedRecordRules } from './compat/record-rules.ts';

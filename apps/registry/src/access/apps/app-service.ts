@@ -1,11 +1,10 @@
-import { isNetworkHost, formatPort, formatTarget, listFirst } from '@xylem/base';
+import { formatTarget, listFirst } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { formatAccessDuration, formatExpiry, parseHostName, listClosedUpstreams, describeLosses } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';
-import type { access } from '@xylem/wire/access';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { RegistryRunner } from '@xylem/discovery';
@@ -13,7 +12,7 @@ import type { AcmeRenewer } from '../../certificates/web/acme/renewer.ts';
 import { ORDER_FAILURE_NAME, isRetryingEarly } from '../../certificates/web/acme/schedule.ts';
 import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
-import { describeKnownAgent } from '../../machines/inventory/inventory.ts';
+import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
@@ -22,6 +21,8 @@ import type { PolicyStore } from '../policy/policies.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
+import { findUpstreamProblem } from './upstream-problem.ts';
+import type { ReportingAgent } from './upstream-problem.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -150,17 +151,18 @@ export class AppService {
     };
   }
 
-  #listAgents(sites: readonly string[]): readonly access.KnownAgent[] {
+  #listAgents(sites: readonly string[]): readonly ReportingAgent[] {
     const { mirror } = this.#deps.store;
     return [...new Set(sites)]
       .flatMap((leaf) => mirror.range(`${IDENTITIES_PREFIX}leaf/${leaf}/`))
       .flatMap(({ value }) => decodeIdentity(value) ?? [])
       .filter(({ revoked }) => revoked === undefined)
       .map((identity) => describeKnownAgent(mirror, identity))
-      .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known));
+      .map((known) => (this.#deps.replica.holdsClaim(known.leaf, known.agent) ? { ...known, absentMs: 0n } : known))
+      .map((known) => ({ ...known, failedChecks: listFailedAppChecks(mirror, known) }));
   }
 
-  #describe(host: string, app: WebApp, agents: readonly access.KnownAgent[], rulesProblem = ''): admin.App {
+  #describe(host: string, app: WebApp, agents: readonly ReportingAgent[], rulesProblem = ''): admin.App {
     const { settings, acme, publications } = this.#deps;
     const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
     return {
@@ -176,7 +178,7 @@ export class AppService {
           return { name, user, createdAt, expiresAt: formatExpiry(expiresAtMs), pathPrefix, isValid, sources, ...kind };
         }),
       ),
-      upstreamProblem: findUpstreamProblem(app, agents),
+      ...findUpstreamProblem(app, agents),
       rulesProblem,
       ...describeCertificate(host, acme),
     };
@@ -243,26 +245,4 @@ function describeOptions({ options, title, signInTtlMs }: WebApp): admin.AppOpti
   return Object.entries(all)
     .map(([name, value = []]) => ({ name, values: [value].flat() }))
     .filter(({ values }) => values.length > 0);
-}
-
-function findUpstreamProblem({ leaf, node, port }: WebApp, agents: readonly access.KnownAgent[]): string {
-  const atSite = agents.filter((agent) => agent.leaf === leaf);
-  const online = atSite.filter(({ absentMs }) => absentMs === 0n);
-  const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
-  const [offer] = offers.filter(({ ports }) => ports.includes(port));
-  if (atSite.length === 0)
-    return `no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`;
-  if (online.length === 0) return `site ${leaf} is offline; start its agent`;
-  if (offer?.restriction === 'locked')
-    return `the owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`;
-  if (offer?.restriction !== undefined)
-    return `the owner has closed ${node}.${leaf}; on its machine, run: xylem site open`;
-  // Report no problem yet, because a root proxy takes a few seconds to report the nodes of a new agent.
-  if (online.some(({ lastProxy }) => lastProxy === '')) return '';
-  // Skip the check for an address or DNS name in an offered network, because node lists never contain such hosts.
-  if (offer !== undefined || isNetworkHost(node)) return '';
-  const ports = [...new Set(offers.flatMap((each) => each.ports))].map(formatPort);
-  if (ports.length > 0)
-    return `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`;
-  return `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (in a container, add --node=${node}=SERVICE:${port} to the agent's command)`;
 }

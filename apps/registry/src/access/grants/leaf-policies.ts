@@ -2,7 +2,13 @@ import { DISTRUSTED_BEFORE_MS, REVOCATIONS_PREFIX, TRUST_KEY, listRootNames } fr
 import type { SiteLabels } from '@xylem/policy/labels';
 import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
 import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
-import { slicePolicyForLeaf, mergeGroupMembers, selectUserLogins, withoutExtendedNames } from '@xylem/policy';
+import {
+  listCheckedUpstreams,
+  slicePolicyForLeaf,
+  mergeGroupMembers,
+  selectUserLogins,
+  withoutExtendedNames,
+} from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { ActivePolicy, AccessSnapshot } from '../policy/active-policy.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -88,7 +94,7 @@ export class LeafPolicySigner {
     const { version: policyVersion } = this.#rules;
     const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels }, leaf);
     const content = { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked };
-    const statement = this.#sign(content, this.#rules.userLogins, validMs, form);
+    const statement = this.#sign(content, this.#rules, validMs, form);
     const signed = { statement, labels, signedAt: now, signedAtMs: Date.now(), expiresAt: now + validMs };
     this.#signed.set(key, signed);
     return withRemainingValidity(signed, now);
@@ -111,18 +117,24 @@ export class LeafPolicySigner {
     return this.#deps.now?.() ?? performance.now();
   }
 
-  #sign(content: LeafPolicy, all: AccessSnapshot['userLogins'], validMs: number, form: LeafPolicyForm): string {
+  #sign(content: LeafPolicy, rules: AccessSnapshot, validMs: number, form: LeafPolicyForm): string {
     const { signer } = this.#deps;
     if (form === 'legacy')
       return signer.leafPolicy({ ...content, policy: withoutExtendedNames(content.policy) }, validMs, form);
-    const userLogins = selectUserLogins(content.policy, all);
-    try {
-      return signer.leafPolicy({ ...content, policy: { ...content.policy, userLogins } }, validMs, form);
-    } catch (error) {
-      // If the per-user logins make the policy too large to sign, omit them. Agents then check only the rules' logins.
-      if (!(error instanceof StatementError) || userLogins.size === 0) throw error;
-      return signer.leafPolicy(content, validMs, form);
+    const userLogins = selectUserLogins(content.policy, rules.userLogins);
+    const sign = (extras: Partial<Policy>): string =>
+      signer.leafPolicy({ ...content, policy: { ...content.policy, ...extras } }, validMs, form);
+    // If the policy is too large to sign, omit the apps' health checks, and then the per-user logins. Agents then check
+    // only the rules' logins.
+    const checkedUpstreams = listCheckedUpstreams(rules.policy, content.leaf);
+    for (const extras of [{ userLogins, checkedUpstreams }, { userLogins }]) {
+      try {
+        return sign(extras);
+      } catch (error) {
+        if (!(error instanceof StatementError)) throw error;
+      }
     }
+    return sign({});
   }
 
   #refresh(): void {

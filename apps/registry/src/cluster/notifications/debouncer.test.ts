@@ -70,15 +70,21 @@ test('what another registry announced is not repeated, and is not resolved by an
 });
 
 test('a problem is not resolved because its machine went offline or its check failed', () => {
-  const parse = (text: string) => ({ problem: text.split(':')[0], subject: text.split(':')[1], text: '' });
+  const parse = (text: string) => ({ problem: text.split(':')[0], subject: text.replace(/.*?:/, ''), text: '' });
   const isHidden = createHiddenTest(['machine-offline:berlin/a1', 'unchecked:API keys'].map(parse), []);
   const hidden = [
     'revocation-unconfirmed:db.berlin',
     'upgrade-failed:berlin/a1',
     'certificate-expiring:agent berlin/a1',
     'api-key-expiring:ci',
+    'app-down:wiki.example (https://wiki.berlin:443)',
   ];
-  const others = ['revocation-unconfirmed:db.oslo', 'machine-offline:berlin/a2', 'approval-pending:berlin/a1'];
+  const others = [
+    'app-down:wiki.berlin (wiki.oslo:80)',
+    'revocation-unconfirmed:db.oslo',
+    'machine-offline:berlin/a2',
+    'approval-pending:berlin/a1',
+  ];
   assert.deepEqual(
     [...hidden, ...others].filter((text) => isHidden(parse(text))),
     hidden,

@@ -104,6 +104,7 @@ export function createHiddenTest(
   return ({ problem, subject }) => {
     if (incomplete.includes(problem) || failedChecks.has(PROBLEMS[problem].check ?? '')) return true;
     if (problem === 'revocation-unconfirmed') return sites.has(subject.split('.')[1]);
+    if (problem === 'app-down') return sites.has(/\.([^.]+):\d+\)$/.exec(subject)?.[1]);
     return problem !== 'approval-pending' && machines.has(subject.replace(/^agent /, ''));
   };
 }

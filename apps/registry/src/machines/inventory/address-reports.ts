@@ -1,6 +1,7 @@
 /** Validates an agent's reports of its nodes' addresses and of the root cluster addresses that it uses. */
 import { isName, isPort, MAX_PORTS_PER_NODE, parseAddressLabel } from '@xylem/base';
 import { MAX_ROOT_ADDRESSES } from '@xylem/net';
+import { MAX_CHECKED_UPSTREAMS } from '@xylem/policy';
 import * as z from 'zod';
 
 const MAX_HOSTS = 1_024;
@@ -16,6 +17,11 @@ const host = z
     hostPorts: ports,
   })
   .refine((each) => each.ports.length === each.hostPorts.length);
+const failedAppCheck = z.object({
+  node: z.string().regex(/^[\x21-\x7e]{1,253}$/),
+  port: z.int(),
+  outcome: z.string().refine(isName),
+});
 
 /** An invalid report becomes an empty one, in which the addresses of all nodes are unknown. */
 export const addressReportSchema = z
@@ -24,6 +30,10 @@ export const addressReportSchema = z
     machineAddresses: addresses,
     offersNetworks: z.boolean().optional(),
     enforcesAppRules: z.boolean().optional(),
+    failedAppChecks: z
+      .object({ checks: z.array(failedAppCheck).max(MAX_CHECKED_UPSTREAMS) })
+      .optional()
+      .catch(undefined),
   })
   .catch({ hosts: [], machineAddresses: [] })
   .optional();

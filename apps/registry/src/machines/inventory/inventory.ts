@@ -1,6 +1,7 @@
 import { INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { isName, parseAddressLabel } from '@xylem/base';
+import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import { scanJoinedAgents } from './joined-agents.ts';
@@ -38,7 +39,7 @@ type Entry = z.output<typeof record>;
 /** Limits on the details stored per agent. */
 export const MAX_NODES = 64;
 const MAX_ADDRESS_NODES = 1_024;
-const MAX_PORTS = 16;
+export const MAX_PORTS = 16;
 const MAX_DETAIL = 120;
 /** Every root proxy reports the same disconnect, so reports within this window are treated as duplicates. */
 const SAME_DEPARTURE_MS = 10_000;
@@ -155,6 +156,15 @@ export function describeKnownAgent(mirror: RegistryStore['mirror'], identity: Id
   // A running agent renews its certificate. If the certificate has expired, the agent is offline, even if no root proxy
   // reported the disconnect.
   return entry.detail === '' && identity.notAfterMs > Date.now() ? { ...known, absentMs: 0n } : known;
+}
+
+/** Returns the apps' upstreams to which an agent last could not connect. */
+export function listFailedAppChecks(
+  mirror: RegistryStore['mirror'],
+  agent: Pick<access.KnownAgent, 'leaf' | 'agent'>,
+): readonly tunnel.FailedAppCheck[] {
+  const text = mirror.get(inventoryKey(formatAgentIdentity(agent))) ?? '';
+  return (text.includes('"failedAppChecks"') && decodeInventoryEntry(text)?.addresses?.failedAppChecks?.checks) || [];
 }
 
 /** Describes an agent as if it were offline, because root proxies know which agents are connected. */

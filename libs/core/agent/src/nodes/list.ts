@@ -86,6 +86,8 @@ export class NodeList {
   #nodes: ReadonlyMap<string, ReadonlyMap<number, NodeAddress>> = new Map();
   /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];
+  /** The result of the last round of `checkApps`. */
+  failedAppChecks: tunnel.FailedAppCheck[] = [];
   /** Whether one of the nodes is a Kubernetes API server. */
   offersCluster = false;
   /** The nodes that are databases, by name. */
@@ -124,7 +126,12 @@ export class NodeList {
   /** Returns the node addresses to advertise, limited to the space that remains after `offered` and `reservedBytes`. */
   reportAddresses(reservedBytes: number): tunnel.AddressReport {
     const used = tunnel.Offer.encode({ nodes: this.offered }).finish().length;
-    return this.book.report(MAX_NODE_LIST_BYTES - reservedBytes - used);
+    const report = this.book.report(MAX_NODE_LIST_BYTES - reservedBytes - used);
+    if (this.failedAppChecks.length === 0) return report;
+    const whole = { ...report, failedAppChecks: { checks: this.failedAppChecks } };
+    return tunnel.AddressReport.encode(whole).finish().length <= MAX_NODE_LIST_BYTES - reservedBytes - used
+      ? whole
+      : report;
   }
 
   /** Resolves the nodes' names if that is due, and advertises any change. Never rejects. */

@@ -42,6 +42,7 @@ const distributedPolicy = z.object({
   appExtras: z
     .array(z.tuple([z.string(), z.object({ title: z.string().optional(), signInTtlMs: z.int().optional() })]))
     .optional(),
+  checkedUpstreams: z.array(z.object({ node: z.string(), port: z.int() })).optional(),
   cutOpenConnections: z.boolean(),
   groups: z.array(z.tuple([z.string(), texts])),
   userLogins: z.array(z.tuple([z.string(), texts])).optional(),
@@ -75,6 +76,7 @@ export function encodeDistributedPolicy({
   admins,
   auditors,
   apps,
+  checkedUpstreams,
   cutOpenConnections,
   groups,
   userLogins,
@@ -98,6 +100,7 @@ export function encodeDistributedPolicy({
     auditors: auditors?.map(formatSubject),
     apps: apps && [...apps].flatMap(([host, app]) => (app.options === undefined ? [[host, formatAppTarget(app)]] : [])),
     appExtras: appExtras.length === 0 ? undefined : appExtras,
+    checkedUpstreams,
     cutOpenConnections,
     groups: [...groups].map(([group, members]) => [group, members.map(escapeUserName)]),
     userLogins: userLogins && [...userLogins],
@@ -189,6 +192,7 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
     rules: rules.map(withSeparateKeys),
     ...(userLogins && { userLogins: new Map(userLogins) }),
     ...(data.appExtras && { appExtras: new Map(data.appExtras) }),
+    ...(data.checkedUpstreams && { checkedUpstreams: data.checkedUpstreams }),
   };
 }
 

@@ -109,3 +109,13 @@ function listReservations({ apps = new Map<string, WebApp>(), rules }: Policy): 
     };
   });
 }
+
+export const MAX_CHECKED_UPSTREAMS = 256;
+
+/** Returns the distinct upstreams of a leaf cluster's apps, or undefined if it has no apps. */
+export function listCheckedUpstreams({ apps }: Policy, leaf: string): Policy['checkedUpstreams'] {
+  const upstreams = new Map<string, Pick<Target, 'node' | 'port'>>();
+  for (const app of apps?.values() ?? [])
+    if (app.leaf === leaf) upstreams.set(formatTarget(app), { node: app.node, port: app.port });
+  return upstreams.size === 0 ? undefined : [...upstreams.values()].slice(0, MAX_CHECKED_UPSTREAMS);
+}

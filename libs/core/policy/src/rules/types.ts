@@ -159,6 +159,8 @@ export interface Policy {
   readonly apps?: ReadonlyMap<string, WebApp>;
   /** Set only in a distributed policy, whose `apps` lack these settings. */
   readonly appExtras?: ReadonlyMap<string, AppExtras>;
+  /** The upstreams of a leaf cluster's apps, which its agents check. Only leaf policies include them. */
+  readonly checkedUpstreams?: readonly Pick<Target, 'node' | 'port'>[] | undefined;
   /** The age public keys to which recordings are encrypted. */
   readonly recordingRecipients?: readonly string[] | undefined;
   /** Whether to terminate open connections that a new policy denies. Defaults to true. */

@@ -7,7 +7,6 @@ import type { Call } from './sources.ts';
 import { EXPIRY_WARNING_MS } from './web-certificate.ts';
 
 const NEARLY_USED_UP = 0.9;
-const LONG_LIVED_MS = 60 * 86_400_000;
 
 /** @param mustRequireFactor Whether it is a problem if the policy lets an administrator log in without a second factor. */
 export async function checkAdministrators(call: Call, mustRequireFactor: boolean): Promise<readonly Finding[]> {
@@ -56,28 +55,7 @@ export async function checkApiKeys(call: Call): Promise<readonly Finding[]> {
   });
 }
 
-/**
- * Finds long-lived keys of shared apps that have expired or soon will. Short-lived guest links are ignored, because
- * they are meant to expire.
- */
-export async function checkAppKeys(call: Call): Promise<readonly Finding[]> {
-  const apps = (await fetchAllPages((page) => call(AdminService.listApps, page))).flatMap((page) => page.apps);
-  return apps.flatMap(({ host, keys }) =>
-    keys.flatMap(({ name, createdAt, expiresAt }) => {
-      const leftMs = Date.parse(expiresAt) - Date.now();
-      const isLongLived = Date.parse(expiresAt) - Date.parse(createdAt) >= LONG_LIVED_MS;
-      if (!isLongLived || leftMs >= EXPIRY_WARNING_MS) return [];
-      return found('app-key-expiring', {
-        what: `app ${host}`,
-        cause: `its key ${name} ${describeExpiry(leftMs)}`,
-        remedy: `if access is still needed, create a new key with xylem apps share; then run: xylem apps unshare ${host} ${name}`,
-        subjects: [`${host} (${name})`],
-      });
-    }),
-  );
-}
-
-function describeExpiry(leftMs: number): string {
+export function describeExpiry(leftMs: number): string {
   return leftMs > 0 ? `expires in ${formatApproximateDuration(leftMs)}` : 'has expired';
 }
 

@@ -1,6 +1,7 @@
 import { errorMessage } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
-import { checkAdministrators, checkApiKeys, checkAppKeys, checkTokens, checkUsers } from './credentials.ts';
+import { checkAppKeys, checkApps } from './apps.ts';
+import { checkAdministrators, checkApiKeys, checkTokens, checkUsers } from './credentials.ts';
 import { checkDurability } from './durability.ts';
 import { found } from './finding.ts';
 import type { Finding } from './finding.ts';
@@ -32,6 +33,7 @@ const CHECKS: Readonly<Record<CheckName, (sources: Sources, surface: Surface) =>
   approvals: ({ registry }) => registry && checkApprovals(registry),
   upgrades: ({ status, describeAgents }) => status && describeAgents && checkUpgrades(status, describeAgents),
   'API keys': ({ registry }) => registry && checkApiKeys(registry),
+  apps: ({ registry }) => registry && checkApps(registry),
   'app keys': ({ registry }) => registry && checkAppKeys(registry),
   tokens: ({ registry }) => registry && checkTokens(registry),
   users: ({ registry }) => registry && checkUsers(registry),

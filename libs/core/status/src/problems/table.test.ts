@@ -87,7 +87,9 @@ const DEPLOYMENTS = [
       ListIdentities: () => ({ identities: [{ identity: 'proxy/p9', state: 'revoked' }] }),
       ListDevices: () => ({ devices: [{ id: '1', leaf: 'c', agent: 'a1' }] }),
       ListTokens: () => ({ tokens: [{ fleet: { uses: 9, maxUses: 10 } }] }),
-      ListApps: () => ({ apps: [{ host: 'wiki.example', keys: APP_KEYS }] }),
+      ListApps: () => ({
+        apps: [{ host: 'wiki.example', keys: APP_KEYS, isDown: true, upstreamProblem: 'cause; remedy' }],
+      }),
       ListApiKeys: () => ({
         keys: [
           { account: 'rotated', expiresAtMs: inDays(90) },

@@ -18,6 +18,7 @@ export type CheckName =
   | 'approvals'
   | 'upgrades'
   | 'API keys'
+  | 'apps'
   | 'app keys'
   | 'tokens'
   | 'users'
@@ -293,6 +294,14 @@ const TABLE = {
     title: ['service account needs a new API key', 'service accounts need a new API key'],
     remedy: 'replace the key with: xylem api-keys rotate ID',
     link: '/administration/workloads',
+  },
+  'app-down': {
+    check: 'apps',
+    severity: 'outage',
+    title: ['app does not answer', 'apps do not answer'],
+    remedy: 'for the cause and remedy of each, run: xylem doctor',
+    resolvedTitle: ['app answers again or was removed', 'apps answer again or were removed'],
+    link: '/apps',
   },
   'app-key-expiring': {
     check: 'app keys',

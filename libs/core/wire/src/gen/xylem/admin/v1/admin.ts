@@ -775,6 +775,8 @@ export interface App {
   certificateProblem: string;
   /** Names the agents that are too old for the app's rules. Empty if there are none. */
   rulesProblem: string;
+  /** Whether `upstream_problem` is a fault of the app itself, and not a site that is offline or closed by its owner. */
+  isDown?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8106,6 +8108,7 @@ function createBaseApp(): App {
     certificateState: "",
     certificateProblem: "",
     rulesProblem: "",
+    isDown: undefined,
     _unknownFields: {},
   };
 }
@@ -8138,6 +8141,9 @@ export const App: MessageFns<App> = {
     }
     if (message.rulesProblem !== "") {
       writer.uint32(74).string(message.rulesProblem);
+    }
+    if (message.isDown !== undefined) {
+      writer.uint32(80).bool(message.isDown);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8235,6 +8241,14 @@ export const App: MessageFns<App> = {
             message.rulesProblem = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isDown = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8269,6 +8283,7 @@ export const App: MessageFns<App> = {
     message.certificateState = object.certificateState ?? "";
     message.certificateProblem = object.certificateProblem ?? "";
     message.rulesProblem = object.rulesProblem ?? "";
+    message.isDown = object.isDown ?? undefined;
     return message;
   },
 };

@@ -297,7 +297,25 @@ export interface AddressReport {
     | boolean
     | undefined;
   /** Whether the agent tells the web apps at one address apart. A root proxy that cannot do so drops this field. */
-  enforcesAppRules?: boolean | undefined;
+  enforcesAppRules?:
+    | boolean
+    | undefined;
+  /** Absent if the agent could connect to the upstreams of all web apps, or does not check them. */
+  failedAppChecks?: FailedAppChecks | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface FailedAppChecks {
+  checks: FailedAppCheck[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The upstream of a web app to which the agent could not open a TCP connection. It is only displayed. */
+export interface FailedAppCheck {
+  node: string;
+  port: number;
+  /** `refused`, `unreachable` or `timed-out`. */
+  outcome: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2790,6 +2808,7 @@ function createBaseAddressReport(): AddressReport {
     machineAddresses: [],
     offersNetworks: undefined,
     enforcesAppRules: undefined,
+    failedAppChecks: undefined,
     _unknownFields: {},
   };
 }
@@ -2807,6 +2826,9 @@ export const AddressReport: MessageFns<AddressReport> = {
     }
     if (message.enforcesAppRules !== undefined) {
       writer.uint32(32).bool(message.enforcesAppRules);
+    }
+    if (message.failedAppChecks !== undefined) {
+      FailedAppChecks.encode(message.failedAppChecks, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2864,6 +2886,14 @@ export const AddressReport: MessageFns<AddressReport> = {
             message.enforcesAppRules = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.failedAppChecks = FailedAppChecks.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2893,6 +2923,175 @@ export const AddressReport: MessageFns<AddressReport> = {
     message.machineAddresses = object.machineAddresses?.map((e) => e) || [];
     message.offersNetworks = object.offersNetworks ?? undefined;
     message.enforcesAppRules = object.enforcesAppRules ?? undefined;
+    message.failedAppChecks = (object.failedAppChecks !== undefined && object.failedAppChecks !== null)
+      ? FailedAppChecks.fromPartial(object.failedAppChecks)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseFailedAppChecks(): FailedAppChecks {
+  return { checks: [], _unknownFields: {} };
+}
+
+export const FailedAppChecks: MessageFns<FailedAppChecks> = {
+  encode(message: FailedAppChecks, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.checks) {
+      FailedAppCheck.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FailedAppChecks {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFailedAppChecks();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.checks.push(FailedAppCheck.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<FailedAppChecks>, I>>(base?: I): FailedAppChecks {
+    return FailedAppChecks.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<FailedAppChecks>, I>>(object: I): FailedAppChecks {
+    const message = createBaseFailedAppChecks();
+    message.checks = object.checks?.map((e) => FailedAppCheck.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseFailedAppCheck(): FailedAppCheck {
+  return { node: "", port: 0, outcome: "", _unknownFields: {} };
+}
+
+export const FailedAppCheck: MessageFns<FailedAppCheck> = {
+  encode(message: FailedAppCheck, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.port !== 0) {
+      writer.uint32(16).uint32(message.port);
+    }
+    if (message.outcome !== "") {
+      writer.uint32(26).string(message.outcome);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FailedAppCheck {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFailedAppCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.outcome = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<FailedAppCheck>, I>>(base?: I): FailedAppCheck {
+    return FailedAppCheck.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<FailedAppCheck>, I>>(object: I): FailedAppCheck {
+    const message = createBaseFailedAppCheck();
+    message.node = object.node ?? "";
+    message.port = object.port ?? 0;
+    message.outcome = object.outcome ?? "";
     return message;
   },
 };

@@ -1,0 +1,60 @@
+import { formatPort, isNetworkHost } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { tunnel } from '@xylem/wire';
+import type { access } from '@xylem/wire/access';
+import type { admin } from '@xylem/wire/admin';
+import { MAX_NODES, MAX_PORTS } from '../../machines/inventory/inventory.ts';
+
+export interface ReportingAgent extends access.KnownAgent {
+  readonly failedChecks: readonly tunnel.FailedAppCheck[];
+}
+
+type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'isDown'>;
+
+const NONE: UpstreamProblem = { upstreamProblem: '' };
+
+/** Explains why an app's upstream cannot be reached, from what the agents have reported. */
+export function findUpstreamProblem({ leaf, node, port }: Target, agents: readonly ReportingAgent[]): UpstreamProblem {
+  const atSite = agents.filter((agent) => agent.leaf === leaf);
+  const online = atSite.filter(({ absentMs }) => absentMs === 0n);
+  const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
+  const [offer] = offers.filter(({ ports }) => ports.includes(port));
+  if (atSite.length === 0)
+    return down(`no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`);
+  if (online.length === 0) return { upstreamProblem: `site ${leaf} is offline; start its agent` };
+  if (offer?.restriction === 'locked')
+    return {
+      upstreamProblem: `the owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`,
+    };
+  if (offer?.restriction !== undefined)
+    return { upstreamProblem: `the owner has closed ${node}.${leaf}; on its machine, run: xylem site open` };
+  for (const { agent, failedChecks } of online) {
+    const failed = failedChecks.find((check) => check.node === node && check.port === port);
+    const address = `${node}.${leaf}:${formatPort(port)}`;
+    if (failed?.outcome === 'refused')
+      return down(`nothing listens on ${address}, as seen from machine ${leaf}/${agent}; start the app`);
+    if (failed !== undefined)
+      return down(
+        `machine ${leaf}/${agent} cannot reach ${address}; check that the app's host or container is running, and its address`,
+      );
+  }
+  // Report no problem yet, because a root proxy takes a few seconds to report the nodes of a new agent.
+  if (online.some(({ lastProxy }) => lastProxy === '')) return NONE;
+  // Skip the check for an address or DNS name in an offered network, because node lists never contain such hosts.
+  if (offer !== undefined || isNetworkHost(node)) return NONE;
+  // The inventory truncates long lists, so what they lack may still be offered.
+  if (offers.some(({ ports }) => ports.length >= MAX_PORTS)) return NONE;
+  if (offers.length === 0 && online.some(({ nodes }) => nodes.length >= MAX_NODES)) return NONE;
+  const ports = [...new Set(offers.flatMap((each) => each.ports))].map(formatPort);
+  if (ports.length > 0)
+    return down(
+      `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`,
+    );
+  return down(
+    `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (in a container, add --node=${node}=SERVICE:${port} to the agent's command)`,
+  );
+}
+
+function down(upstreamProblem: string): UpstreamProblem {
+  return { upstreamProblem, isDown: true };
+}

@@ -1,0 +1,42 @@
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { describeExpiry } from './credentials.ts';
+import { found } from './finding.ts';
+import type { Finding } from './finding.ts';
+import type { Call } from './sources.ts';
+import { EXPIRY_WARNING_MS } from './web-certificate.ts';
+
+const LONG_LIVED_MS = 60 * 86_400_000;
+
+async function fetchApps(call: Call): Promise<readonly admin.App[]> {
+  return (await fetchAllPages((page) => call(AdminService.listApps, page))).flatMap((page) => page.apps);
+}
+
+/** Finds the apps that are down. An offline site is reported as such, and not once for each of its apps. */
+export async function checkApps(call: Call): Promise<readonly Finding[]> {
+  return (await fetchApps(call)).flatMap(({ host, upstream, isDown, upstreamProblem: cause }) =>
+    isDown === true
+      ? found('app-down', { what: `app ${host}`, cause, remedy: '', subjects: [`${host} (${upstream})`] })
+      : [],
+  );
+}
+
+/**
+ * Finds long-lived keys of shared apps that have expired or soon will. Short-lived guest links are ignored, because
+ * they are meant to expire.
+ */
+export async function checkAppKeys(call: Call): Promise<readonly Finding[]> {
+  return (await fetchApps(call)).flatMap(({ host, keys }) =>
+    keys.flatMap(({ name, createdAt, expiresAt }) => {
+      const leftMs = Date.parse(expiresAt) - Date.now();
+      const isLongLived = Date.parse(expiresAt) - Date.parse(createdAt) >= LONG_LIVED_MS;
+      if (!isLongLived || leftMs >= EXPIRY_WARNING_MS) return [];
+      return found('app-key-expiring', {
+        what: `app ${host}`,
+        cause: `its key ${name} ${describeExpiry(leftMs)}`,
+        remedy: `if access is still needed, create a new key with xylem apps share; then run: xylem apps unshare ${host} ${name}`,
+        subjects: [`${host} (${name})`],
+      });
+    }),
+  );
+}
