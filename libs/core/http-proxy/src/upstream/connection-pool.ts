@@ -167,6 +167,8 @@ export class Http1ConnectionPool {
     if (this.#isSmallServer()) return false;
     // A request that must not be lost only takes the place of an idle connection that the server has served.
     if (need !== 'any') return this.#idle[0]?.isAnswered === true;
+    // Long polls must not hold up a click, so a queue that stands still gains one connection each second.
+    if (this.#opening.size === 0 && performance.now() - this.#servedAt >= BLOCKED_MS) return true;
     const proven = recent.filter(({ isAnswered }) => isAnswered).length;
     return recent.length < Math.min(2 * Math.max(proven, BROWSER_CONNECTIONS), MAX_BROWSER_CONNECTIONS);
   }

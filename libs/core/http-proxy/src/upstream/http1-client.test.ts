@@ -127,8 +127,8 @@ for (const [name, server, request, ms, peak] of [
 
 for (const [name, first, count, ms, next, opened] of [
   ['a GET opens a connection beside 11 waiting requests', POLL, 11, 100, GET, 1],
-  ['a GET waits beside 12', POLL, 12, 9_750, GET, 0],
-  ['a GET does not wait for 12 long polls', POLL, 12, 10_000, GET, 1],
+  ['a GET waits beside 12', POLL, 12, 850, GET, 0],
+  ['a GET does not wait for 12 long polls', POLL, 12, 1_000, GET, 1],
   ['a GET opens a connection beside 47 downloads', { target: '/download' }, 47, 500, GET, 1],
   ['a GET waits beside 48', { target: '/download' }, 48, 500, GET, 0],
   ['a GET passes a queue of POSTs', { ...POST, ...POLL }, 30, 100, GET, 1],
@@ -162,6 +162,17 @@ for (const [name, queued, next, passes] of [
     const { run } = simulate(t, { delayMs: 3_000 });
     await run(30, 100, queued);
     assert.deepEqual(await run(1, 6_200, next), passes ? { 200: 1 } : {});
+  });
+}
+
+for (const [name, server, dials] of [
+  ['a queue that stands still gains one connection each second', {}, 16],
+  ['a queue that stands still gains none while a dial is slow', { dialMs: 2_500 }, 13],
+]) {
+  test(name, async (t) => {
+    const { seen, run } = simulate(t, server);
+    await run(30, 4_750, POLL);
+    assert.equal(seen.expected.length, dials);
   });
 }
 
