@@ -53,9 +53,9 @@ test('an auditor finds out in the web UI who can reach production', async (t) =>
     await page.getByText(/Warning: the access history starts at/).waitFor();
     await page.getByLabel('Or a period since').fill('');
     await ask('Day or moment', '2020-01-01');
-    await page.getByText(/earlier access is not known/).waitFor();
+    await page.getByText(/earlier access is not known/i).waitFor();
     assert.equal(await page.getByRole('table').count(), 0);
     await ask('Day or moment', 'soon');
-    await page.getByText(/invalid time "soon"/).waitFor();
+    await page.getByText(/invalid time "soon"/i).waitFor();
   });
 });

@@ -123,8 +123,8 @@ describe('temporary access', () => {
     await bob.getByRole('button', { name: 'Revoke echo.berlin for bob' }).click();
     await bob.getByRole('button', { name: 'Revoke', exact: true }).click();
     await bob.getByRole('link', { name: 'Overview' }).click();
-    await bob.getByText('xylem mfa add').click({ clickCount: 3 });
-    assert.match(await bob.evaluate<string>('String(getSelection())'), /xylem mfa add/, 'a remedy can be copied');
+    await bob.getByText('“Add a passkey”').click({ clickCount: 3 });
+    assert.match(await bob.evaluate<string>('String(getSelection())'), /Add a passkey/, 'a remedy can be copied');
     assert.deepEqual(problems, []);
   });
 

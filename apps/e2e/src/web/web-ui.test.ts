@@ -487,7 +487,7 @@ describe('the web UI', () => {
     await confirm('Replace');
     await page.getByRole('option', { name: /^Version 2, tester/ }).waitFor({ state: 'attached' });
     await press('Check access');
-    await page.getByText(/rule not-carol denies/).waitFor();
+    await page.getByText(/Rule not-carol denies/).waitFor();
     await assertAccessible(page, 'the policy');
     await openScreen(page, 'Sites');
     await page.getByRole('link', { name: 'Open notes.localhost' }).waitFor();

@@ -8,6 +8,7 @@ import type { ReportLinkFilters } from '../route.ts';
 import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Query, QueryResult } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { Screen } from '../ui/screen.tsx';
 import { downloadCsv, loadReport, readFilters } from './question.ts';
 import { ReportTable, ReportUser, keepTimesWhole } from './table.tsx';
@@ -63,7 +64,7 @@ export function AccessReportScreen() {
       <FilterForm key={search} filters={filters} onSubmit={submit} />
       {problem.value !== '' && (
         <p class="remark bad" role="alert">
-          {problem.value}
+          {reword(problem.value)}
         </p>
       )}
       <QueryResult query={query} what="the report">
@@ -117,7 +118,7 @@ function Report({ report, filters }: { readonly report: AccessReport; readonly f
       </p>
       {summary.notices.map(({ message }) => (
         <p key={message} class="bad" role="alert">
-          Warning: {keepTimesWhole(message)}.
+          {keepTimesWhole(reword(`Warning: ${message}`))}
         </p>
       ))}
       {REPORT_SECTIONS.map(({ kind, title, note, isOptional }) => {

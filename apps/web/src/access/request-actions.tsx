@@ -86,8 +86,7 @@ function DecisionDialog({ action, request, onClose }: DialogProps & { readonly a
       await postAccessCommand({ action, id, comment: valueOf('comment') });
     } catch (error) {
       if (!(error instanceof RequestFailedError && error.code === 'login-too-old')) throw error;
-      const remedy = `Sign in again, or run: xylem access approve ${id}`;
-      throw new Error(`Approving requires a sign-in within the last 15 minutes. ${remedy}`, { cause: error });
+      throw new Error('Approving requires a sign-in within the last 15 minutes. Sign in again.', { cause: error });
     }
     onClose();
   };

@@ -2,6 +2,7 @@ import { useSignal } from '@preact/signals';
 import { linkToAudit, linkToRequest, linkToUser } from '../route.ts';
 import { mayAudit } from '../session.ts';
 import { QueryResult } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { formatDateTime } from '../ui/time.ts';
@@ -44,7 +45,7 @@ function Facts({ request }: { readonly request: Request }) {
   const { user, status, coverage, extends: extended } = request;
   const facts = [
     ['Status', <State mood={MOODS[status] ?? 'none'}>{status}</State>],
-    ['Warning', request.warning],
+    ['Warning', request.warning && reword(request.warning)],
     ['User', mayAudit() ? <a href={linkToUser(user)}>{user}</a> : user],
     ['Access to', describeNodes(request)],
     ['Duration', describeDuration(request)],

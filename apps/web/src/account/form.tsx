@@ -5,6 +5,7 @@ import { errorMessage } from '@xylem/base';
 import { RequestFailedError } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { reword } from '../ui/reword.ts';
 import { postAccountRequest } from './api.ts';
 import type { OwnAccount } from './api.ts';
 
@@ -34,7 +35,7 @@ export function AccountForm({ verb, onSubmit, children }: AccountFormProps) {
     <form class="fields" onSubmit={submit}>
       {children}
       <p class="problem" role="alert">
-        {problem}
+        {reword(problem.value)}
       </p>
       <footer>
         <button type="submit" class="main" aria-disabled={isBusy.value}>

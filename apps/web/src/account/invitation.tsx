@@ -13,6 +13,7 @@ import { createPasskey } from './create-passkey.ts';
 import type { RegistrationChallenge } from './create-passkey.ts';
 import { AccountForm, NewPasswordFields, readNewPassword } from './form.tsx';
 import { fetchWithBusyRetry } from '../busy-retry.ts';
+import { reword } from '../ui/reword.ts';
 
 interface InvitationResponse extends DownloadOffer {
   readonly invitation: {
@@ -48,8 +49,7 @@ async function send(credential: object): Promise<InvitationResponse> {
   });
   const answer = (await response.json()) as InvitationResponse & { readonly error?: string; readonly remedy?: string };
   if (response.ok) return answer;
-  const sentences = [answer.error, answer.remedy].flatMap((text) => (text ? [text.replace(/\.?$/, '.')] : []));
-  throw new Error(sentences.map((text) => text.charAt(0).toUpperCase() + text.slice(1)).join(' '));
+  throw new Error([answer.error, answer.remedy].filter(Boolean).join('; '));
 }
 
 async function redeem(credential: { readonly password: string } | { readonly passkey: object }): Promise<void> {
@@ -93,7 +93,7 @@ export function InvitationScreen() {
         {known === undefined && problem.value !== '' && (
           <>
             <h1>This link cannot be used</h1>
-            <p role="alert">{problem}</p>
+            <p role="alert">{reword(problem.value)}</p>
             <a href="/" target="_self">
               Go to the sign-in page
             </a>
@@ -119,7 +119,7 @@ function Choice({ invitation: { user, question } }: InvitationResponse) {
         </button>
       )}
       <p class="problem" role="alert">
-        {problem}
+        {reword(problem.value)}
       </p>
     </>
   );

@@ -7,6 +7,7 @@ import { call } from '../calls.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { reword } from '../ui/reword.ts';
 import { State } from '../ui/state.tsx';
 import { formatDateTime } from '../ui/time.ts';
 
@@ -48,7 +49,7 @@ export function IssuedLinkDialog() {
       <Copyable label="the link" text={`${location.origin}${path}`} />
       {warnings.map((warning) => (
         <State key={warning} mood="partly">
-          {warning}
+          {reword(warning)}
         </State>
       ))}
     </Dialog>

@@ -7,6 +7,7 @@ import type { Confirmation } from '../ui/confirm.tsx';
 import { Query, useRefreshing } from '../ui/query.tsx';
 import { session } from '../session.ts';
 import { formatMachineName } from '../sites/sites.ts';
+import { reword } from '../ui/reword.ts';
 import { fetchWaitingDevices } from './lists.ts';
 import './pending-devices.css';
 
@@ -30,7 +31,7 @@ export function PendingDevices() {
       </header>
       {pending.problem.value !== '' && (
         <p class="more bad" role="alert">
-          {pending.problem.value}
+          {reword(pending.problem.value)}
         </p>
       )}
       <ul class="pending-devices">

@@ -13,6 +13,7 @@ import { isAuditor, ManagedNotice, READ_ONLY_STYLE } from '../ui/managed.tsx';
 import { askToConfirm } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
 import type { Query } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { userChangeConfirmation, userRemovalConfirmation, userResetConfirmation } from './confirmations.ts';
 import { issuedLink, parseLoginList } from './invite-dialog.tsx';
 
@@ -93,7 +94,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
         )}
         <SecondFactorReset name={name} users={users} />
         <p class="problem" role="alert">
-          {users.problem.value}
+          {reword(users.problem.value)}
         </p>
         <footer>
           {!isNew && known.owner === undefined && (
@@ -190,7 +191,7 @@ export async function confirmChange(
     if (error instanceof RequestFailedError) return { warnings: [], publications: [] };
     throw error;
   });
-  const warning = [...warnings.map((text) => `${text}.`), confirmation.warning ?? ''].join(' ').trim();
+  const warning = [...warnings.map(reword), confirmation.warning ?? ''].join(' ').trim();
   const details = (change.deactivate || reset !== undefined) && publications.length > 0 && (
     <>
       <p>These publications are removed: {publications.join('; ')}.</p>
@@ -300,7 +301,7 @@ function Added({ name, command, warnings, onClose }: AddedProps) {
       <Copyable label="the command" text={command} />
       {warnings.map((warning) => (
         <State key={warning} mood="partly">
-          {warning}
+          {reword(warning)}
         </State>
       ))}
     </Dialog>

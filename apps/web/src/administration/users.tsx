@@ -8,6 +8,7 @@ import { Empty } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import { Query, QueryResult } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { InviteDialog, IssuedLinkDialog } from './invite-dialog.tsx';
 import { fetchUsers } from './lists.ts';
 import { UserDialog } from './user-dialog.tsx';
@@ -75,10 +76,10 @@ export function UserWarnings({ standing }: { readonly standing: readonly string[
     <>
       {shown.slice(0, MAX_WARNINGS).map((warning) => (
         <p key={warning} class="remark" role="alert">
-          <State mood="partly">{warning}</State>
+          <State mood="partly">{reword(warning)}</State>
         </p>
       ))}
-      {shown.length > MAX_WARNINGS && <p class="remark">and {shown.length - MAX_WARNINGS} more warnings</p>}
+      {shown.length > MAX_WARNINGS && <p class="remark">And {shown.length - MAX_WARNINGS} more warnings.</p>}
     </>
   );
 }

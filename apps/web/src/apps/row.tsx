@@ -8,6 +8,7 @@ import { session } from '../session.ts';
 import { addressOf } from '../sites/node.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import type { Query } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { State } from '../ui/state.tsx';
 import { EditAppDialog, assertStored } from './edit-dialog.tsx';
 import { shortenSubject } from './edits.ts';
@@ -47,7 +48,7 @@ export function Row(props: RowProps) {
           listFindings(app, probe.value).map(({ mood, summary, detail }) => (
             <div key={summary}>
               <State mood={mood}>{summary}</State>
-              {detail && <small>{detail}</small>}
+              {detail && <small>{reword(detail)}</small>}
             </div>
           ))}
         {app !== undefined && mayOpen && (
@@ -94,7 +95,7 @@ function Audience({ app, access }: { readonly app: admin.App; readonly access: A
           <Public key={entry.user} detail={describePublicEntry(entry)} />
         ))}
       {userCount === undefined ? (
-        <div class="dim">{access.problem.value || 'Loading…'}</div>
+        <div class="dim">{reword(access.problem.value) || 'Loading…'}</div>
       ) : (
         <div>{listFirst(users, MAX_NAMED, userCount) || 'No user'}</div>
       )}

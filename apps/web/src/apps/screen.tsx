@@ -4,6 +4,7 @@ import { createListQuery } from '../commands/list-query.ts';
 import { session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { QueryResult } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
@@ -37,7 +38,7 @@ export function AppsScreen() {
     <Screen title="Web apps" tools={tools}>
       {warnings.value.map((warning) => (
         <p key={warning} class="remark app-warning" role="status">
-          <State mood="partly">Saved with a warning: {warning}</State>
+          <State mood="partly">Saved with a warning. {reword(warning)}</State>
         </p>
       ))}
       <QueryResult query={query} what="apps">

@@ -10,6 +10,7 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import type { Query } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { formatDateTime } from '../ui/time.ts';
 
 const MAX_UINT32 = 2 ** 32 - 1;
@@ -85,7 +86,7 @@ export function ShareDialog({ app, query, onClose }: ShareDialogProps) {
       )}
       {query.problem.value !== '' && (
         <p class="problem" role="alert">
-          {query.problem}
+          {reword(query.problem.value)}
         </p>
       )}
     </Dialog>

@@ -13,6 +13,7 @@ import type { ComponentType } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { path } from '../route.ts';
 import { formatFilters, useFiltersInUrl } from '../ui/filters.tsx';
+import { reword } from '../ui/reword.ts';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { downloadRows } from './download.ts';
@@ -109,7 +110,7 @@ function ViewScreen<Row>({ view }: { readonly view: View<Row> }) {
       <AuditFilters view={view.what} />
       {problem.value !== '' && (
         <p class="problem" role="alert">
-          {problem.value}
+          {reword(problem.value)}
         </p>
       )}
       {results === undefined && problem.value === '' && <LoadingIndicator what="the audit log" />}
@@ -178,7 +179,7 @@ function ResultList<Row>({ view, results }: { readonly view: View<Row>; readonly
   const advice = formatFilters(FILTERS) === '' ? view.whenEmpty : 'Try fewer filters or a longer period.';
   return (
     <>
-      {gaps.size > 0 && <p class="remark">Events may be missing: {[...gaps].join('; ')}.</p>}
+      {gaps.size > 0 && <p class="remark">{reword(`Events may be missing: ${[...gaps].join('; ')}`)}</p>}
       {rows.length > 0 && <view.List rows={rows.slice(0, shown)} />}
       {isSearching && (
         <p class="more" role="status">

@@ -3,6 +3,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { LOGIN_TOO_OLD, RequestFailedError } from '../session.ts';
 import { formatCount } from '../sites/sites.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { reword } from '../ui/reword.ts';
 import { State } from '../ui/state.tsx';
 import { runBulkAction } from './run.ts';
 import type { BulkOptions, BulkResult } from './run.ts';
@@ -86,7 +87,9 @@ function Results({ results }: { readonly results: readonly BulkResult[] }) {
       {notable.slice(0, MAX_ROWS).map(({ name, outcome, detail }) => (
         <li key={name}>
           <b>{name}</b>
-          <span class={outcome === 'failed' ? 'bad' : 'dim'}>{outcome === 'not-tried' ? 'Not tried' : detail}</span>
+          <span class={outcome === 'failed' ? 'bad' : 'dim'}>
+            {outcome === 'not-tried' ? 'Not tried' : reword(detail)}
+          </span>
         </li>
       ))}
       {notable.length > MAX_ROWS && <li class="dim">and {notable.length - MAX_ROWS} more</li>}

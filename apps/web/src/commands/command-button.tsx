@@ -8,6 +8,7 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
+import { reword } from '../ui/reword.ts';
 import '../ui/page.css';
 
 interface CommandField {
@@ -109,7 +110,7 @@ function Command({ recipe, valueOf }: { readonly recipe: CommandRecipe; readonly
   } catch (error) {
     return (
       <p class="command-pending bad" role="alert">
-        {errorMessage(error)}
+        {reword(errorMessage(error))}
       </p>
     );
   }

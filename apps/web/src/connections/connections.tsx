@@ -10,6 +10,7 @@ import { mayAudit, session } from '../session.ts';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
+import { reword } from '../ui/reword.ts';
 import { computeRates, formatSize } from './rates.ts';
 import type { LiveConnection, Rates } from './rates.ts';
 import { Table } from '../ui/table.tsx';
@@ -41,7 +42,7 @@ export function ConnectionsScreen() {
     <Screen title="Connections" note={note} tools={<Search label="Search users and nodes" text={search} />}>
       {problem.value !== '' && (
         <p class="remark bad" role="alert">
-          {problem.value}
+          {reword(problem.value)}
         </p>
       )}
       {omission !== undefined && (

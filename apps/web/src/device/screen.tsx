@@ -5,6 +5,7 @@ import { AccountForm } from '../account/form.tsx';
 import { fetchSignInMethods } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
+import { reword } from '../ui/reword.ts';
 import {
   approveDevice,
   approveDeviceWithPasskey,
@@ -100,7 +101,7 @@ function CodeForm({ problem }: { readonly problem: string | undefined }) {
       <h1>Approve a login</h1>
       {problem !== undefined && (
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem)}
         </p>
       )}
       <AccountForm verb="Continue" onSubmit={(valueOf) => review(valueOf('code'))}>
@@ -164,7 +165,7 @@ function ReviewForm({ code, device, methods: { passkey, oidc } }: Review) {
           Deny
         </button>
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
       </div>
     </>

@@ -8,6 +8,7 @@ import { Field } from '../ui/field.tsx';
 import { fileApiUrl, join } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
 import type { RemoteEntry } from '@xylem/ssh/proxy/files/messages';
+import { reword } from '../ui/reword.ts';
 
 /** Slightly longer than the root proxy's limit for one deletion. */
 const DELETE_TIMEOUT_MS = 11 * 60_000;
@@ -67,7 +68,7 @@ export function NameDialog({ at, name, onChanged, onClose }: NameDialogProps) {
       >
         <Field label="Name" value={typed.value} onType={(text) => (typed.value = text)} required autofocus />
         <p class="problem" role="alert">
-          {problem.value}
+          {reword(problem.value)}
         </p>
         <footer>
           <button type="button" onClick={onClose}>

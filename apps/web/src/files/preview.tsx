@@ -3,6 +3,7 @@ import { useEffect } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
 import { apiRequest, sessionUrl } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { reword } from '../ui/reword.ts';
 
 interface PreviewProps {
   readonly name: string;
@@ -37,7 +38,7 @@ export function Preview({ name, url, onClose }: PreviewProps) {
       )}
       <footer class="choice">
         <p class="dim" role="status">
-          {note}
+          {reword(note.value)}
         </p>
         <a class="button" href={sessionUrl(url)} download="">
           Download

@@ -20,6 +20,7 @@ import { AccountMenu } from '../terminals/account-menu.tsx';
 import { ChallengeForm } from '../terminals/challenge-form.tsx';
 import { lastLogin } from '../terminals/logins.ts';
 import type { NodeCredentials } from '../terminals/tab.ts';
+import { reword } from '../ui/reword.ts';
 import { Table } from '../ui/table.tsx';
 
 /** Uploads that would overwrite files and await confirmation. */
@@ -60,7 +61,7 @@ export function FilesScreen() {
           {now.kind === 'loading' ? (
             <LoadingIndicator what="files" />
           ) : (
-            <Empty title={now.detail}>
+            <Empty title={reword(now.detail)}>
               <button type="button" onClick={() => void open(at)}>
                 Try again
               </button>

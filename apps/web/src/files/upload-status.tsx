@@ -2,6 +2,7 @@ import { formatApproximateDuration } from '@xylem/status/format';
 import { useEffect } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { screen } from '../route.ts';
+import { reword } from '../ui/reword.ts';
 import { cancelUploads, uploads } from './uploads.ts';
 import type { Progress } from './uploads.ts';
 
@@ -28,7 +29,7 @@ export function UploadStatus() {
       {problems.length > 0 && (
         <ul>
           {problems.map((problem) => (
-            <li key={problem}>{problem}</li>
+            <li key={problem}>{reword(problem)}</li>
           ))}
         </ul>
       )}

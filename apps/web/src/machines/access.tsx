@@ -12,6 +12,7 @@ import { policyOutline } from '../people/state.ts';
 import { linkToAccessReport, linkToRequest, linkToUser } from '../route.ts';
 import { formatCount } from '../sites/sites.ts';
 import { Query, QueryResult } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { Table } from '../ui/table.tsx';
 import { ShortList } from './short-list.tsx';
 
@@ -101,7 +102,7 @@ export function MachineAccess({ machine }: { readonly machine: access.Machine })
       </QueryResult>
       {uses.length > 0 && <PolicyUses uses={uses} showsSubject />}
       <p class="problem" role="alert">
-        {policyOutline.problem}
+        {reword(policyOutline.problem.value)}
       </p>
       <div class="tools">
         <GrantButton preset={{ place: machine.leaf, node: others.length === 0 ? (only?.name ?? '') : '' }} />

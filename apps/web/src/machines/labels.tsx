@@ -11,6 +11,7 @@ import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { fetchOwners, ManagedNotice } from '../ui/managed.tsx';
 import { confirmLabelChange } from '../access-forms/preview.tsx';
+import { reword } from '../ui/reword.ts';
 
 interface LabelsProps {
   readonly machine: access.Machine;
@@ -111,7 +112,7 @@ function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly on
         />
         <p class="dim">Policy rules select by these labels, so you will be asked to confirm any change of access.</p>
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
         <footer>
           <button type="submit" class="main">

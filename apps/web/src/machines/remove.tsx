@@ -6,6 +6,7 @@ import { call } from '../calls.ts';
 import { navigate } from '../route.ts';
 import { formatMachineName } from '../sites/sites.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
+import { reword } from '../ui/reword.ts';
 
 /** Removes a machine from its site after confirmation, then returns to the list of sites. */
 export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: access.Machine }) {
@@ -49,7 +50,7 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
       <div>
         <p class="dim">Disconnects the agent and revokes its identity. Nothing is deleted on the machine.</p>
         <p class="bad" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
       </div>
       <button

@@ -11,6 +11,7 @@ import { markAsRecent } from '../sites/bookmarks.ts';
 import { ConnectDialog, NodeActions, NodePorts } from '../sites/node.tsx';
 import { FavouriteButton } from '../sites/favourite-button.tsx';
 import { describeAbsence, formatMachineName, linkToMachine, mergeNodes } from '../sites/sites.ts';
+import { reword } from '../ui/reword.ts';
 import { Empty, LoadingIndicator, Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { MachineAccess } from './access.tsx';
@@ -78,7 +79,7 @@ function MachinePage({ leaf, agent }: access.GetMachineRequest) {
           <LoadingIndicator what="the machine" />
         ) : (
           <Empty title="Cannot show this machine">
-            <p>{problem}</p>
+            <p>{reword(problem)}</p>
             <a class="button" href="/">
               Go to Sites
             </a>
@@ -98,7 +99,7 @@ function MachinePage({ leaf, agent }: access.GetMachineRequest) {
         <SiblingTabs machine={machine} />
         {problem !== undefined && (
           <p class="remark bad" role="alert">
-            {problem}
+            {reword(problem)}
           </p>
         )}
         {absence !== undefined && <p class="remark">{absence.detail}</p>}

@@ -3,6 +3,7 @@ import { useEffect } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
 import { Logo } from '../ui/logo.tsx';
+import { reword } from '../ui/reword.ts';
 import { postMfaRequest, signWithPasskey } from './api.ts';
 import type { PasskeyPrompt } from './api.ts';
 
@@ -49,7 +50,7 @@ export function ApprovalScreen() {
         {problem.value !== '' && (
           <>
             <h1>This link cannot be used</h1>
-            <p role="alert">{problem}</p>
+            <p role="alert">{reword(problem.value)}</p>
           </>
         )}
         {isApproved.value && (

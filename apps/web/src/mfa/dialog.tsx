@@ -3,6 +3,7 @@ import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
 import { RequestFailedError, apiRequest, startSingleSignOn } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
+import { reword } from '../ui/reword.ts';
 import { showDialog } from '../ui/show-dialog.tsx';
 import { postMfaRequest, signWithPasskey } from './api.ts';
 import type { FactorChallenge, FactorResult } from './api.ts';
@@ -93,7 +94,7 @@ function ChallengeForm({ challenge: { hasTotp, hasRecoveryCodes, passkey, enrolm
           </button>
           {problem.value !== '' && (
             <p class="problem" role="alert">
-              {problem}
+              {reword(problem.value)}
             </p>
           )}
         </div>

@@ -5,6 +5,7 @@ import { keepReceipt } from '../receipts.ts';
 import { path } from '../route.ts';
 import { apiRequest, session } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
+import { reword } from '../ui/reword.ts';
 import { appName } from './app-name.ts';
 
 /**
@@ -35,7 +36,7 @@ export function OpenScreen() {
         <Logo />
         <h1>{problem.value === '' ? `Opening ${name}…` : `${name} cannot be opened`}</h1>
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
         {problem.value !== '' && (
           <p>

@@ -10,6 +10,7 @@ import { call } from '../calls.ts';
 import { proxyNames, sites, unresponsiveProxies } from '../live.ts';
 import { RequestFailedError } from '../session.ts';
 import { Query, useRefreshing } from '../ui/query.tsx';
+import { reword } from '../ui/reword.ts';
 import { LoadingIndicator, Screen } from '../ui/screen.tsx';
 import { Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
@@ -53,7 +54,8 @@ function summarize(problem: Problem, findings: readonly Finding[]): AttentionIte
     byText.size > MAX_EXPLAINED ? new Map([[problem.remedy, findings]]) : byText,
     ([text, own]) => {
       const names = formatNames(listNames(own));
-      return text.split(';')[0]?.includes(names) ? text : `${names}\n${text}`;
+      const explanation = reword(shortenMachineNames(text));
+      return text.split(';')[0]?.includes(names) ? explanation : `${shortenMachineNames(names)}\n${explanation}`;
     },
   );
   return { ...problem, title: formatTitle(problem.title, listNames(findings).length), lines };
@@ -136,7 +138,7 @@ function Item({ item: { severity, title, lines, link } }: { readonly item: Atten
         <span class="unseen">{SEVERITIES[severity].label}</span>
       </State>
       <b>{link === undefined ? title : <a href={link}>{title}</a>}</b>
-      <span class="dim">{lines.map(shortenMachineNames).join('\n')}</span>
+      <span class="dim">{lines.join('\n')}</span>
     </li>
   );
 }

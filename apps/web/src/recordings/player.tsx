@@ -7,6 +7,7 @@ import { linkToAudit, linkToUser } from '../route.ts';
 import { apiRequest, mayAudit, sessionUrl } from '../session.ts';
 import { formatFilters } from '../ui/filters.tsx';
 import { Icon } from '../ui/icon.tsx';
+import { reword } from '../ui/reword.ts';
 import { formatDateTime } from '../ui/time.ts';
 import type { Cast, Playback } from './playback.ts';
 import { databaseNodes, FILTERS } from './recordings.ts';
@@ -80,7 +81,7 @@ export function Player({ id, listed, from }: PlayerProps) {
         <div ref={element} class="cells" />
         {note.value !== '' && (
           <p class="note" role="status">
-            {note}
+            {reword(note.value)}
           </p>
         )}
       </div>

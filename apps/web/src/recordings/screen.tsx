@@ -10,6 +10,7 @@ import { mayAudit } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { ChoiceFilter, PeriodFilters, TextFilter, useFiltersInUrl } from '../ui/filters.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
+import { reword } from '../ui/reword.ts';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
@@ -64,7 +65,7 @@ function List({ all }: { readonly all: readonly ListedRecording[] }) {
       </div>
       {period.value.problem && (
         <p class="remark bad" role="alert">
-          {period.value.problem}
+          {reword(period.value.problem)}
         </p>
       )}
       {shown.length === 0 ? (
@@ -131,7 +132,7 @@ function None() {
     <Empty title="No recordings yet">
       <p>
         {mayAudit()
-          ? 'To record shells, add a rule such as “record: [everyone]” to the policy.'
+          ? 'To record shells, choose “Give access” on the page of a user, group or machine, and select “Record the sessions”.'
           : 'Your sessions appear here when the policy requires them to be recorded.'}
       </p>
     </Empty>

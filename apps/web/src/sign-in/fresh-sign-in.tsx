@@ -5,6 +5,7 @@ import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
 import { fetchSignInMethods, loadSession, session, signIn, startSingleSignOn } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
+import { reword } from '../ui/reword.ts';
 import { showDialog } from '../ui/show-dialog.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { explainSignInError, signInByPasskey } from './sign-in.tsx';
@@ -78,7 +79,7 @@ function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps
       )}
       {problem.value !== '' && (
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
       )}
     </>
@@ -105,7 +106,7 @@ export function SignInWindowScreen() {
   return (
     <main>
       <Empty title={isDone ? 'You are signed in' : 'Signing in…'}>
-        <p role="status">{isDone ? 'You can close this window.' : problem}</p>
+        <p role="status">{isDone ? 'You can close this window.' : reword(problem.value)}</p>
       </Empty>
     </main>
   );

@@ -7,6 +7,7 @@ import { startSingleSignOn, signInError, signIn, signOut, fetchSignInMethods } f
 import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
 import { Field } from '../ui/field.tsx';
+import { reword } from '../ui/reword.ts';
 
 export function SignInScreen() {
   const isBusy = useSignal(false);
@@ -37,7 +38,7 @@ export function SignInScreen() {
         <Field label="Name" name="user" autocomplete="username" required autofocus />
         <Field label="Password" name="password" type="password" autocomplete="current-password" required />
         <p id="problem" class="problem" role="alert">
-          {signInError}
+          {reword(signInError.value)}
         </p>
         <button class="main" type="submit" aria-disabled={isBusy.value}>
           {isBusy.value ? 'Signing in…' : 'Sign in'}

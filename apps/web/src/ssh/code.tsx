@@ -4,6 +4,7 @@ import { errorMessage } from '@xylem/base';
 import { path } from '../route.ts';
 import { apiRequest, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
+import { reword } from '../ui/reword.ts';
 import { Screen } from '../ui/screen.tsx';
 
 /** Shows the one-time code that authenticates an SSH client at the root proxy named in the URL. */
@@ -26,7 +27,7 @@ export function SshCodeScreen() {
           administrator needs it.
         </p>
         <p class="problem" role="alert">
-          {problem}
+          {reword(problem.value)}
         </p>
       </section>
     </Screen>

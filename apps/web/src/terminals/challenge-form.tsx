@@ -1,5 +1,6 @@
 import { useEffect, useRef } from 'preact/hooks';
 import type { NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
+import { reword } from '../ui/reword.ts';
 import './login.css';
 
 interface ChallengeFormProps {
@@ -34,7 +35,7 @@ export function ChallengeForm({ address, challenge, banner, onAnswer }: Challeng
         </label>
       ))}
       <p class="problem" role="alert">
-        {challenge.problem}
+        {reword(challenge.problem ?? '')}
       </p>
       <footer>
         <button type="submit" class="main">

@@ -3,6 +3,7 @@ import { NodeText } from './challenge-form.tsx';
 import { rememberLogin } from './logins.ts';
 import type { NodeCredentials } from './tab.ts';
 import { Field } from '../ui/field.tsx';
+import { reword } from '../ui/reword.ts';
 
 interface LoginFormProps {
   /** Address of the SSH server, such as `web.berlin:22`. */
@@ -47,7 +48,7 @@ export function LoginForm({ address, login: proposed, problem, banner, onLogin }
       />
       {isByKey.value ? <KeyFields /> : <PasswordField />}
       <p class="problem" role="alert">
-        {problem}
+        {reword(problem)}
       </p>
       <footer>
         <button type="button" class="quiet" onClick={() => (isByKey.value = !isByKey.value)}>

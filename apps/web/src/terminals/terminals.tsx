@@ -15,6 +15,7 @@ import type { Tab } from './tab.ts';
 import { closeTab, activeTab, openTab, select, tabs } from './tabs.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
+import { reword } from '../ui/reword.ts';
 import '@xterm/xterm/css/xterm.css';
 
 export function TerminalsScreen() {
@@ -184,7 +185,7 @@ function Text({ tab, note }: { readonly tab: Tab; readonly note: string }) {
       {tab.phase.value.kind === 'open' && <ExpiryWarning tab={tab} />}
       {note !== '' && (
         <p class="note" role="status">
-          {note}
+          {reword(note)}
           {tab.phase.value.kind === 'ended' && (
             <button type="button" onClick={() => tab.again()}>
               Open again

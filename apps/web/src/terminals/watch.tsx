@@ -4,6 +4,7 @@ import { path } from '../route.ts';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
 import type { FixedScreen } from './fixed-screen.ts';
 import type { TerminalClientMessage, TerminalServerMessage } from '@xylem/ssh/proxy/terminals/messages';
+import { reword } from '../ui/reword.ts';
 import { createOutputAcknowledger } from './tab.ts';
 
 /** A read-only view of another user's session, at `/watch/p1/<code>`. */
@@ -62,7 +63,7 @@ export function WatchScreen() {
         <div ref={element} class="cells" />
         {note.value !== '' && (
           <p class="note" role="status">
-            {note}
+            {reword(note.value)}
           </p>
         )}
       </div>

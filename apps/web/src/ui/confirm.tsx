@@ -4,6 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { Copyable } from './copy.tsx';
 import { Dialog } from './dialog.tsx';
+import { reword } from './reword.ts';
 
 export interface Confirmation {
   /** A question that names the object, such as `Revoke root proxy p1?`. */
@@ -68,7 +69,7 @@ export function ConfirmDialog({ confirmation, onAnswer }: ConfirmDialogProps) {
     <Dialog title={title} onClose={() => onAnswer(false)}>
       {warning !== undefined && (
         <p class="severe" role="alert">
-          {warning}
+          {reword(warning)}
         </p>
       )}
       {details}

@@ -3,6 +3,7 @@ import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
+import { reword } from './reword.ts';
 import { LoadingIndicator } from './screen.tsx';
 
 /** Caches the last response of a request, so that a reopened tab renders immediately. */
@@ -52,7 +53,7 @@ export function QueryResult<Value>({ query, what, children }: QueryResultProps<V
     <>
       {problem.value !== '' && (
         <p class="remark bad" role="alert">
-          {problem.value}
+          {reword(problem.value)}
         </p>
       )}
       {value.value !== undefined && children(value.value)}

@@ -1,3 +1,4 @@
+import { reword } from './reword.ts';
 import { showDialog } from './show-dialog.tsx';
 
 let isShown = false;
@@ -11,7 +12,7 @@ export async function showUnconfirmedChange(warning: string): Promise<void> {
   isShown = true;
   await showDialog<void>('Not confirmed everywhere', (done) => (
     <>
-      <p role="alert">{`${warning.charAt(0).toUpperCase()}${warning.slice(1)}.`}</p>
+      <p role="alert">{reword(warning)}</p>
       <footer class="choice">
         <button type="button" onClick={() => done()}>
           OK

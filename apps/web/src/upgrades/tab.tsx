@@ -15,6 +15,7 @@ import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { describeUpgrades } from '@xylem/status/upgrades';
 import type { MachineUpgrade, UpgradeProgress } from '@xylem/status/upgrades';
+import { reword } from '../ui/reword.ts';
 import './upgrades.css';
 
 const REFRESH_MS = 3_000;
@@ -98,7 +99,7 @@ function Machines({ machines, text }: { readonly machines: readonly MachineUpgra
             <td>{version}</td>
             <td class="wrap">
               <State mood={severity}>{label || phase.charAt(0).toUpperCase() + phase.slice(1).replace('-', ' ')}</State>
-              <small>{detail}</small>
+              <small>{state === 'failed' ? reword(detail) : detail}</small>
             </td>
           </tr>
         );

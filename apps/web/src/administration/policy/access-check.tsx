@@ -8,6 +8,7 @@ import { call } from '../../calls.ts';
 import { sites } from '../../live.ts';
 import { assertNoGroup } from '../../people/group-names.ts';
 import { Field } from '../../ui/field.tsx';
+import { reword } from '../../ui/reword.ts';
 import { State } from '../../ui/state.tsx';
 import { fetchUsers } from '../lists.ts';
 import { users } from '../users.tsx';
@@ -85,13 +86,13 @@ export function AccessCheck() {
 
 function Verdict({ verdict }: { readonly verdict: admin.CheckPolicyResponse | string | undefined }) {
   if (verdict === undefined) return null;
-  if (typeof verdict === 'string') return <p class="bad">{verdict}</p>;
+  if (typeof verdict === 'string') return <p class="bad">{reword(verdict)}</p>;
   const { allowed, reason, logins, unknownTarget } = verdict;
   return (
     <>
       <State mood={allowed ? 'good' : 'bad'}>{allowed ? 'Allowed' : 'Denied'}</State>
-      {unknownTarget !== undefined && <p class="bad">However, {unknownTarget}.</p>}
-      <p class="dim">{reason}</p>
+      {unknownTarget !== undefined && <p class="bad">{`${allowed ? 'However' : 'Also'}, ${unknownTarget}.`}</p>}
+      <p class="dim">{reword(reason)}</p>
       {logins.length > 0 && <p class="dim">SSH logins: {describeCheckedLogins(verdict)}</p>}
     </>
   );

@@ -2,6 +2,7 @@ import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import type { PolicyReview, PolicyReviewContext } from '@xylem/policy/review';
 import { useEffect, useRef } from 'preact/hooks';
+import { reword } from '../../ui/reword.ts';
 import { State } from '../../ui/state.tsx';
 import type { CodeEditor, EditorDiagnostic } from './code-editor.ts';
 import { policyQuery, reviewDraft } from './state.ts';
@@ -69,7 +70,7 @@ export function PolicyEditor({ text, context, onChange, reviewed }: PolicyEditor
               {diagnostic.severity === 'error' ? 'Error' : 'Warning'}
               {diagnostic.line > 0 && `, line ${diagnostic.line}`}
             </State>{' '}
-            {diagnostic.message}
+            {reword(diagnostic.message)}
           </button>
         ))}
       </div>
