@@ -21,8 +21,12 @@ export const MENU: readonly MenuItem[] = [
   },
   { name: 'Apps', icon: 'apps', views: { '/apps': 'Web apps', '/published': 'Published ports' } },
   { name: 'Terminals', icon: 'terminal', views: { '/terminals': 'Terminals' }, subpages: ['watch'] },
-  { name: 'Activity', icon: 'connections', views: { '/connections': 'Connections', '/recordings': 'Recordings' } },
-  { name: 'Access', icon: 'clock', views: { '/access': 'Access' } },
+  {
+    name: 'Activity',
+    icon: 'connections',
+    views: { '/connections': 'Connections', '/audit/sessions': 'Sessions', '/recordings': 'Recordings' },
+  },
+  { name: 'Requests', icon: 'clock', views: { '/access': 'Requests' } },
   {
     name: 'Users',
     icon: 'person',
@@ -33,12 +37,7 @@ export const MENU: readonly MenuItem[] = [
   {
     name: 'Audit',
     icon: 'audit',
-    views: {
-      '/audit/changes': 'Changes',
-      '/audit': 'Events',
-      '/audit/sessions': 'Sessions',
-      '/access-report': 'Access report',
-    },
+    views: { '/audit/changes': 'Changes', '/audit': 'Events', '/access-report': 'Access report' },
   },
   {
     name: 'Settings',

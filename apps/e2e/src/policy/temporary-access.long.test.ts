@@ -97,7 +97,7 @@ describe('temporary access', () => {
     assert.equal(await tester.getByRole('button', { name: /^Approve/ }).count(), 0);
 
     const bob = await signIn('bob');
-    await bob.getByRole('link', { name: /^Access 1/ }).click();
+    await bob.getByRole('link', { name: /^Requests 1/ }).click();
     await bob.getByRole('button', { name: 'Approve echo.berlin for tester' }).click();
     await bob.getByRole('button', { name: 'Approve', exact: true }).click();
     await tester.getByText('Approved by bob until').waitFor();
@@ -114,7 +114,7 @@ describe('temporary access', () => {
     await bob.getByText('approved temporary access to').waitFor();
     assert.deepEqual(events, ['access.requested', 'access.approved', 'access.revoked']);
 
-    await bob.getByRole('link', { name: 'Access', exact: true }).click();
+    await bob.getByRole('link', { name: 'Requests', exact: true }).click();
     await bob.getByRole('link', { name: 'Request access', exact: true }).click();
     await bob.getByLabel('Nodes or apps, separated by spaces').fill('echo.berlin');
     await bob.getByLabel('Reason').fill('my own');

@@ -91,7 +91,7 @@ export class Pictures {
     await openScreen(page, 'Audit', 'Events');
     await page.locator('summary').first().waitFor();
     await this.take('audit');
-    await page.getByRole('link', { name: 'Sessions', exact: true }).click();
+    await openScreen(page, 'Activity', 'Sessions');
     await page.getByRole('region', { name: 'Sessions' }).waitFor();
     await this.take('audit-sessions');
     await captureAccess(page, (name) => this.take(name));

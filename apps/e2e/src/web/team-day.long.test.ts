@@ -149,7 +149,7 @@ describe("a colleague's day", () => {
     await admin.setViewportSize({ width: 390, height: 760 });
     await admin.reload();
     await press(admin, 'Menu 1 to approve');
-    await follow(admin, /^Access/);
+    await follow(admin, /^Requests/);
     await press(admin, 'Approve db.berlin for carol');
     const approvedAtMs = Date.now();
     await press(admin, 'Approve');

@@ -40,8 +40,8 @@ function RequestsScreen({ target }: { readonly target: string | undefined }) {
   };
   return (
     <Screen
-      title="Access"
-      note="Requests for temporary access"
+      title="Requests"
+      note="For temporary access"
       tools={<a class="button" href="/access/" children="Request access" />}
     >
       <QueryResult query={query} what="access requests">
