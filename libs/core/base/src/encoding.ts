@@ -5,6 +5,10 @@ declare const TextDecoder: new (
   options: { readonly fatal: boolean },
 ) => { decode(bytes: Uint8Array): string };
 
+/** A line that is copied along with an example from a web page or a chat. */
+export const CODE_FENCE = /^(?:```|~~~)/m;
+export const CODE_FENCE_PROBLEM = 'the line is a Markdown code fence; remove both fences, and any text outside them';
+
 /**
  * Thrown when bytes are not text in a supported encoding. The message is a clause ("it is not ...") that never quotes
  * the content.

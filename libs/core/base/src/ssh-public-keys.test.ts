@@ -38,3 +38,7 @@ test('anything else is rejected with its line, and never quoted', () => {
     assert.doesNotMatch(String(parsed(text)), /hunter2/);
   }
 });
+
+test('a Markdown code fence is named as the mistake', () => {
+  assert.match(parseSshPublicKeys(['```', KEY, '```'].join('\n')).problem, /^line 1: .* code fence/);
+});

@@ -1,3 +1,5 @@
+import { CODE_FENCE, CODE_FENCE_PROBLEM } from './encoding.ts';
+
 // Node and browsers both provide atob. It is declared here because this library is compiled without Node or DOM type
 // definitions.
 declare function atob(base64: string): string;
@@ -59,6 +61,7 @@ export function formatSshPublicKey({ type, body, comment }: SshPublicKey): strin
 function parseOpenSsh(line: string): SshPublicKey | string {
   const [, type, body = '', comment = ''] = /^(\S+)\s+(\S+)(?:\s+(.*))?$/s.exec(line) ?? [];
   if (type === readKeyType(body)) return validateKey(body, comment);
+  if (CODE_FENCE.test(line)) return CODE_FENCE_PROBLEM;
   if (line.startsWith('-----BEGIN')) return 'PEM is not supported; convert it: ssh-keygen -i -m PKCS8 -f FILE';
   // Ignoring from= or command= would give the key more access than its owner intended.
   if (/\s(?:ssh|ecdsa|sk)-\S+\s+AAAA/.test(line))

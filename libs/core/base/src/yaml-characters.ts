@@ -1,4 +1,5 @@
-/** Detects invisible characters that editors and copy-and-paste insert into YAML. */
+/** Detects the characters that editors and copy-and-paste insert into YAML. */
+import { CODE_FENCE, CODE_FENCE_PROBLEM } from './encoding.ts';
 
 /** Lines and columns start at 1. */
 export interface StrayCharacter {
@@ -13,27 +14,32 @@ const MARK = /(?<=^|[ \t])#.*|(?<=^|[ \t[{,])["']|[\u00a0\u2007\u202f\ufeff]/gm;
 const END_OF_QUOTES = { '"': /(?<!\\)"|$/gm, "'": /'|$/gm } as const;
 const WORD_CHARACTER = /[\p{L}\p{N}]/u;
 const INDENTING_TAB = /^[ ?-]*\t(?![ \t]*(?:#|\r?$))/;
+/** The parser does not end a line, or a comment, at a carriage return without a line feed. */
+const CR_LINE_END = /\r(?=[ \t]*[^\s#])/;
 
 /** Removes the byte order marks that concatenating files leaves at the start of lines. Preserves line numbers. */
 export function removeByteOrderMarks(text: string): string {
   return text.includes('\ufeff') ? text.replaceAll(/^\ufeff+/gm, '') : text;
 }
 
-/** Whether YAML holds only comments, document markers and nulls, as the output of a failed pipeline does. */
+/** Whether the parser finds only comments, document markers and nulls, as in the output of a failed pipeline. */
 export function isBlankYaml(text: string): boolean {
-  for (const [, content] of text.matchAll(/#.*|(?:---|\.\.\.|~|null)(?!\S)|(\S)/gi))
+  for (const [, content] of text.matchAll(/#[^\n]*|(?:---|\.\.\.|~|null)(?!\S)|(\S)/gi))
     if (content !== undefined) return false;
   return true;
 }
 
 /**
- * Finds a character that explains why a document is invalid. YAML reads a no-break space as a letter, so the error
+ * Finds a character that explains why a document is invalid or empty. YAML reads a no-break space as a letter, so the error
  * that it causes is often reported on another line, or only by a schema.
  *
  * @param errorOffset Where the parser reported its first error, if it reported one.
  */
 export function findStrayCharacter(text: string, errorOffset?: number): StrayCharacter | undefined {
-  const at = (errorOffset === undefined ? undefined : findIndentingTab(text, errorOffset)) ?? findInvisible(text);
+  const at =
+    CR_LINE_END.exec(text)?.index ??
+    (errorOffset === undefined ? undefined : (CODE_FENCE.exec(text)?.index ?? findIndentingTab(text, errorOffset))) ??
+    findInvisible(text);
   if (at === undefined) return undefined;
   let line = 1;
   for (let end = text.indexOf('\n'); end !== -1 && end < at; end = text.indexOf('\n', end + 1)) line += 1;
@@ -41,6 +47,9 @@ export function findStrayCharacter(text: string, errorOffset?: number): StrayCha
 }
 
 function describe(character: string): string {
+  if (character === '\r')
+    return 'the line ends with a carriage return (CR) alone; save the file with LF or CRLF line endings';
+  if (character === '`' || character === '~') return CODE_FENCE_PROBLEM;
   if (character === '\t') return 'the line is indented with a tab; indent it with spaces';
   if (character === '\ufeff') return 'the line contains a byte order mark (U+FEFF); remove it';
   const code = character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0');

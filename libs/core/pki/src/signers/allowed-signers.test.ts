@@ -9,3 +9,7 @@ test('curly quotes are named as the mistake in an option, and allowed in a comme
     assert.throws(() => parseAllowedSigners(`alice ${options} ${KEY}`), /line 1: an option has curly quotes/);
   assert.equal(parseAllowedSigners(`alice namespaces="a" ${KEY} host=“laptop”`).length, 1);
 });
+
+test('a Markdown code fence is named as the mistake', () => {
+  assert.throws(() => parseAllowedSigners(['```text', `alice ${KEY}`, '```'].join('\n')), /line 1: .* code fence/);
+});

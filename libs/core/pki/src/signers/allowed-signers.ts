@@ -1,5 +1,5 @@
 /** Which SSH keys may sign for whom: the ALLOWED SIGNERS format of ssh-keygen(1), and a list of revoked keys. */
-import { errorMessage } from '@xylem/base';
+import { CODE_FENCE, CODE_FENCE_PROBLEM, errorMessage } from '@xylem/base';
 import { matchesPattern } from '@xylem/policy';
 import { SshFieldReader } from '../ssh/wire.ts';
 import { formatSshFingerprint, parseSshKey } from './public-key.ts';
@@ -63,6 +63,7 @@ function parseLines<Item>(text: string, parse: (line: string) => Item): readonly
     const line = untrimmed.trim();
     try {
       if (/^-+BEGIN .*PRIVATE KEY/.test(line)) throw new Error('this is a private key; use the .pub file');
+      if (CODE_FENCE.test(line)) throw new Error(CODE_FENCE_PROBLEM);
       return line === '' || line.startsWith('#') ? [] : [parse(line)];
     } catch (cause) {
       throw new Error(`line ${index + 1}: ${errorMessage(cause)}`, { cause });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PolicyDocument } from './document.ts';
-import { formatPolicyProblem, readNewPolicy, readPolicy } from './read-policy.ts';
+import { findBlankPolicyProblem, formatPolicyProblem, readNewPolicy, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
 const RULES = 'rules:\n  - name: ops\n    allow: [everyone]\n    sites: [berlin]\n    nodes: [web]\n';
@@ -21,6 +21,8 @@ for (const [text, expected] of [
   [RULES.replace('[web]', '[\ufeffweb]'), /^line 5, column 13: .* byte order mark/],
   [`# a\u00a0: b\n${RULES}color: 'a\u00a0'\n`, /^line 7, column 1: unknown key "color"/],
   ['{\n\t"admins": ["a"]\n\t"rules": []\n}', /^line \d, column \d+: invalid YAML/],
+  [RULES.replaceAll('\n', '\r'), /^line 1, column 7: .* carriage return/],
+  [`\`\`\`yaml\n${RULES}\`\`\`\n`, /^line 1, column 1: .* Markdown code fence/],
   ['['.repeat(100), /nests too deeply/],
   ['- '.repeat(100), /nests too deeply/],
 ] as const) {
@@ -28,6 +30,11 @@ for (const [text, expected] of [
     assert.match(listProblems(text)[0] ?? '', expected);
   });
 }
+
+test('a comment does not hide a policy with CR line endings', () => {
+  assert.match(findBlankPolicyProblem(`# Ours\n${RULES}`.replaceAll('\n', '\r')), /^line 1: .* carriage return/);
+  assert.equal(findBlankPolicyProblem(`# Ours\n${RULES}`.replaceAll('\n', '\r\n')), undefined);
+});
 
 test('a byte order mark may start the policy, and each file that it was joined from', () => {
   const plain = readNewPolicy(`admins: [alice]\n${RULES}`);

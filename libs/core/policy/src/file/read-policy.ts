@@ -1,5 +1,5 @@
 import { BoundedMap, parseJson } from '@xylem/base';
-import { removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
+import { findStrayCharacter, removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import { decodeSealRules } from '../compat/seal-rules.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
@@ -82,6 +82,8 @@ export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResul
 /** Returns why a text must not replace the policy. A blank policy that is already stored stays valid. */
 export function findBlankPolicyProblem(text: string): string | undefined {
   if (!isBlankYaml(text)) return undefined;
+  const stray = findStrayCharacter(removeByteOrderMarks(text));
+  if (stray !== undefined) return `line ${stray.line}: ${stray.message}`;
   return 'the policy is empty; check the file or the command that produced it; to deny everything on purpose, write "rules: []"';
 }
 

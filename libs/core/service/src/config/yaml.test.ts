@@ -16,6 +16,10 @@ for (const [text, source, detail] of [
   ['id:\u00a0a\nlog:\n  level: info\n', 'a.yaml:1:4', /no-break space/],
   ['id: a\nlog:\n  level: info\u00a0\n', 'a.yaml:3:14', /no-break space/],
   ['id: a\nlog:\n  \ufefflevel: info\n', 'a.yaml:3:3', /byte order mark/],
+  ['id: a\rlog:\r  level: info\r', 'a.yaml:1:6', /carriage return/],
+  ['# The comment would hide every key.\rid: a\r', 'a.yaml:1:36', /carriage return/],
+  ['```yaml\nid: a\n```\n', 'a.yaml:1:1', /Markdown code fence/],
+  ['id: a\n```\n', 'a.yaml:2:1', /Markdown code fence/],
 ] as const) {
   test(`names ${detail.source} at ${source}`, () => {
     const [first] = load(text).problems;

@@ -30,7 +30,8 @@ export function readYamlDocument(written: string): YamlDocument {
     const { line, col } = lines.linePos(pos[0]);
     return { position: `:${line}:${col}`, message };
   });
-  const stray = errors.length > 0 ? findStrayCharacter(text, document.errors[0]?.pos[0]) : undefined;
+  const stray =
+    errors.length > 0 || document.contents === null ? findStrayCharacter(text, document.errors[0]?.pos[0]) : undefined;
   if (stray !== undefined) errors.unshift({ position: `:${stray.line}:${stray.column}`, message: stray.message });
   if (errors.length > 0) return { ok: false, errors };
   try {

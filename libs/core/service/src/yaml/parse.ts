@@ -13,8 +13,9 @@ const MAX_DEPTH = 200;
 const MARKERS: ReadonlySet<string> = new Set([CST.DOCUMENT, CST.SCALAR, CST.FLOW_END]);
 
 /** Parses the first document. Errors give the line number but not the line's text, which may be secret. */
-export function parseLeniently(text: string): Document.Parsed {
-  const source = joinUnindentedLines(text.replaceAll(/\r(?!\n)/g, '\n'));
+export function parseLeniently(written: string): Document.Parsed {
+  const text = written.replaceAll(/\r(?!\n)/g, '\n');
+  const source = joinUnindentedLines(text);
   const options = { schema: 'core', uniqueKeys: false, keepSourceTokens: true, prettyErrors: false };
   const document = parseDocument(source, options);
   // Ignore a missing space before a comment, which go-yaml accepts after a quote or a bracket.

@@ -1,4 +1,5 @@
 /** The options that name the keys with which recordings are decrypted and verified. */
+import { CODE_FENCE, CODE_FENCE_PROBLEM } from '@xylem/base';
 import { pemToDer } from '@xylem/pki';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -34,10 +35,11 @@ async function readIdentityFile(file: string): Promise<readonly string[]> {
   const refuse = (problem: string): CommandError => new CommandError(STATUS.usage, `--identity ${file}: ${problem}`);
   const keys: string[] = [];
   for (const [index, line] of readInputFile(file)
-    .split('\n')
+    .split(/\r\n|\r|\n/)
     .map((each) => each.trim())
     .entries()) {
     if (line === '' || line.startsWith('#')) continue;
+    if (CODE_FENCE.test(line)) throw refuse(`line ${index + 1}: ${CODE_FENCE_PROBLEM}`);
     if (line.startsWith('age1')) throw refuse('this is a public key; give the file that age-keygen wrote');
     if (/^(?:age-encryption\.org|-----BEGIN AGE)/.test(line))
       throw refuse('the file is encrypted; run: age --decrypt FILE | xylem recordings ... --identity -');
