@@ -26,6 +26,8 @@ interface PendingReport {
 
 /** Reports are delayed this long, so that an agent that reconnects quickly causes no write to the store. */
 const REPORT_MS = 5_000;
+/** A connection is reported sooner, because a registry can wait only briefly for a new node that a request names. */
+const ARRIVAL_REPORT_MS = 3_000;
 const MAX_REPORTED = 500;
 /**
  * No more agents are added to a report once it exceeds this size, to stay within the registry's `maxValues` limit on
@@ -149,7 +151,7 @@ export class AgentInventory {
     const key = keyOf(due.hello);
     if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
     this.#pending.set(key, due);
-    this.#timer ??= setTimeout(() => void this.#report(), REPORT_MS).unref();
+    this.#timer ??= setTimeout(() => void this.#report(), due.left ? REPORT_MS : ARRIVAL_REPORT_MS).unref();
   }
 
   async #report(): Promise<void> {

@@ -37,12 +37,8 @@ before(async () => {
     ],
     policyKeys: { admins: ['alice'] },
   });
-  // The registry learns of the node from a root proxy's next report.
-  const create = () => alice('delegate orders --role reader --database shop --for 1h --out', join(home, 'login'));
-  await eventually(
-    () => create().then(({ out, err }) => out || err),
-    /of alice, until .*\n {2}orders\.berlin:5432 as reader in shop\n$/,
-  );
+  const { out, err } = await alice('delegate orders --role reader --database shop --for 1h --out', join(home, 'login'));
+  assert.match(out || err, /of alice, until .*\n {2}orders\.berlin:5432 as reader in shop\n$/);
   ({ program } = site.deployment.joined);
   // Only root can change the account, and only the executable is sure to be readable there.
   if (process.getuid() !== 0 || program.length > 1) return;

@@ -1,11 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { DELEGATIONS_PATH } from '@xylem/api';
-import { createCsr, delegationRevocationName, generatePrivateKey, putRevocation, signRequest } from '@xylem/pki';
+import {
+  createCsr,
+  delegationRevocationName,
+  generatePrivateKey,
+  identityKey,
+  inventoryKey,
+  putRevocation,
+  signRequest,
+} from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { writeRawRecords } from '../../testing/records.ts';
 import { openRestoreBench } from '../../testing/restore-bench.ts';
+import { changeRecords } from '../../testing/user-bench.ts';
 import { STORES } from '../../testing/world.ts';
 
 async function openBench(t) {
@@ -18,13 +28,13 @@ async function openBench(t) {
   const yaml = "rules: [{ name: all, allow: [everyone], sites: ['*'], nodes: ['*'] }]";
   await r1.call(AdminService.setPolicy, admin.SetPolicyRequest.fromPartial({ yaml }));
   const { request } = createCsr(generatePrivateKey());
-  const logIn = async (user: string) => {
+  const logIn = async (user: string, target = { node: 'web', port: 22 }) => {
     await r1.putUser(user);
     const { certificate: cert, key } = await r1.logIn(user);
     const create = {
       name: 'script',
       durationMs: 3_600_000,
-      scope: [{ leaf: 'berlin', node: 'web', port: 22 }],
+      scope: [{ leaf: 'berlin', ...target }],
       request,
     };
     const body = signRequest(DELEGATIONS_PATH, { cert, key }, JSON.stringify({ create }));
@@ -50,6 +60,21 @@ test('an administrator lists the delegated logins of all users in pages, and rev
     (await list({})).delegations.map(({ user }) => user),
     ['bob'],
   );
+});
+
+test('a node that is reported just after the request is delegated with its own port', async (t) => {
+  const { store, logIn, list } = await openBench(t);
+  const [identity, atMs] = ['leaf/berlin/agent/a1', Date.now()];
+  const certificate = { generation: 1, key: '', previousKey: '', root: '', trust: 0, issuedAtMs: atMs };
+  await changeRecords(store, { [identityKey(identity)]: { identity, ...certificate, notAfterMs: atMs + 3_600_000 } });
+  const response = (await logIn('alice', { node: 'cache', port: 0 }))();
+  await Promise.race([response, sleep(500)]);
+  const nodes = [{ name: 'cache', ports: [6_379] }];
+  await changeRecords(store, {
+    [inventoryKey(identity)]: { leaf: 'berlin', agent: 'a1', nodes, seenAtMs: atMs, proxy: 'p1', detail: '' },
+  });
+  assert.equal((await response).status, 200);
+  assert.equal((await list({})).delegations[0].targets[0].target, 'cache.berlin:6379');
 });
 
 test('concurrent requests do not exceed the limit of a user', async (t) => {

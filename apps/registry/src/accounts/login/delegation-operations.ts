@@ -4,8 +4,9 @@
 import { randomInt } from 'node:crypto';
 import { delegationRequestSchema } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
-import { escapeUnprintable, formatTarget, isUdp, normalizeUserName, parseTarget } from '@xylem/base';
+import { escapeUnprintable, formatTarget, isNetworkHost, isUdp, normalizeUserName, parseTarget } from '@xylem/base';
 import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Call, EnrolmentCall, Operation } from '@xylem/operations/operation';
@@ -32,6 +33,7 @@ import type { AccountServices } from '../services.ts';
 import { buildEnrolmentResponse } from '../../certificates/identities/enrolment-response.ts';
 import { formatIdentityPath } from '../../certificates/identities/enrolments.ts';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
+import { scanJoinedAgents } from '../../machines/inventory/joined-agents.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
 import { runAudited } from '../../store/audited-change.ts';
 import {
@@ -55,6 +57,9 @@ const MAX_SCOPE_CHARACTERS = 2_000;
  * log.
  */
 const CREATIONS = { perSecond: 5, burst: 100 };
+
+/** Root proxies report a new node after 3 s. The wait must leave time to respond within RESPONSE_TIMEOUT_MS. */
+const NEW_NODE_MS = 3_500;
 
 const SSH_PORT = 22;
 const PREFIX = `${AUTHORITY_PREFIX}delegations/`;
@@ -243,6 +248,7 @@ export async function issueDelegation(
   const { user, issuedAtMs } = parent;
   if (user.startsWith(ADMIN_PREFIX))
     throw new RegistryRequestError('denied', 'the local administrator cannot delegate', 'run: xylem login');
+  await waitForNewNodes(user, wanted.scope, context);
   const delegation = {
     id: String(randomInt(1e11, 1e12)),
     name: wanted.name,
@@ -321,6 +327,30 @@ async function storeDelegation(
     });
     return true;
   });
+}
+
+/**
+ * Waits for the report of nodes that may just have been added. `xylem ls` lists a node before the registry knows its
+ * port, or that it is a database.
+ */
+async function waitForNewNodes(
+  user: string,
+  scope: DelegationCreation['scope'],
+  { activePolicy: { decisions }, store: { mirror } }: Services,
+): Promise<void> {
+  const awaited = scope.filter(({ leaf, node, port, privileges, databases }) => {
+    if (isNetworkHost(node) || findReportedPorts(mirror, { leaf, node }) !== undefined) return false;
+    if (scanJoinedAgents(mirror, (each) => each === leaf).next().done === true) return false;
+    if (!port || (privileges ?? databases) !== undefined) return true;
+    return decisions.decideDelegation({ user, leaf, node, port }).kind === 'denied';
+  });
+  if (awaited.length === 0) return;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const stop = mirror.onChange(() => {
+    if (awaited.every((target) => findReportedPorts(mirror, target) !== undefined)) resolve();
+  });
+  await withDeadline(promise, NEW_NODE_MS);
+  stop();
 }
 
 /**
