@@ -15,7 +15,8 @@ const FORMULA_START = /(?<=^|;)(?=[\s"]*[=+\-@＝＋－＠])/g;
 /** Formats a line as an RFC 4180 record in which no cell is a formula or contains control characters. */
 export function formatAuditCsvRow(line: AuditLine): string {
   const { time, service, instance, kind, actor, subject, outcome, details } = line;
-  const description = describeAuditEvent(line).join(' ').trim();
+  // Scripts read this column, so every change of a user keeps one wording. The details have the effect.
+  const description = describeAuditEvent(line, { namesEffect: false }).join(' ').trim();
   const cells = [time, service, instance, kind, actor, subject, outcome, description, JSON.stringify(details)];
   return `${formatCsvCells(cells)}\r\n`;
 }

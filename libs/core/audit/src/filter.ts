@@ -166,7 +166,8 @@ function createTextMatcher(request: AuditQuery): (text: string) => boolean {
     // Search the decoded details only if the JSON contains escapes. Otherwise, the raw JSON already contains the same
     // text.
     const details = text.includes('\\') ? Object.values(line.details) : [];
-    const shown = [...describeAuditEvent(line), ...details].join(' ').toLowerCase();
+    const descriptions = [true, false].flatMap((namesEffect) => describeAuditEvent(line, { namesEffect }));
+    const shown = [...descriptions, ...details].join(' ').toLowerCase();
     return missing.every((word) => shown.includes(word));
   };
 }

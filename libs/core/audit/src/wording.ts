@@ -183,8 +183,13 @@ export function describeActor({ user, delegate, publishedKey, path }: Actor): st
 /**
  * Describes an event as a sentence, such as `alice connected to web.berlin:80`. If there is no wording for the event's
  * kind and outcome, their raw names are shown.
+ *
+ * @param options.namesEffect Whether to say `disabled` or `added` instead of `added or changed user`.
  */
-export function describeAuditEvent(line: AuditLine): readonly [actor: string, action: string, subject: string] {
+export function describeAuditEvent(
+  line: AuditLine,
+  { namesEffect = true } = {},
+): readonly [actor: string, action: string, subject: string] {
   const { kind, outcome, instance } = line;
   const { delegate, delegation, publishedKey, path, effect } = line.details;
   const user = shortened(line.actor);
@@ -204,7 +209,7 @@ export function describeAuditEvent(line: AuditLine): readonly [actor: string, ac
     publishedKey: publishedKey?.toString(),
     path: path?.toString(),
   });
-  if (kind === 'user.put' && outcome === 'done' && effect !== undefined)
+  if (namesEffect && kind === 'user.put' && outcome === 'done' && effect !== undefined)
     return [actor, String(effect), shortened(line.subject)];
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
