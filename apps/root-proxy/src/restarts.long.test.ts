@@ -33,7 +33,8 @@ async function deploy(t) {
   const world = await World.create(undefined, `apps: { app.localhost: 'web.berlin:80' }\nrules: [${rule}]\n`);
   const app = createServer((request, response) => {
     if (request.url === '/') response.end('page');
-    else if (request.url === '/events') response.write('data: hello\n\n');
+    else if (request.url === '/events')
+      response.setHeader('content-type', 'text/event-stream').write('data: hello\n\n');
     else app.emit('held', response);
   });
   await once(app.listen(0, '127.0.0.1'), 'listening');
@@ -135,13 +136,16 @@ test('the last root proxy keeps serving while it waits for a download and a slow
 });
 
 test('the last root proxy waits for a request that its app answers after more than 10 s', async (t) => {
-  const { app, proxy, browse, request } = await deployOne(t);
+  const { world, app, proxy, browse, request } = await deployOne(t);
   const slow = browse(proxy, '/slow');
   const [held] = await once(app, 'held');
   const stopped = proxy.stop();
+  world.balancer.backends.push(proxy.ports.public);
   await delay(11_500);
   assert.deepEqual(await request(proxy, ['app']), { app: 'page' });
-  held.end('late');
+  held.write('la');
+  await delay(3_000);
+  held.end('te');
   assert.equal(await text(await slow), 'late');
   await stopped;
 });

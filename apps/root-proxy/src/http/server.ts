@@ -218,7 +218,7 @@ export class ProxyHttpServer {
     stream.resume();
   }
 
-  /** Resolves when the apps have begun to answer the requests that have been forwarded so far. */
+  /** Resolves when the apps have answered the requests that have been forwarded so far. */
   answered(): Promise<void> {
     return this.#options.apps.answered();
   }

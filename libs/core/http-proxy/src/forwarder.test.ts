@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { Http1Exchange } from './client/http1-exchange.ts';
 import { HttpForwarder } from './forwarder.ts';
 import type { ForwardingError } from './forwarding-error.ts';
@@ -35,6 +36,25 @@ async function startProxy(t: TestContext, serve: RequestListener, timeoutMs?: nu
 async function send(options: RequestOptions, body?: string): Promise<string> {
   const [response] = (await once(request(options).end(body), 'response')) as [IncomingMessage];
   return `${response.statusCode} ${await text(response)}`;
+}
+
+for (const [name, headers, isAwaited] of [
+  ['a response that pauses', {}, true],
+  ['an event stream', { 'content-type': 'text/event-stream' }, false],
+] as const) {
+  test(`${name} counts as answered ${isAwaited ? 'only at its end' : 'at once'}`, async (t) => {
+    const forward = t.mock.method(HttpForwarder.prototype, 'forward');
+    const end = Promise.withResolvers<void>();
+    const proxy = await startProxy(t, (_incoming, response) => {
+      response.writeHead(200, headers).write('first');
+      void end.promise.then(() => response.end());
+    });
+    await once(request(proxy).end(), 'response');
+    const answered = (forward.mock.calls[0].this as HttpForwarder).answered();
+    assert.equal(await Promise.race([answered.then(() => false), setImmediate(true)]), isAwaited);
+    end.resolve();
+    await answered;
+  });
 }
 
 test('a server that never responds gets a 504', async (t) => {

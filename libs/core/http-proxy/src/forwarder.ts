@@ -1,7 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { quote } from '@xylem/base';
 import { ForwardingError, UpstreamDialError } from './forwarding-error.ts';
-import { endToEndHeaders, endToEndTrailers, headerTokens, headerValues, withoutHeaders } from './headers.ts';
+import {
+  endToEndHeaders,
+  endToEndTrailers,
+  headerTokens,
+  headerValues,
+  isEventStream,
+  withoutHeaders,
+} from './headers.ts';
 import type { HeaderList } from './headers.ts';
 import type { HttpBody, HttpExchange, UpstreamRequest, UpstreamResponse, UpstreamRoute } from './types.ts';
 import { Http1UpstreamClient } from './upstream/http1-client.ts';
@@ -33,7 +40,7 @@ export class HttpForwarder {
   readonly #http2: Http2UpstreamClient;
   /** Pool key suffixes for client connections that need dedicated upstream connections, as with NTLM authentication. */
   readonly #exclusive = new WeakMap<object, string>();
-  readonly #unanswered = new Set<Promise<UpstreamResponse>>();
+  readonly #unanswered = new Set<Promise<void>>();
   readonly #responseTimeoutMs: number;
 
   constructor({ responseTimeoutMs = RESPONSE_TIMEOUT_MS, maxUnreadBytes }: HttpForwarderOptions = {}) {
@@ -48,23 +55,27 @@ export class HttpForwarder {
   async forward(exchange: HttpExchange, route: UpstreamRoute): Promise<void> {
     assertForwardable(exchange);
     let response: UpstreamResponse | undefined;
-    const sent = this.#send(exchange, { ...route, poolKey: route.poolKey + this.#poolKeySuffix(exchange) });
-    this.#unanswered.add(sent);
+    const answer = Promise.withResolvers<void>();
+    this.#unanswered.add(answer.promise);
     try {
-      response = await sent.finally(() => this.#unanswered.delete(sent));
+      response = await this.#send(exchange, { ...route, poolKey: route.poolKey + this.#poolKeySuffix(exchange) });
+      if (response.tunnel !== undefined || isEventStream(response.headers)) answer.resolve();
       await relayResponse(exchange, route, response);
     } catch (error) {
       void response?.release();
       if (exchange.signal.aborted) return;
       throw error instanceof UpstreamDialError ? error.cause : error;
+    } finally {
+      answer.resolve();
+      this.#unanswered.delete(answer.promise);
     }
     await response.release();
     exchange.discardBody();
   }
 
-  /** Resolves when every request that has been sent so far has the head of its response, or has failed. */
+  /** Resolves when each request so far has its whole response, has failed, or has become an event stream or a tunnel. */
   async answered(): Promise<void> {
-    await Promise.allSettled(this.#unanswered);
+    await Promise.all(this.#unanswered);
   }
 
   /** Closes the idle connections. Requests in progress continue. */

@@ -71,6 +71,11 @@ export function headerTokens(headers: HeaderList, name: string): string[] {
     .filter((token) => token !== '');
 }
 
+/** Whether a response stays open by its media type: server-sent events, or the pictures of a camera. */
+export function isEventStream(headers: HeaderList): boolean {
+  return /^(?:text\/event-stream|multipart\/x-mixed-replace)/i.test(headerValues(headers, 'content-type')[0] ?? '');
+}
+
 /** Removes the headers with these names, which must be given in lower case. */
 export function withoutHeaders(headers: HeaderList, ...names: readonly string[]): HeaderList {
   return headers.filter(([name]) => !names.includes(name.toLowerCase()));

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { ForwardingError } from '../forwarding-error.ts';
-import { formatHeaderBlock, headerValues } from '../headers.ts';
+import { formatHeaderBlock, headerValues, isEventStream } from '../headers.ts';
 import type { HeaderField } from '../headers.ts';
 import { writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
@@ -10,8 +10,6 @@ import type { ConnectionNeed, PooledConnection } from './pooled-connection.ts';
 import { ResponseReader } from './response-reader.ts';
 
 const SWEEP_MS = 250;
-/** Media types of responses that stay open: server-sent events, and the pictures of a camera. */
-const ENDLESS_TYPE = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
 /** Methods for which some servers do not read the body, and would parse it as the next request on the connection. */
 const USUALLY_BODILESS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE']);
 
@@ -96,8 +94,7 @@ async function exchange(
     let isSent = body === undefined;
     const upload = body && sendBody(stream, body, isChunked).then((isWhole) => void (isSent = isWhole), abort);
     const head = await readFinalHead(reader, request);
-    const [type = ''] = headerValues(head.headers, 'content-type');
-    pool.answered(connection, head.status, ENDLESS_TYPE.test(type));
+    pool.answered(connection, head.status, isEventStream(head.headers));
     if (head.status === 101) {
       await upload;
       signal.removeEventListener('abort', abort);
