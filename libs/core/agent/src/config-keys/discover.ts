@@ -37,6 +37,13 @@ export const serviceDiscoverySchema = z
           .describe(
             "path of the Docker engine's Unix socket or Windows named pipe; on Windows, the default is //./pipe/docker_engine",
           ),
+        network: z
+          .string()
+          .min(1)
+          .optional()
+          .describe(
+            'Docker network whose containers are all offered, unless they have the label xylem.expose=false; the agent also connects through it',
+          ),
         connectTo: z
           .enum(['auto', 'container', 'published'])
           .optional()

@@ -68,7 +68,13 @@ async function discover(info: object | undefined, changes: object = {}, options:
   const socket = join(directory, 'docker.sock');
   const engine = createServer(({ url = '' }, response) => {
     if (url.startsWith('/info')) response.writeHead(info === undefined ? 403 : 200).end(JSON.stringify(info));
-    else response.end(url.startsWith('/events') ? '' : JSON.stringify([{ ...WIKI, ...changes }]));
+    else if (url.startsWith('/events')) response.end();
+    else
+      response.end(
+        JSON.stringify(
+          [{ ...WIKI, ...changes }].filter(({ Labels }) => !url.includes('label') || Labels?.['xylem.expose']),
+        ),
+      );
   });
   await once(engine.listen(socket), 'listening');
   const seen: ServiceCandidate[] = [];
@@ -78,7 +84,8 @@ async function discover(info: object | undefined, changes: object = {}, options:
     engine.close();
     rmSync(directory, { recursive: true });
   });
-  const found = excludeOpsPort(seen[0] ?? assert.fail(), 9_102);
+  if (seen[0] === undefined) return 'not offered';
+  const found = excludeOpsPort(seen[0], 9_102);
   return 'problem' in found
     ? found.problem
     : found.node.ports.map(({ port, address }) => `${formatPort(port)}=${address}`).join(' ');
@@ -108,4 +115,23 @@ test('skips a container that cannot be reached, with the remedy', async () => {
   assert.equal(await discover({ ...ROOTLESS, ServerVersion: '29.5.0' }, onHost), '443=localhost:443');
   assert.equal(await discover(DESKTOP, onHost), '443=localhost:443');
   assert.match(await discover(DESKTOP, { Ports: [{ ...WIKI.Ports[1], PublicPort: 9_102 }] }), /metrics address/);
+});
+
+test('offers the containers of the offered network, at their addresses in it', async () => {
+  const outside = { immich_default: { IPAddress: '172.18.0.2' } };
+  const inside = { ...outside, xylem: { IPAddress: '172.19.0.2' } };
+  const missing = 'it has no IP address in the Docker network "xylem"; add that network to the container';
+  for (const [network, Networks, Labels, expected] of [
+    ['xylem', inside, {}, '80=172.19.0.2:80'],
+    ['xylem', inside, null, '80=172.19.0.2:80'],
+    ['xylem', inside, { 'xylem.expose': 'false' }, 'not offered'],
+    ['xylem', inside, { 'xylem.network': 'immich_default' }, '80=172.18.0.2:80'],
+    ['xylem', outside, {}, 'not offered'],
+    ['xylem', outside, { 'xylem.expose': 'true' }, missing],
+    ['constructor', inside, {}, 'not offered'],
+    [undefined, inside, {}, 'not offered'],
+  ] as const) {
+    const changes = { Labels, NetworkSettings: { Networks }, Ports: WIKI.Ports.slice(0, 1) };
+    assert.equal(await discover({}, changes, { network }), expected, JSON.stringify([network, changes]));
+  }
 });

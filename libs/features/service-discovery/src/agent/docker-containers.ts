@@ -1,4 +1,7 @@
-/** Follows the running Docker containers that have the label `xylem.expose=true`. It only reads from the engine. */
+/**
+ * Follows the running Docker containers that have the label `xylem.expose=true`, or are in the offered network. It only
+ * reads from the engine.
+ */
 import { existsSync } from 'node:fs';
 import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
@@ -6,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 import { readJsonLines, readJsonResponse } from './json-response.ts';
 import type { ListedNode } from '@xylem/agent/nodes/list';
-import { formatPort, udpPort } from '@xylem/base';
+import { formatPort, quote, udpPort } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
 import { parseNamedPipe } from '@xylem/platform';
 import * as z from 'zod';
@@ -29,7 +32,7 @@ const containerList = z.array(
   z.object({
     Names: z.array(z.string()),
     Created: z.number(),
-    Labels: z.record(z.string(), z.string()),
+    Labels: z.record(z.string(), z.string()).nullish(),
     Ports: z
       .array(
         z.object({ PrivatePort: z.int(), Type: z.string(), IP: z.string().nullish(), PublicPort: z.int().nullish() }),
@@ -76,10 +79,13 @@ export async function followDockerContainers(
 ): Promise<void> {
   const socketPath = parseNamedPipe(options.socket) ?? options.socket.replace(/^unix:\/\//, '');
   const route = await chooseRoute(socketPath, options, signal);
+  // The engine cannot filter for a label or a network, only for both.
+  const filters = options.network === undefined ? { label: [`${PREFIX}expose`] } : {};
   const list = async (): Promise<void> => {
     const deadline = AbortSignal.any([signal, AbortSignal.timeout(REQUEST_TIMEOUT_MS)]);
-    const response = await request(socketPath, '/containers/json', { label: [`${PREFIX}expose`] }, deadline);
-    onChange(containerList.parse(await readJsonResponse(response)).flatMap((one) => readCandidate(one, route) ?? []));
+    const response = await request(socketPath, '/containers/json', filters, deadline);
+    const containers = containerList.parse(await readJsonResponse(response));
+    onChange(containers.flatMap((one) => readCandidate(one, route, options.network) ?? []));
   };
   const expired = AbortSignal.timeout(EVENTS_MS);
   // Subscribe first, so that no change between the list and the subscription is lost.
@@ -151,10 +157,14 @@ function request(socketPath: string, path: string, filters: object, signal: Abor
   });
 }
 
-function readCandidate(container: DockerContainer, route: ContainerRoute): ServiceCandidate | undefined {
+function readCandidate(
+  container: DockerContainer,
+  route: ContainerRoute,
+  offeredNetwork: string | undefined,
+): ServiceCandidate | undefined {
   // A linked container has further names of the form /parent/alias.
   const name = container.Names.find((each) => each.lastIndexOf('/') === 0)?.slice(1) ?? '';
-  const node = readContainer(name, container, route);
+  const node = readContainer(name, container, route, offeredNetwork);
   if (node === undefined) return undefined;
   const origin = { source: `container ${name}`, createdAtMs: container.Created * 1_000 };
   return typeof node === 'string' ? { ...origin, problem: node } : { ...origin, node };
@@ -165,9 +175,12 @@ function readContainer(
   name: string,
   container: DockerContainer,
   route: ContainerRoute,
+  offeredNetwork: string | undefined,
 ): ListedNode | string | undefined {
-  const setting = (key: string): string | undefined => container.Labels[PREFIX + key];
-  const optIn = readOptIn(`${PREFIX}expose`, setting('expose'));
+  const setting = (key: string): string | undefined => container.Labels?.[PREFIX + key];
+  const networks = container.NetworkSettings?.Networks ?? {};
+  const isInOfferedNetwork = offeredNetwork !== undefined && Object.hasOwn(networks, offeredNetwork);
+  const optIn = readOptIn(`${PREFIX}expose`, setting('expose') ?? String(isInOfferedNetwork));
   if (optIn !== true) return optIn === false ? undefined : optIn;
   const exposed = (container.Ports ?? [])
     .filter(({ Type }) => Type === 'tcp' || Type === 'udp')
@@ -176,7 +189,7 @@ function readContainer(
   const ports = listed === undefined ? exposed : readPortList(`${PREFIX}ports`, listed);
   if (typeof ports === 'string') return ports;
   const nodeName = setting('name') ?? name.replaceAll(/[_.]/g, '-');
-  const usesHostNetwork = container.NetworkSettings?.Networks?.['host'] !== undefined;
+  const usesHostNetwork = networks['host'] !== undefined;
   if (route === 'rootless' || (route === 'published' && !usesHostNetwork)) {
     const published = listPublishedPorts(container);
     const missing = listed === undefined ? undefined : ports.find((port) => !published.has(port));
@@ -191,16 +204,17 @@ function readContainer(
     const cause = missing === undefined ? 'it publishes no port' : `port ${port} is not published`;
     return `${cause}, and the agent uses published ports with this engine; run the container with an option such as --publish 127.0.0.1::${port}, or set discover.docker.connectTo to container`;
   }
-  const wanted = setting('network');
-  const [host] = Object.entries(container.NetworkSettings?.Networks ?? {})
+  const wanted = setting('network') ?? offeredNetwork;
+  const [host] = Object.entries(networks)
     .filter(([network]) => wanted === undefined || network === wanted)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([network, { IPAddress, GlobalIPv6Address }]) =>
       network === 'host' ? 'localhost' : IPAddress || GlobalIPv6Address,
     )
     .filter(Boolean);
-  if (!host) return `it has no IP address${wanted === undefined ? '' : ` in the network that ${PREFIX}network names`}`;
-  return buildDiscoveredNode(nodeName, host, ports, PREFIX);
+  if (host) return buildDiscoveredNode(nodeName, host, ports, PREFIX);
+  if (wanted === undefined) return 'it has no IP address';
+  return `it has no IP address in the Docker network ${quote(wanted)}; add that network to the container`;
 }
 
 /** Maps each published port of a container to its address on this machine. */
