@@ -2,6 +2,7 @@ import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
+import { replacesNodesAtStart } from '@xylem/client/host/container';
 import {
   addAgentCommand,
   agentConfigFile,
@@ -37,6 +38,9 @@ interface NodeEdit {
   readonly apply: (list: NodeListText) => NodeListText;
 }
 
+const TEMPORARY_CHANGE =
+  "warning: this change lasts only until the container restarts, because --node in the container's command then replaces all nodes; to keep the change, make it in that command too, or remove every --node from the command\n";
+
 /** Returns an agent's nodes as they appear in JSON output, with port ranges expanded. */
 export function summarizeNodes({ nodes }: AgentConfig): readonly NodeEntry[] {
   return nodes.map(({ name, ports }) => ({
@@ -56,6 +60,8 @@ async function printNodes(directory: string, json: boolean | undefined, terminal
   const config = await readAgentConfig(directory);
   const nodes = summarizeNodes(config);
   terminal.out(json === true ? formatJsonOutput({ site: config.leaf, nodes }) : formatNodeTable(config.leaf, nodes));
+  if (json !== true && (config.discover.docker.enabled || config.discover.kubernetes.enabled))
+    terminal.note('discovered nodes are not listed here; to see them, run xylem ls as a user, or open the web UI\n');
 }
 
 /** Validates and saves a change, then prints the resulting nodes. The running agent reloads the file by itself. */
@@ -87,11 +93,9 @@ async function changeNodes(
     for (const undo of undoSteps) await undo?.();
     throw error;
   }
-  note(
-    after.text === before.text
-      ? `${file} is unchanged\n`
-      : `saved ${file}; if the agent is running, it applies the change immediately\n`,
-  );
+  if (after.text === before.text) note(`${file} is unchanged\n`);
+  else if (replacesNodesAtStart()) note(TEMPORARY_CHANGE);
+  else note(`saved ${file}; if the agent is running, it applies the change immediately\n`);
   await updateSocketGrants({ ...change, after: [...after.nodes, ...databases] }, note);
   await printNodes(directory, json, terminal);
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findContainerService, readOverride } from './container.ts';
+import { findContainerService, readOverride, replacesNodesAtStart } from './container.ts';
 
 test("a container's service is found with its configuration file and flags", () => {
   const find = (command) => findContainerService('leaf-agent', command.split(' '));
@@ -22,4 +22,15 @@ test('a flag overrides a variable', () => {
   };
   const read = (key) => readOverride(input, key.split('.'));
   assert.deepEqual(['switchDir', 'identity.dir', 'tls.key'].map(read), ['/a', '/c', undefined]);
+});
+
+test("only a join with --node replaces a container's nodes at each start", () => {
+  for (const [command, expected] of [
+    ['/usr/bin/xylem join --if-needed --node=photos=app:80', true],
+    ['/sbin/docker-init -- xylem join --node photos=app:80', true],
+    ['/usr/bin/xylem join --if-needed --discover=docker', false],
+    ['/usr/bin/xylem leaf-agent --config /a.yaml', false],
+    ['kubelet --node=a', false],
+  ])
+    assert.equal(replacesNodesAtStart(command.split(' ')), expected, command);
 });

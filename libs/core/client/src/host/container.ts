@@ -54,6 +54,12 @@ export function readOverride({ argv, env }: ConfigInput, path: readonly string[]
   return typeof value === 'string' ? value : env[toEnvVariable(path)] || undefined;
 }
 
+/** Whether the container's main command is a join with `--node`, which replaces the agent's nodes at each start. */
+export function replacesNodesAtStart(command = readMainCommand()): boolean {
+  const index = command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === 'join');
+  return index !== -1 && command.slice(index).some((word) => /^--node(?:=|$)/.test(word));
+}
+
 function readMainCommand(): readonly string[] {
   return readTextOrEmpty('/proc/1/cmdline').split('\0').slice(0, -1);
 }
