@@ -126,8 +126,8 @@ test('A258: only a named origin can post a form, and only in a browser that is a
   await page.goto(url('/apps', '127.0.0.1'));
   await page.getByRole('button', { name: 'Add an app' }).click();
   await page.getByLabel('Host name').fill('wiki.localhost');
-  await page.getByLabel('Node and port').fill('app.berlin:80');
-  await page.keyboard.press('Enter');
+  await page.getByLabel('Node and port').selectOption('app.berlin:80');
+  await page.getByLabel('Host name').press('Enter');
   assert.equal(
     await page.getByRole('link', { name: 'wiki.localhost' }).getAttribute('href'),
     url('', 'wiki.localhost'),
@@ -146,12 +146,18 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   await press('Test: notes.localhost');
   await row.getByText('Answers', { exact: true }).waitFor();
   await press('Edit: notes.localhost');
+  await page.getByLabel('Open to').selectOption('Not listed…');
   await page.getByLabel('Open to').fill('family');
   await press('Save');
   await page.getByText('Write group:family.').waitFor();
-  await page.getByLabel('Open to').fill('group:family');
+  await press('Close');
+  await press('Edit: notes.localhost');
+  for (const label of ['Everyone who can sign in', 'Group family'])
+    await page.getByLabel('Open to').selectOption({ label });
+  await press('Remove: Everyone who can sign in');
   await press('Save');
   await row.getByText('dora').waitFor();
+  await row.getByText('Its rule lists group:family', { exact: true }).waitFor();
   assert.match(await site.xylem('apps show notes.localhost'), /sign in: dora.*hostHeader: notes\.internal/s);
 
   await press('Share: notes.localhost');
@@ -171,7 +177,8 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   await press('Close');
 
   await press('Edit: notes.localhost');
-  await page.getByLabel('Node and port').fill('app.berlin:81');
+  await page.getByLabel('Node and port').selectOption('Not listed, or uses HTTPS…');
+  await page.getByLabel('Address').fill('app.berlin:81');
   await press('Save');
   await row.getByText(/Check that the app is running/).waitFor();
   await site.xylem('apps rm notes.localhost');

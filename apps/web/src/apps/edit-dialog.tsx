@@ -12,6 +12,7 @@ import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { OPTION_FIELDS, toForm, toPublicChange, toRequest } from './edits.ts';
 import type { AppForm } from './edits.ts';
+import { SubjectsPicker, UpstreamPicker } from './pickers.tsx';
 
 const MAX_NAMED = 10;
 /** The name that `xylem apps set --public` gives the entry too. */
@@ -56,15 +57,9 @@ export function EditAppDialog({ current, onSaved, onClose }: EditDialogProps) {
         {isNew && (
           <Field label="Host name" {...bind('host')} placeholder="e.g. photos.example.com" required autofocus />
         )}
-        <Field
-          label="Node and port"
-          {...bind('upstream')}
-          placeholder="e.g. photos.home:2283"
-          required
-          autofocus={!isNew}
-        />
+        <UpstreamPicker {...bind('upstream')} />
         <Field label="Title (optional)" {...bind('title')} placeholder="e.g. Family photos" />
-        <Field label="Open to (optional)" {...bind('openTo')} placeholder="e.g. carol, group:family" />
+        <SubjectsPicker {...bind('openTo')} />
         <p class="dim">
           These users and groups get only this app. Everyone whom the policy allows on the node and port can open it too
           {current?.portUserCount ? `: ${listFirst(current.portUsers, MAX_NAMED, current.portUserCount)}` : ''}.

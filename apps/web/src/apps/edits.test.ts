@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toForm, toPublicChange, toRequest } from './edits.ts';
+import { udpPort } from '@xylem/base';
+import { listUpstreams, toForm, toPublicChange, toRequest } from './edits.ts';
 
 const options = [
   { name: 'hostHeader', values: ['localhost'] },
@@ -47,4 +48,27 @@ test('an app becomes public only on request, and keeps its sources', () => {
     [home, { ...home, public: '' }, 'private'],
   ])
     assert.deepEqual(toPublicChange(before, after), expected);
+});
+
+test('the form lists the ports that may serve a website, and keeps the current address', () => {
+  const nodes = [
+    { name: 'nas', ports: [22, 80, udpPort(53)] },
+    { name: 'old', ports: [80], absence: {} },
+    { name: 'shop', ports: [5_432], databaseProtocol: 'postgres' },
+    { name: '10.1.0.0/16', ports: [80], networkPorts: ['80'] },
+  ];
+  const sites = [
+    { name: 'home', nodes },
+    { name: 'lab', nodes: nodes.slice(0, 1), absence: {} },
+  ];
+  const offered = ['nas.home:80', 'old.home:80 (offline)', 'nas.lab:80 (offline)'];
+  for (const [current, expected] of [
+    ['', offered],
+    ['old.home:80', offered],
+    ['https://nas.home:80', ['https://nas.home:80', ...offered]],
+  ])
+    assert.deepEqual(
+      listUpstreams(sites, current).map(([, text]) => text),
+      expected,
+    );
 });

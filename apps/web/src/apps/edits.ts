@@ -1,6 +1,8 @@
 /** Turns the form of an app into a request that, like `xylem apps set`, names only what has changed. */
-import { formatGroupList, parseGroupList } from '@xylem/base';
+import { formatGroupList, isUdp, parseGroupList } from '@xylem/base';
 import type { admin } from '@xylem/wire/admin';
+import type { Site } from '../sites/sites.ts';
+import type { Option } from '../ui/choice.tsx';
 
 /** The text of each field, by name. All but `host`, `upstream`, `openTo`, `public` and `sources` are options. */
 export type AppForm = Readonly<Record<string, string>>;
@@ -23,6 +25,25 @@ export const OPTION_FIELDS: readonly OptionField[] = [
   { name: 'formPostPaths', label: 'Paths that accept those forms', example: '/saml/acs', isList: true },
   { name: 'cookieDomain', label: 'Domain for its cookies', example: 'apps.example.com' },
 ];
+
+const SSH_PORT = 22;
+
+/** Lists the offered ports that may serve a website. `current` is listed even if no machine offers it. */
+export function listUpstreams(sites: readonly Site[], current: string): readonly Option[] {
+  const offered = sites.flatMap((site) =>
+    site.nodes
+      .filter(({ networkPorts, databaseProtocol }) => (networkPorts ?? databaseProtocol) === undefined)
+      .flatMap(({ name, ports, absence = site.absence }) =>
+        ports
+          .filter((port) => !isUdp(port) && port !== SSH_PORT)
+          .map((port) => `${name}.${site.name}:${port}`)
+          .map((address): Option => [address, absence === undefined ? address : `${address} (offline)`]),
+      ),
+  );
+  return current === '' || offered.some(([address]) => address === current)
+    ? offered
+    : [[current, current], ...offered];
+}
 
 /** Drops the prefix `user:`, unless the name would then be a keyword. */
 export function shortenSubject(subject: string): string {

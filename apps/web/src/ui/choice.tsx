@@ -5,21 +5,23 @@ interface ChoiceProps {
   readonly value: string;
   readonly options: readonly Option[];
   readonly onChoose: (value: string) => void;
+  /** Makes the choice optional, and replaces the usual prompt. */
+  readonly optionalPrompt?: string;
 }
 
-/** A required choice. It shows a prompt while `value` is not among the options. */
-export function Choice({ label, value, options, onChoose }: ChoiceProps) {
+/** A choice, by default a required one. It shows a prompt while `value` is not among the options. */
+export function Choice({ label, value, options, onChoose, optionalPrompt }: ChoiceProps) {
   const isChosen = options.some(([each]) => each === value);
   return (
     <label>
       {label}
       <select
         aria-label={label}
-        required
+        required={optionalPrompt === undefined}
         value={isChosen ? value : ''}
         onChange={({ currentTarget }) => onChoose(currentTarget.value)}
       >
-        {!isChosen && <option value="">Choose…</option>}
+        {!isChosen && <option value="">{optionalPrompt ?? 'Choose…'}</option>}
         {options.map(([each, text]) => (
           <option key={each} value={each}>
             {text}

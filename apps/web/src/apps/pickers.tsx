@@ -1,0 +1,93 @@
+/** The fields of an app's form that offer what exists. Each can switch to typing, for what cannot be listed. */
+import { useSignal } from '@preact/signals';
+import { formatGroupList, parseGroupList } from '@xylem/base';
+import { useEffect } from 'preact/hooks';
+import { listSubjects } from '../access-forms/grant-form.ts';
+import { users } from '../administration/users.tsx';
+import { sites } from '../live.ts';
+import { buildGroups } from '../people/groups.ts';
+import { policyOutline } from '../people/state.ts';
+import { Choice } from '../ui/choice.tsx';
+import type { Option } from '../ui/choice.tsx';
+import { Field } from '../ui/field.tsx';
+import { listUpstreams, shortenSubject } from './edits.ts';
+
+interface PickerProps {
+  readonly value: string;
+  readonly onType: (value: string) => void;
+}
+
+/** The value of the option that switches to typing. No address or subject looks like this. */
+const TYPE = ':';
+
+export function UpstreamPicker({ value, onType }: PickerProps) {
+  const isTyping = useSignal(false);
+  const options = listUpstreams(sites.value ?? [], isTyping.value ? '' : value);
+  const choose = (chosen: string): void => {
+    isTyping.value = chosen === TYPE;
+    if (chosen !== TYPE) onType(chosen);
+  };
+  return (
+    <>
+      <Choice
+        label="Node and port"
+        value={isTyping.value ? TYPE : value}
+        options={[...options, [TYPE, 'Not listed, or uses HTTPS…']]}
+        onChoose={choose}
+      />
+      {isTyping.value && (
+        <>
+          <Field label="Address" value={value} onType={onType} placeholder="e.g. https://nas.home:5001" required />
+          <p class="dim">
+            Only a machine's owner can offer a node. For a container, add it to the Docker network that the agent
+            offers; if it is still not listed, the agent's log says why. For another program, run{' '}
+            <code>xylem nodes add</code> on the machine.
+          </p>
+        </>
+      )}
+    </>
+  );
+}
+
+export function SubjectsPicker({ value, onType }: PickerProps) {
+  const isTyping = useSignal(false);
+  useEffect(() => void Promise.all([users.refresh(), policyOutline.refresh()]), []);
+  if (isTyping.value)
+    return <Field label="Open to (optional)" value={value} onType={onType} placeholder="e.g. carol, group:family" />;
+  const known = users.value.value ?? [];
+  const groups = buildGroups(known, policyOutline.value.value ?? { groups: new Map(), uses: [] });
+  const all = listSubjects(
+    known,
+    groups.map(({ name }) => name),
+  ).map(([subject, text]): Option => [shortenSubject(subject), text]);
+  const chosen = parseGroupList(value);
+  return (
+    <>
+      <Choice
+        label="Open to (optional)"
+        optionalPrompt="Add a user or group…"
+        value=""
+        options={[...all.filter(([subject]) => !chosen.includes(subject)), [TYPE, 'Not listed…']]}
+        onChoose={(subject) =>
+          subject === TYPE ? (isTyping.value = true) : onType(formatGroupList([...chosen, subject]))
+        }
+      />
+      {chosen.length > 0 && (
+        <ul class="app-keys" aria-label="Chosen users and groups">
+          {chosen.map((subject) => {
+            const text = all.find(([each]) => each === subject)?.[1] ?? subject;
+            const remove = (): void => onType(formatGroupList(chosen.filter((each) => each !== subject)));
+            return (
+              <li key={subject}>
+                {text}
+                <button type="button" aria-label={`Remove: ${text}`} onClick={remove}>
+                  Remove
+                </button>
+              </li>
+            );
+          })}
+        </ul>
+      )}
+    </>
+  );
+}
