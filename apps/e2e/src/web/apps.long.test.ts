@@ -179,6 +179,8 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   await press('Edit: notes.localhost');
   await page.getByLabel('Node and port').selectOption('Not listed, or uses HTTPS…');
   await page.getByLabel('Address').fill('app.berlin:81');
+  // Save must stay within reach when the dialog is taller than the screen.
+  await page.setViewportSize({ width: 390, height: 500 });
   await press('Save');
   await row.getByText(/Check that the app is running/).waitFor();
   await site.xylem('apps rm notes.localhost');
