@@ -23,7 +23,7 @@ export type { LoopbackPeer } from './loopback-peers.ts';
 export { readHardwareIds } from './hardware.ts';
 export type { HardwareIds } from './hardware.ts';
 export { deriveHostLabel } from './host-label.ts';
-export { hasResolverFiles, readSystemMachineId } from './machine.ts';
+export { hasResolverFiles, readSystemMachineId, runsInContainer } from './machine.ts';
 export {
   CMD_UNSAFE_HOSTS,
   findOpenSshProgram,

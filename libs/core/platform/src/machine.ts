@@ -1,5 +1,5 @@
 /** The identity and name resolution of this machine. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { THIS_SYSTEM, windowsProgram } from './config.ts';
 
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
@@ -27,4 +27,9 @@ export function readSystemMachineId(system = THIS_SYSTEM): string {
  */
 export function hasResolverFiles(system = THIS_SYSTEM): boolean {
   return system.platform !== 'win32' && system.platform !== 'darwin';
+}
+
+/** Whether this process runs in a container of Docker or Podman, according to their marker files. */
+export function runsInContainer(): boolean {
+  return existsSync('/.dockerenv') || existsSync('/run/.containerenv');
 }

@@ -3,6 +3,7 @@ import { connect } from 'node:net';
 import { describeLowDisk } from '@xylem/audit';
 import { escapeUnprintable, formatPort, isUdp } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
+import { runsInContainer } from '@xylem/platform';
 import { parseServiceAddress } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
 import { agentConfigFile } from '@xylem/client/host/installations';
@@ -19,6 +20,8 @@ const PROBE_TIMEOUT_MS = 3_000;
 const PROBE_BATCH = 64;
 /** Limits how long the probes can take on a network that drops packets. */
 const MAX_PROBES = 256;
+const CONTAINER_REMEDY =
+  'the agent runs in a container, so localhost is that container, and another container must share a Docker network with it';
 
 /** Returns findings for the agent's process, tunnels, certificate and audit disk. */
 export function diagnoseAgent(status: LocalAgentStatus, now: number): readonly Finding[] {
@@ -95,7 +98,10 @@ export function checkServiceAudit({ audit, process }: LocalServiceStatus): Findi
 }
 
 /** Connects to each TCP port and Unix socket of the agent's nodes, and returns one finding for each node. */
-export async function probeNodes({ nodes, leaf }: AgentConfig): Promise<readonly Finding[]> {
+export async function probeNodes(
+  { nodes, leaf }: AgentConfig,
+  isInContainer = runsInContainer(),
+): Promise<readonly Finding[]> {
   // MySQL blocks a host that keeps connecting without a login, so databases have their own check.
   const plain = nodes.filter(({ database }) => database === undefined);
   const all = plain.flatMap(({ name, ports }) => ports.map((port) => ({ name, ...port })));
@@ -111,12 +117,26 @@ export async function probeNodes({ nodes, leaf }: AgentConfig): Promise<readonly
     if (failed.length > 0) {
       const listed = failed.map((each) => `port ${formatPort(each.port)} at ${each.address} (${failures.get(each)})`);
       const text = `cannot connect to ${listed.join(', ')}; start the service, or correct its address with xylem nodes`;
-      return { state: 'fail', what, text: escapeUnprintable(text) };
+      return { state: 'fail', what, text: escapeUnprintable(isInContainer ? `${text}; ${CONTAINER_REMEDY}` : text) };
     }
     const checked = ports.filter((port) => failures.has(port)).length;
     const unchecked = checked < ports.length ? `; ${ports.length - checked} not checked (UDP, or too many ports)` : '';
     return { state: 'ok', what, text: `${checked} of ${ports.length} ports accept connections${unchecked}` };
   });
+}
+
+/** Warns if discovery cannot open Docker's socket. Only in a container does this command have the agent's groups. */
+export async function probeDockerSocket(
+  { discover: { docker } }: AgentConfig,
+  isInContainer = runsInContainer(),
+): Promise<readonly Finding[]> {
+  if (!docker.enabled || !isInContainer) return [];
+  const failure = await probe(`unix:${docker.socket.replace(/^unix:\/\//, '')}`);
+  if (failure === undefined) return [];
+  const remedy =
+    "mount the engine's socket there, and add the socket's group to the container (DOCKER_GID in deploy/agent)";
+  const text = `cannot open ${docker.socket} (${failure}), so no container is offered; ${remedy}`;
+  return [{ state: 'warn', what: 'discovery', text: escapeUnprintable(text) }];
 }
 
 /** Resolves with the error code, or with undefined if the address accepts a connection. */

@@ -42,7 +42,7 @@ import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
 import { diagnoseMesh, diagnoseProduction, diagnoseRegistry, mayAudit } from './deployment.ts';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { diagnoseSite } from '../site/state.ts';
-import { diagnoseAgent, probeNodes } from './agent.ts';
+import { diagnoseAgent, probeDockerSocket, probeNodes } from './agent.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
@@ -292,6 +292,7 @@ async function diagnoseLocalServices(
     for (const finding of diagnoseAgent(await readAgentStatus(directory, config), Date.now())) found(finding);
     for (const finding of await diagnoseSite(config)) found(finding);
     for (const finding of await probeNodes(config)) found(finding);
+    for (const finding of await probeDockerSocket(config)) found(finding);
     for (const feature of features)
       for (const finding of (await feature.diagnoseAgent?.(directory, config)) ?? []) found(finding);
   }

@@ -71,7 +71,7 @@ function assertNotAddress(host: string, upstream: string): void {
   const node = host.replace(/\..*/, '');
   throw new RegistryRequestError(
     'invalid',
-    `upstream: ${address} names no node and site; on the machine that runs the app, run: sudo xylem nodes add ${node}=${address} (in a container, add --node=${node}=SERVICE:${port} to the agent's command); then use the upstream ${scheme}${node}.SITE:${port}`,
+    `upstream: ${address} names no node and site; on the machine that runs the app, run: sudo xylem nodes add ${node}=${address} (with Docker, add the container to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command); then use the upstream ${scheme}${node}.SITE:${port}`,
   );
 }
 

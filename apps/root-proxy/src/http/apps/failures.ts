@@ -22,7 +22,8 @@ const REPLACED =
 
 const REMEDIES: Partial<Record<ForwardingFailure | NotConnectedError['outcome'], string>> = {
   refused: 'Check that the app is running.',
-  unreachable: "Check that the node is up and that its address in the agent's configuration is correct.",
+  unreachable:
+    "Check that the node is up and that its address in the agent's configuration is correct. An agent in a container must share a Docker network with the app.",
   'tunnel-lost': 'Try again.',
   closed: `${CHECK_APP} If the app expects HTTPS, prefix the upstream with https:// ${IN_POLICY}.`,
   reset: CHECK_APP,

@@ -2,7 +2,6 @@
  * Follows the running Docker containers that have the label `xylem.expose=true`, or are in the offered network. It only
  * reads from the engine.
  */
-import { existsSync } from 'node:fs';
 import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,7 +10,7 @@ import { readJsonLines, readJsonResponse } from './json-response.ts';
 import type { ListedNode } from '@xylem/agent/nodes/list';
 import { formatPort, quote, udpPort } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
-import { parseNamedPipe } from '@xylem/platform';
+import { parseNamedPipe, runsInContainer } from '@xylem/platform';
 import * as z from 'zod';
 import { buildDiscoveredNode, readOptIn, readPortList } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
@@ -109,10 +108,7 @@ export async function followDockerContainers(
  */
 async function chooseRoute(
   socketPath: string,
-  {
-    connectTo = 'auto',
-    isInContainer = existsSync('/.dockerenv') || existsSync('/run/.containerenv'),
-  }: DockerEngineOptions,
+  { connectTo = 'auto', isInContainer = runsInContainer() }: DockerEngineOptions,
   signal: AbortSignal,
 ): Promise<ContainerRoute> {
   if (connectTo !== 'auto') return connectTo;
