@@ -44,12 +44,13 @@ interface ProcessResult {
 
 const HOME = join(tmpdir(), 'xylem-compose-check');
 const ENGINE_PID_FILE = join(HOME, 'pid');
+const SOCKET = join(HOME, 'docker.sock');
 const ENV: NodeJS.ProcessEnv = {
   ...process.env,
   ...localImages(),
   COMPOSE_PROJECT_NAME: PROJECT,
   XYLEM_PORT: PORT,
-  DOCKER_HOST: `unix://${join(HOME, 'docker.sock')}`,
+  DOCKER_HOST: `unix://${SOCKET}`,
   // A context would take precedence over DOCKER_HOST.
   DOCKER_CONTEXT: undefined,
   // Prefer Debian's Docker client, which matches the engine, over any other in PATH.
@@ -251,6 +252,7 @@ async function checkDeployment(): Promise<void> {
   runOrThrow('env', [path, 'sh', 'deploy/local-images.sh'], BUILD_LIMIT_MS);
   log('building the images');
   compose(['--profile', 'tools', 'build', '-q'], BUILD_LIMIT_MS);
+  runOrThrow('docker', ['run', '--rm', '--pull=never', 'xylem/xylem', '--version']);
   runInEngineNetwork('iptables', ['--insert', ...SILENT_DNS_RULE]);
   try {
     await useDeployment();
@@ -381,10 +383,13 @@ async function expectUpgradeWithoutGap(): Promise<void> {
   );
   const next = join(HOME, 'next');
   mkdirSync(next, { recursive: true });
-  writeFileSync(join(next, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+  writeFileSync(join(next, 'Dockerfile'), `FROM localhost/xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
   // Where the documented commands would build an image, create a modified image instead.
   const started = performance.now();
-  runDocumented(upgrade.replace('docker-compose build', `docker build -q -t xylem/xylem ${next}`), UPGRADE_LIMIT_MS);
+  runDocumented(
+    upgrade.replace('docker-compose build', `docker build -q -t localhost/xylem/xylem ${next}`),
+    UPGRADE_LIMIT_MS,
+  );
   const took = seconds(started);
   runOrThrow('docker', ['exec', load, 'touch', '/tmp/stop']);
   runOrThrow('docker', ['wait', load]);
@@ -428,7 +433,7 @@ async function importImage(): Promise<void> {
   const executable = process.env['SHIPPED_XYLEM'] ?? (await temporaryExecutable(ROOT));
   const script = `files=$PWD/deploy/image-files.sh; image=$(mktemp -d); trap 'rm -r "$image"' EXIT; cd "$image"; chmod 755 .
     sh "$files" "$(uname -m)"; install "$0" usr/bin/xylem
-    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - xylem/xylem`;
+    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - localhost/xylem/xylem`;
   runOrThrow('sh', ['-ec', script, executable], BUILD_LIMIT_MS);
 }
 
@@ -441,7 +446,13 @@ async function main(): Promise<void> {
     await eventually('the Docker engine', () => run('docker', ['info']).status === 0);
     if (KEEP) log(`to reach its published ports, run: nsenter ${inEngineNetwork('bash', []).join(' ')}`);
     await (process.argv.includes('--self-hosting') ? importImage() : checkDeployment());
-    await checkSelfHosting({ root: ROOT, home: join(HOME, 'self-hosting'), run: runInEngineNetwork, log });
+    await checkSelfHosting({
+      root: ROOT,
+      home: join(HOME, 'self-hosting'),
+      socket: SOCKET,
+      run: runInEngineNetwork,
+      log,
+    });
     log('all checks passed');
   } catch (error) {
     failed = true;

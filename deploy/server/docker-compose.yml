@@ -1,10 +1,10 @@
 # A single server. Set SERVER_NAME and ACME_EMAIL in .env beside this file; see docs/operate/docker.md.
 services:
   server:
-    # The image is built here and never pulled, because on Docker Hub its name may belong to anyone.
-    image: xylem/xylem
+    # The image is built here. Its name is under localhost/, so that no updater pulls a stranger's image in its place.
+    image: ${XYLEM_IMAGE:-localhost/xylem/xylem}
     pull_policy: never
-    build: { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
+    build: &build { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
     command:
       - server
       - --address=${SERVER_NAME:?set it in .env to the DNS name of this server}
@@ -12,6 +12,8 @@ services:
       - --acme=${ACME_EMAIL:?set it in .env to your email address}
       - --user=admin
     ports: ['443:443']
+    # Lets the unprivileged user bind port 443 inside the container. Docker sets this by itself, but Podman does not.
+    sysctls: { net.ipv4.ip_unprivileged_port_start: 0 }
     environment: { XDG_STATE_HOME: /var/lib }
     volumes: ['xylem-server:/var/lib/xylem']
     restart: unless-stopped
@@ -21,6 +23,9 @@ services:
     cap_drop: [ALL]
     security_opt: ['no-new-privileges:true']
     ulimits: { core: 0 }
+
+  # Also gives the image the name xylem/xylem, for commands and files that use that name. It starts no container.
+  image-alias: { image: xylem/xylem, pull_policy: never, build: *build, scale: 0 }
 
 volumes:
   xylem-server:

@@ -1,6 +1,9 @@
-/** Runs the Compose files in deploy/server and deploy/agent through restarts, an upgrade and a second join. */
+/**
+ * Runs the Compose files in deploy/server and deploy/agent through restarts, an upgrade and a second join. The agent then
+ * offers a Docker network, with an app from another Compose project.
+ */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freeAddress } from '@xylem/testkit';
 import { LONG_WAIT_MS } from '@xylem/testkit/deadlines';
@@ -11,13 +14,22 @@ interface ComposeTools {
   readonly root: string;
   /** A directory for the test's files. */
   readonly home: string;
-  /** Runs a program against an engine that has the image xylem/xylem. Returns its output, or throws if it fails. */
+  /** The engine's Unix socket. */
+  readonly socket: string;
+  /** Runs a program against an engine that has the image localhost/xylem/xylem. Returns its output, or throws if it fails. */
   readonly run: (command: string, args: readonly string[], limitMs?: number) => string;
   readonly log: (text: string) => void;
 }
 
 const SERVER = 'xylem.example.com';
 const APP = 'photos.example.com';
+const WIKI = 'wiki.example.com';
+
+function describeApp(answer: string): object {
+  const entrypoint = ['/node', '-e', `http.createServer((_, response) => response.end('${answer}')).listen(80)`];
+  const volumes = [`${process.execPath}:/node:ro`];
+  return { image: 'localhost/xylem/xylem', entrypoint, volumes, expose: [80], stop_signal: 'SIGKILL' };
+}
 
 /** Joins both files into one project that contacts no image registry, CA or DNS server. Returns its `-f` options. */
 function writeProject({ root, home }: ComposeTools, published: string): readonly string[] {
@@ -25,30 +37,42 @@ function writeProject({ root, home }: ComposeTools, published: string): readonly
   const [server, agent] = [read('server'), read('agent')];
   server.addIn(['services', 'server', 'command'], '--acme-directory=https://127.0.0.1:1/');
   server.setIn(['services', 'server', 'ports'], [`${published}:443`]);
-  server.setIn(['services', 'server', 'networks'], { default: { aliases: [SERVER, APP] } });
-  const entrypoint = ['/node', '-e', "http.createServer((_, response) => response.end('the app')).listen(80)"];
-  const volumes = [`${process.execPath}:/node:ro`];
-  agent.setIn(['services', 'app'], { image: 'xylem/xylem', entrypoint, volumes, stop_signal: 'SIGKILL' });
+  server.setIn(['services', 'server', 'networks'], { default: { aliases: [SERVER, APP, WIKI] } });
+  agent.setIn(['services', 'app'], describeApp('the app'));
   mkdirSync(home, { recursive: true });
   return Object.entries({ server, agent }).flatMap(([name, document]) => {
     document.deleteIn(['services', name, 'build']);
+    document.deleteIn(['services', 'image-alias']);
     document.setIn(['services', name, 'dns'], ['127.0.0.1']);
     writeFileSync(join(home, `${name}.yml`), String(document));
     return ['-f', join(home, `${name}.yml`)];
   });
 }
 
+/** Returns the options of a project with an app in the offered network, and one that only has the label. */
+function writeWikiProject(home: string): readonly string[] {
+  const services = {
+    web: { ...describeApp('the wiki'), container_name: 'wiki', networks: ['default', 'xylem'] },
+    outside: { ...describeApp('unreachable'), container_name: 'outside', labels: { 'xylem.expose': 'true' } },
+  };
+  writeFileSync(join(home, 'wiki.json'), JSON.stringify({ services, networks: { xylem: { external: true } } }));
+  return ['-p', 'xylem-wiki', '-f', join(home, 'wiki.json')];
+}
+
 export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
-  const { home, run, log } = tools;
+  const { root, home, socket, run, log } = tools;
   const published = await freeAddress();
   const project = ['-p', 'xylem-self-hosting', '--env-file', join(home, '.env'), ...writeProject(tools, published)];
+  const wiki = writeWikiProject(home);
   const compose = (...args: readonly string[]): string => run('docker-compose', [...project, ...args], LONG_WAIT_MS);
   const xylem = (line: string): string => compose('exec', '-T', 'server', 'xylem', ...line.split(' '));
   const up = (token: string, ...services: readonly string[]): void => {
-    writeFileSync(join(home, '.env'), `SERVER_NAME=${SERVER}\nACME_EMAIL=you@example.com\nXYLEM_JOIN_TOKEN=${token}\n`);
+    const settings = `SERVER_NAME=${SERVER} ACME_EMAIL=you@example.com XYLEM_JOIN_TOKEN=${token} DOCKER_SOCKET=${socket} DOCKER_GID=${statSync(socket).gid} `;
+    writeFileSync(join(home, '.env'), settings.replaceAll(' ', '\n'));
     compose('up', '-d', ...services);
   };
   try {
+    run('docker', ['network', 'create', 'xylem']);
     up('', 'server');
     await eventually(() => compose('logs', 'server'), /more machines/, LONG_WAIT);
     const withPassword = (line: string): string =>
@@ -61,23 +85,25 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
     const pin = /--pin \S+/.exec(withPassword('exec -T server xylem users add admin --replace'))?.[0];
     const token = xylem('tokens add --site home --ttl 1h').trim();
     up(token);
-    xylem(`apps add ${APP} photos.home:80`);
-    const key = /xylem_pk_\S+/.exec(xylem(`apps share ${APP}`))?.[0] ?? '';
-    writeFileSync(join(home, 'headers'), `Xylem-Key: ${key}`, { mode: 0o600 });
-    const curl = [
-      '-sk',
-      '--noproxy',
-      '*',
-      '-m',
-      '5',
-      '-H',
-      `@${join(home, 'headers')}`,
-      '--connect-to',
-      `::${published}`,
-    ];
+    /** Adds an app, and returns a function that requests its front page with a key. */
+    const addApp = (host: string, upstream: string): (() => string) => {
+      xylem(`apps add ${host} ${upstream}`);
+      const key = /xylem_pk_\S+/.exec(xylem(`apps share ${host}`))?.[0] ?? '';
+      writeFileSync(join(home, host), `Xylem-Key: ${key}`, { mode: 0o600 });
+      const options = ['-H', `@${join(home, host)}`, '--connect-to', `::${published}`, `https://${host}/`];
+      return () => run('sh', ['-c', 'curl -sk --noproxy "*" -m 5 "$@" || true', 'sh', ...options]);
+    };
+    const fetchApp = addApp(APP, 'photos.home:80');
+    const inAgent = (line: string): string =>
+      run('sh', ['-c', `docker-compose "$@" exec -T agent xylem ${line} 2>&1`, 'sh', ...project]);
+    const offerNetwork = (): void => {
+      assert.match(inAgent('nodes add extra=app:80'), /^warning: this change lasts only until the container restarts/);
+      project.push('-f', join(root, 'deploy', 'agent', 'network.yml'));
+      up('');
+    };
     const upgrade = (): void => {
-      writeFileSync(join(home, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
-      run('docker', ['build', '-q', '-t', 'xylem/xylem', home], LONG_WAIT_MS);
+      writeFileSync(join(home, 'Dockerfile'), `FROM localhost/xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+      run('docker', ['build', '-q', '-t', 'localhost/xylem/xylem', home], LONG_WAIT_MS);
       up(token);
     };
     const rejoin = (): void => {
@@ -91,20 +117,34 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
       'a start without a token': () => up(''),
       'a removal and a new token': rejoin,
       'a start with a refused token': () => up(token),
+      'the offer of a Docker network': offerNetwork,
     };
     for (const [what, step] of Object.entries(steps)) {
       step();
-      const fetchApp = (): string => run('sh', ['-c', 'curl "$@" || true', 'sh', ...curl, `https://${APP}/`]);
       await eventually(fetchApp, /^the app$/, LONG_WAIT);
       log(`the shared app answers after ${what}`);
     }
-    assert.match(compose('exec', '-T', 'agent', 'xylem', 'nodes', 'ls'), /photos\.home +80 +app:80/);
+    run('docker-compose', [...wiki, 'up', '-d'], LONG_WAIT_MS);
+    const fetchWiki = addApp(WIKI, 'wiki.home:80');
+    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
+    await eventually(() => compose('logs', 'agent'), /container outside.*add that network to the container/);
+    log('an app in another project answers, and the log explains one outside the network');
+    assert.match(inAgent('nodes add kept=wiki:80'), /^saved /);
+    compose('up', '-d', '--force-recreate', 'agent');
+    run('docker-compose', [...wiki, 'up', '-d', '--force-recreate'], LONG_WAIT_MS);
+    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
+    assert.match(inAgent('nodes ls'), /photos\.home +80 +app:80.*kept\.home/s);
+    const backup =
+      'docker-compose "$@" exec -T server xylem backup - >"$0" && docker-compose "$@" exec -T server xylem restore --check - <"$0" 2>&1';
+    assert.match(run('sh', ['-c', backup, join(home, 'xylem.backup'), ...project]), /valid backup/);
     const login = `exec -T server xylem login --identity-dir /tmp/login --root ${SERVER} --user admin ${pin}`;
     assert.match(withPassword(login), /logged in as admin/);
   } catch (error) {
     log(compose('logs', '--tail=20'));
     throw error;
   } finally {
+    run('docker-compose', [...wiki, 'down'], LONG_WAIT_MS);
     compose('down', '-v', '-t', '1');
+    run('docker', ['network', 'rm', 'xylem']);
   }
 }
