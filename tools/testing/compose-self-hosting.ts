@@ -59,12 +59,46 @@ function writeWikiProject(home: string): readonly string[] {
   return ['-p', 'xylem-wiki', '-f', join(home, 'wiki.json')];
 }
 
+interface RunningProject {
+  readonly compose: (...args: readonly string[]) => string;
+  /** Runs a xylem command in the agent's container, and returns both of its outputs. */
+  readonly inAgent: (line: string) => string;
+  readonly addApp: (host: string, upstream: string) => () => string;
+}
+
+async function checkOfferedNetwork(
+  { home, run, log }: ComposeTools,
+  { compose, inAgent, addApp }: RunningProject,
+): Promise<void> {
+  const wiki = writeWikiProject(home);
+  try {
+    run('docker-compose', [...wiki, 'up', '-d'], LONG_WAIT_MS);
+    const fetchWiki = addApp(WIKI, 'wiki.home:80');
+    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
+    await eventually(() => compose('logs', 'agent'), /container outside.*add that network to the container/);
+    log('an app in another project answers, and the log explains one outside the network');
+    assert.match(inAgent('nodes add kept=wiki:80'), /^saved /);
+    compose('up', '-d', '--force-recreate', 'agent');
+    run('docker-compose', [...wiki, 'up', '-d', '--force-recreate'], LONG_WAIT_MS);
+    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
+    assert.match(inAgent('nodes ls'), /photos\.home +80 +app:80.*kept\.home/s);
+  } finally {
+    run('docker-compose', [...wiki, 'down'], LONG_WAIT_MS);
+  }
+}
+
+/** Builds an image that differs from the running one, as an upgrade does. */
+function rebuildImage({ home, run }: ComposeTools): void {
+  writeFileSync(join(home, 'Dockerfile'), `FROM localhost/xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+  run('docker', ['build', '-q', '-t', 'localhost/xylem/xylem', home], LONG_WAIT_MS);
+}
+
 export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
   const { root, home, socket, run, log } = tools;
   const published = await freeAddress();
   const project = ['-p', 'xylem-self-hosting', '--env-file', join(home, '.env'), ...writeProject(tools, published)];
-  const wiki = writeWikiProject(home);
   const compose = (...args: readonly string[]): string => run('docker-compose', [...project, ...args], LONG_WAIT_MS);
+  const shell = (line: string): string => run('sh', ['-c', `${line} 2>&1`, 'sh', ...project]);
   const xylem = (line: string): string => compose('exec', '-T', 'server', 'xylem', ...line.split(' '));
   const up = (token: string, ...services: readonly string[]): void => {
     const settings = `SERVER_NAME=${SERVER} ACME_EMAIL=you@example.com XYLEM_JOIN_TOKEN=${token} DOCKER_SOCKET=${socket} DOCKER_GID=${statSync(socket).gid} `;
@@ -76,12 +110,7 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
     up('', 'server');
     await eventually(() => compose('logs', 'server'), /more machines/, LONG_WAIT);
     const withPassword = (line: string): string =>
-      run('sh', [
-        '-c',
-        `echo a long password here | docker-compose "$@" ${line} --password-file - 2>&1`,
-        'sh',
-        ...project,
-      ]);
+      shell(`echo a long password here | docker-compose "$@" ${line} --password-file -`);
     const pin = /--pin \S+/.exec(withPassword('exec -T server xylem users add admin --replace'))?.[0];
     const token = xylem('tokens add --site home --ttl 1h').trim();
     up(token);
@@ -94,17 +123,11 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
       return () => run('sh', ['-c', 'curl -sk --noproxy "*" -m 5 "$@" || true', 'sh', ...options]);
     };
     const fetchApp = addApp(APP, 'photos.home:80');
-    const inAgent = (line: string): string =>
-      run('sh', ['-c', `docker-compose "$@" exec -T agent xylem ${line} 2>&1`, 'sh', ...project]);
+    const inAgent = (line: string): string => shell(`docker-compose "$@" exec -T agent xylem ${line}`);
     const offerNetwork = (): void => {
       assert.match(inAgent('nodes add extra=app:80'), /^warning: this change lasts only until the container restarts/);
       project.push('-f', join(root, 'deploy', 'agent', 'network.yml'));
       up('');
-    };
-    const upgrade = (): void => {
-      writeFileSync(join(home, 'Dockerfile'), `FROM localhost/xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
-      run('docker', ['build', '-q', '-t', 'localhost/xylem/xylem', home], LONG_WAIT_MS);
-      up(token);
     };
     const rejoin = (): void => {
       xylem('machines rm home/photos --yes');
@@ -113,7 +136,7 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
     const steps: Readonly<Record<string, () => unknown>> = {
       'the first start': () => undefined,
       'a crash of both': () => [compose('kill'), compose('start')],
-      'an upgrade with the spent token': upgrade,
+      'an upgrade with the spent token': () => [rebuildImage(tools), up(token)],
       'a start without a token': () => up(''),
       'a removal and a new token': rejoin,
       'a start with a refused token': () => up(token),
@@ -124,26 +147,15 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
       await eventually(fetchApp, /^the app$/, LONG_WAIT);
       log(`the shared app answers after ${what}`);
     }
-    run('docker-compose', [...wiki, 'up', '-d'], LONG_WAIT_MS);
-    const fetchWiki = addApp(WIKI, 'wiki.home:80');
-    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
-    await eventually(() => compose('logs', 'agent'), /container outside.*add that network to the container/);
-    log('an app in another project answers, and the log explains one outside the network');
-    assert.match(inAgent('nodes add kept=wiki:80'), /^saved /);
-    compose('up', '-d', '--force-recreate', 'agent');
-    run('docker-compose', [...wiki, 'up', '-d', '--force-recreate'], LONG_WAIT_MS);
-    await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
-    assert.match(inAgent('nodes ls'), /photos\.home +80 +app:80.*kept\.home/s);
-    const backup =
-      'docker-compose "$@" exec -T server xylem backup - >"$0" && docker-compose "$@" exec -T server xylem restore --check - <"$0" 2>&1';
-    assert.match(run('sh', ['-c', backup, join(home, 'xylem.backup'), ...project]), /valid backup/);
+    await checkOfferedNetwork(tools, { compose, inAgent, addApp });
+    const inServer = 'docker-compose "$@" exec -T server xylem';
+    assert.match(shell(`${inServer} backup - | ${inServer} restore --check -`), /valid backup/);
     const login = `exec -T server xylem login --identity-dir /tmp/login --root ${SERVER} --user admin ${pin}`;
     assert.match(withPassword(login), /logged in as admin/);
   } catch (error) {
     log(compose('logs', '--tail=20'));
     throw error;
   } finally {
-    run('docker-compose', [...wiki, 'down'], LONG_WAIT_MS);
     compose('down', '-v', '-t', '1');
     run('docker', ['network', 'rm', 'xylem']);
   }
