@@ -23,7 +23,8 @@ export async function reviewAndApply(edit: Edit, question: Pick<Confirmation, 't
     accessOmitted: omitted,
     accessIncomplete: incomplete,
   } = checked;
-  if (lines.length === 0) throw new Error('The policy already says so. Nothing was changed.');
+  if (lines.length === 0)
+    throw new Error(['The policy already says so. Nothing was changed.', ...checked.warnings].join('\n'));
   const details = (
     <div class="policy-review">
       <h3>Who gains and loses access</h3>

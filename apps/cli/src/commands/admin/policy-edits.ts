@@ -51,6 +51,9 @@ export function addPolicyEditCommands(policy: Command, terminal: Terminal): void
     .option('--name <rule>', "the rule's name (default: derived from the user or group, and the site or label)")
     .action((subject: string, flags: GrantFlags, self: Command) => {
       const { site: sites = [], node: nodes = [], label: labels = [], login: logins = [] } = flags;
+      // An unset shell variable must not give access that never ends, or that needs no second factor.
+      const empty = (['until', 'mfa'] as const).find((flag) => flags[flag] === '');
+      if (empty !== undefined) throw new CommandError(STATUS.usage, `--${empty} is empty; give it a value, or omit it`);
       const { until = '', mfa = '', record = false, name = '' } = flags;
       return editPolicy({ grant: { subject, sites, nodes, labels, logins, until, mfa, record, name } }, self, terminal);
     });

@@ -39,6 +39,27 @@ test('the last administrator is removed only by force', async (t) => {
   assert.match(await read(), /^admins: \["user:nobody-yet"\]/);
 });
 
+test('an administrator who cannot sign in does not count', async (t) => {
+  const { bench, edit } = await open(t);
+  await bench.putUser('ghost', {});
+  await edit({ role: { subject: 'ghost', role: 'admin' } });
+  await assert.rejects(edit({ role: { subject: 'ada', role: 'none' } }), /no administrator would remain/);
+});
+
+test('taking a role warns if a group still gives it, or if there is no such user', async (t) => {
+  const { bench, edit } = await open(t);
+  const yaml = 'groups: { ops: [ada], audit: [bob] }\nadmins: [ada, group:ops]\nauditors: [group:audit]\nrules: []\n';
+  await bench.call(AdminService.setPolicy, { yaml, expectedVersion: 1n, checkOnly: false });
+  for (const [subject, role, expected] of [
+    ['ada', 'auditor', /remains an administrator/],
+    ['bob', 'none', /remains an auditor/],
+    ['bbo', 'none', /no user bbo/],
+    ['bob', 'auditor', /^$/],
+    ['group:audit', 'none', /^$/],
+  ])
+    assert.match((await edit({ role: { subject, role }, checkOnly: true })).warnings.join(), expected);
+});
+
 test('where files manage the policy, an edit returns the lines to commit', async (t) => {
   const { bench, edit, read } = await open(t);
   await bench.apply(JSON.stringify({ kind: 'Policy', text: POLICY }));

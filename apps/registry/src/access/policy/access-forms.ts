@@ -1,12 +1,12 @@
 /** Grants access, revokes it and assigns roles, and reports who gains and loses by it. */
-import { isAdmin, parseRuleSubject, readPolicy } from '@xylem/policy';
+import { isAdmin, mayAudit, parseRuleSubject, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { diffAccess } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import type { YamlText } from '@xylem/service/yaml-text';
 import type { admin } from '@xylem/wire/admin';
-import { getUserGroups } from '../../store/records/user-record.ts';
+import { canSignIn, getUserGroups } from '../../store/records/user-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import { editPolicyText } from './policy-editor.ts';
@@ -15,25 +15,31 @@ import { grantAccess, revokeAccess, setRole } from './rule-edits.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
 
+export interface AccessFormServices extends PolicyEditServices {
+  readonly hasSingleSignOn: boolean;
+}
+
 export async function editAccess(
   request: admin.EditPolicyRequest,
-  services: PolicyEditServices,
+  services: AccessFormServices,
   actor: string,
 ): Promise<admin.EditPolicyResponse> {
   const { activePolicy } = services;
   let diff: ReturnType<typeof diffAccess> | undefined;
+  let roleWarnings: readonly string[] = [];
   const change = (text: YamlText): YamlText => {
     const before = readState(text, activePolicy);
     const edited = applyEdit(text, before, request);
     const after = readState(edited, activePolicy);
-    const isLockout = hasAdministrator(before, activePolicy) && !hasAdministrator(after, activePolicy);
+    const isLockout = hasAdministrator(before, services) && !hasAdministrator(after, services);
     if (isLockout && request.role?.force !== true)
       throw new RegistryRequestError(
         'invalid',
         'no administrator would remain',
-        'make someone else an administrator first',
+        'first give the role to someone else who can sign in',
       );
     diff = diffAccess(before, after, Date.now());
+    if (request.role) roleWarnings = warnOfRole(request.role, after);
     return edited;
   };
   const { baseVersion, version, managedBy, lines, warnings } = await editPolicyText(services, {
@@ -49,7 +55,7 @@ export async function editAccess(
     access: [...(diff?.changes ?? [])],
     accessOmitted: diff?.omitted ?? 0,
     accessIncomplete: diff?.incomplete ?? false,
-    warnings: [...warnings, ...(request.grant ? warnOfUnknownNodes(request.grant, services) : [])],
+    warnings: [...warnings, ...roleWarnings, ...(request.grant ? warnOfUnknownNodes(request.grant, services) : [])],
   };
 }
 
@@ -96,11 +102,28 @@ function readState({ text }: YamlText, { users, rules }: ActivePolicy): AccessSt
 }
 
 /** Counts only the people who exist and can log in. */
-function hasAdministrator({ policy, users }: AccessState, activePolicy: ActivePolicy): boolean {
-  return [...users].some(
-    ([name, groups]) =>
-      groups && isAdmin(policy, name, groups) && getServiceAccountId(activePolicy.user(name)) === undefined,
-  );
+function hasAdministrator(
+  { policy, users }: AccessState,
+  { activePolicy, hasSingleSignOn }: AccessFormServices,
+): boolean {
+  return activePolicy.users.some((user) => {
+    const groups = users.get(user.name);
+    if (groups === undefined || !isAdmin(policy, user.name, groups)) return false;
+    return getServiceAccountId(user) === undefined && canSignIn(user, { hasSingleSignOn, nowMs: Date.now() });
+  });
+}
+
+/** Warns if taking a role from a user misses its aim. */
+function warnOfRole({ subject, role }: admin.PolicyRole, { policy, users }: AccessState): readonly string[] {
+  const parsed = parseRuleSubject(subject);
+  if (role === 'admin' || !parsed.ok || parsed.value?.kind !== 'user') return [];
+  const { user } = parsed.value;
+  const groups = users.get(user) ?? [];
+  const remedy = "remove the user from that group, or change the group's role";
+  if (isAdmin(policy, user, groups)) return [`user ${user} remains an administrator through a group; ${remedy}`];
+  if (role !== 'none') return [];
+  if (mayAudit(policy, user, groups)) return [`user ${user} remains an auditor through a group; ${remedy}`];
+  return users.has(user) ? [] : [`there is no user ${user}; check the spelling`];
 }
 
 /** The policy's own warnings cover users, groups, sites and labels. */

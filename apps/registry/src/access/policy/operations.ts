@@ -24,11 +24,11 @@ import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { MIB } from '../../config/request-sizes.ts';
 import { findMeantApp, findReservation } from './listed-nodes.ts';
 import { RESERVED_NAMES } from '../../store/records/user-record.ts';
-import type { PolicyEditServices } from './policy-editor.ts';
 import { editAccess } from './access-forms.ts';
+import type { AccessFormServices } from './access-forms.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
 
-export const POLICY_OPERATIONS: readonly Operation<PolicyEditServices>[] = [
+export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
   operation(AdminService.getPolicy, {
     route: 'GET /v1/policy',
     caller: 'auditor',

@@ -1,7 +1,7 @@
 import { formatGroupList } from '@xylem/base';
 import { isAdmin, listSubjectUses } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
-import { getUserGroups, hasUsablePassword } from '../../store/records/user-record.ts';
+import { canSignIn, getUserGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 
@@ -56,12 +56,6 @@ export function isEnabledAdmin(
   { policy, nowMs }: Pick<UserWarningContext, 'policy' | 'nowMs'>,
 ): boolean {
   return !record.disabled && isAdmin(policy, record.name, getUserGroups(record, nowMs));
-}
-
-function canSignIn(record: UserRecord, { hasSingleSignOn, nowMs }: UserWarningContext): boolean {
-  const { password, passkeys, sshKeys, invitation } = record;
-  if (hasUsablePassword(record) || passkeys.length > 0 || sshKeys.length > 0) return true;
-  return (hasSingleSignOn && password === undefined) || (invitation !== undefined && invitation.expiresAtMs > nowMs);
 }
 
 function namedGroups(policy: Policy): ReadonlySet<string> {

@@ -271,3 +271,13 @@ export function hasUsablePassword({ password }: UserRecord): boolean {
 
 /** Current and former policy keywords, which cannot be used as user names. */
 export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
+
+/** Whether the user has a credential, or an invitation to choose one. */
+export function canSignIn(
+  record: UserRecord,
+  { hasSingleSignOn, nowMs }: { readonly hasSingleSignOn: boolean; readonly nowMs: number },
+): boolean {
+  const { password, passkeys, sshKeys } = record;
+  if (hasUsablePassword(record) || passkeys.length > 0 || sshKeys.length > 0) return true;
+  return (hasSingleSignOn && password === undefined) || (record.invitation?.expiresAtMs ?? 0) > nowMs;
+}
