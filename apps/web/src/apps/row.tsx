@@ -119,6 +119,12 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
   };
   return (
     <>
+      <ConfirmButton
+        confirmation={confirmation}
+        name={host}
+        isQuiet
+        act={() => query.change(() => call(AdminService.removeApp, { host }).then(assertStored))}
+      />
       <button
         type="button"
         aria-haspopup="dialog"
@@ -135,12 +141,6 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
       >
         Share
       </button>
-      <ConfirmButton
-        confirmation={confirmation}
-        name={host}
-        isQuiet
-        act={() => query.change(() => call(AdminService.removeApp, { host }).then(assertStored))}
-      />
       {edited.value && (
         <EditAppDialog current={edited.value} onSaved={onSaved} onClose={() => (edited.value = undefined)} />
       )}
