@@ -18,7 +18,7 @@ const PEER_POLL_MS = 200;
  * other lanes.
  */
 const RELAY_DRAIN_MS = 3_000;
-/** With no other root proxy ready, the time allowed for traffic. Earlier transfers and app requests get longer. */
+/** With no other root proxy ready, the time allowed for traffic. Earlier transfers and requests get longer. */
 const REQUESTS_MS = 10_000;
 /** The part of that time in which the last root proxy no longer accepts requests. */
 const CLOSED_MS = 1_000;

@@ -8,6 +8,8 @@ export interface Activity {
   readonly bytes: number;
   /** `waiting` is for the node's answer, `blocked` for a slow reader or a bandwidth limit. */
   readonly state: 'open' | 'waiting' | 'blocked';
+  /** Set for a connection to a web app, whose WebSocket seems to await an answer after each pong. */
+  readonly isApp?: boolean;
 }
 
 const SAMPLE_MS = 250;
@@ -19,7 +21,7 @@ const TRANSFER = { bytes: 1_024, pauseMs: 3_000 } as const;
 /** Tells running transfers and requests from idle streams, so that a shutdown waits only for the former. */
 export class ActivityWatch {
   readonly #list: () => readonly Activity[];
-  /** The connections that may carry a transfer that began before the watch did. */
+  /** The connections that may carry a transfer or a query that began before the watch did. */
   readonly #earlier: Set<string>;
   #bytes = new Map<string, number>();
   #activeUntil = 0;
@@ -31,8 +33,8 @@ export class ActivityWatch {
   }
 
   /**
-   * Resolves when all connections are idle, or on abort. After `patienceMs`, only the transfers that began before the
-   * watch count, because requests may never stop coming.
+   * Resolves when all connections are idle, or on abort. After `patienceMs`, only the transfers and queries that began
+   * before the watch count, because requests may never stop coming.
    */
   async quiet(patienceMs: number, signal: AbortSignal): Promise<void> {
     const patientUntil = now() + patienceMs;
@@ -43,11 +45,12 @@ export class ActivityWatch {
   /** Takes a sample. */
   isQuiet(at: number, patientUntil: number): boolean {
     const connections = this.#list();
-    for (const { id, bytes, state } of connections) {
+    for (const { id, bytes, state, isApp = false } of connections) {
       const before = this.#bytes.get(id);
       const isBulk = state === 'blocked' || bytes - (before ?? bytes) >= TRANSFER.bytes;
+      const isQuery = state === 'waiting' && !isApp;
       if (state !== 'open' || bytes !== before) this.#activeUntil = at + IDLE_MS;
-      if (isBulk && this.#earlier.has(id)) this.#transferUntil = at + TRANSFER.pauseMs;
+      if ((isBulk || isQuery) && this.#earlier.has(id)) this.#transferUntil = at + TRANSFER.pauseMs;
     }
     this.#bytes = new Map(connections.map(({ id, bytes }) => [id, bytes]));
     // A connection that comes back from the pool carries a new request.

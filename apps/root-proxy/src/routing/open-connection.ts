@@ -167,7 +167,9 @@ export class OpenConnection {
     if (!this.#isUsersEnd || this.#carried === undefined) return undefined;
     const { upBytes, downBytes, isBlocked, awaitsAnswer } = this.#carried;
     const state = isBlocked ? 'blocked' : awaitsAnswer ? 'waiting' : 'open';
-    return { id: this.dial.id, bytes: upBytes + downBytes, state };
+    const { id, request } = this.dial;
+    const isApp = request.path === 'web-app' || request.path === 'published-host';
+    return { id, bytes: upBytes + downBytes, state, isApp };
   }
 
   /** The agent's grant. For a sealed lane, this is the grant of the lane's current connection. */
