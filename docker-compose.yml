@@ -5,7 +5,7 @@
 #   docker-compose run --rm user welcome
 #
 # The `ha` profile adds two etcd members and a second registry. The `metrics` profile adds Prometheus and Grafana.
-# Xylem's images are built here. Their names are under localhost/, so that no updater pulls a stranger's in their place.
+# The xylem/* images are built here and never pulled, because on Docker Hub those names may belong to anyone.
 
 x-limits: &limits
   restart: unless-stopped
@@ -29,7 +29,7 @@ x-service: &service
 # The registry, root proxies and leaf agents share one image, which contains a single executable.
 x-root-proxy: &root-proxy
   <<: *service
-  image: &image ${XYLEM_IMAGE:-localhost/xylem/xylem}
+  image: &image xylem/xylem
   pull_policy: never
   build:
     &build {
@@ -62,7 +62,7 @@ x-leaf-agent: &leaf-agent
 
 x-node: &node
   <<: *limits
-  image: localhost/xylem/demo-node
+  image: xylem/demo-node
   pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
   depends_on:
@@ -70,7 +70,7 @@ x-node: &node
 
 x-etcd: &etcd
   <<: *limits
-  image: localhost/xylem/etcd
+  image: xylem/etcd
   pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: etcd, args: *bases }
   healthcheck: { test: [CMD, etcdctl, endpoint, health], interval: 30s, timeout: 10s, retries: 2 }
@@ -89,7 +89,7 @@ services:
   # Issues a join token to each service on demand: at its first start, and after its certificate expired while it was down.
   enrolment:
     <<: *service
-    image: localhost/xylem/enrolment
+    image: xylem/enrolment
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: enrolment, args: *bases }
     environment:
@@ -112,12 +112,9 @@ services:
     depends_on:
       registry: { condition: service_started }
 
-  # Also gives the image the name xylem/xylem, for commands and files that use that name. It starts no container.
-  image-alias: { image: xylem/xylem, pull_policy: never, build: *build, scale: 0, network_mode: none }
-
   # Generates the SSH keys of the demo user and the nodes on first start. They are unrelated to Xylem's certificates.
   ssh-keys:
-    image: localhost/xylem/demo-node
+    image: xylem/demo-node
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
     entrypoint: [sh, /usr/local/bin/keys.sh]
@@ -236,7 +233,7 @@ services:
 
   # A client machine with curl, ssh and xylem that logs in by password. Start it with `docker-compose run --rm user ...`.
   user:
-    image: localhost/xylem/user
+    image: xylem/user
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: user, args: *bases }
     profiles: [tools]

@@ -252,7 +252,6 @@ async function checkDeployment(): Promise<void> {
   runOrThrow('env', [path, 'sh', 'deploy/local-images.sh'], BUILD_LIMIT_MS);
   log('building the images');
   compose(['--profile', 'tools', 'build', '-q'], BUILD_LIMIT_MS);
-  runOrThrow('docker', ['run', '--rm', '--pull=never', 'xylem/xylem', '--version']);
   runInEngineNetwork('iptables', ['--insert', ...SILENT_DNS_RULE]);
   try {
     await useDeployment();
@@ -383,13 +382,10 @@ async function expectUpgradeWithoutGap(): Promise<void> {
   );
   const next = join(HOME, 'next');
   mkdirSync(next, { recursive: true });
-  writeFileSync(join(next, 'Dockerfile'), `FROM localhost/xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+  writeFileSync(join(next, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
   // Where the documented commands would build an image, create a modified image instead.
   const started = performance.now();
-  runDocumented(
-    upgrade.replace('docker-compose build', `docker build -q -t localhost/xylem/xylem ${next}`),
-    UPGRADE_LIMIT_MS,
-  );
+  runDocumented(upgrade.replace('docker-compose build', `docker build -q -t xylem/xylem ${next}`), UPGRADE_LIMIT_MS);
   const took = seconds(started);
   runOrThrow('docker', ['exec', load, 'touch', '/tmp/stop']);
   runOrThrow('docker', ['wait', load]);
@@ -433,7 +429,7 @@ async function importImage(): Promise<void> {
   const executable = process.env['SHIPPED_XYLEM'] ?? (await temporaryExecutable(ROOT));
   const script = `files=$PWD/deploy/image-files.sh; image=$(mktemp -d); trap 'rm -r "$image"' EXIT; cd "$image"; chmod 755 .
     sh "$files" "$(uname -m)"; install "$0" usr/bin/xylem
-    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - localhost/xylem/xylem`;
+    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - xylem/xylem`;
   runOrThrow('sh', ['-ec', script, executable], BUILD_LIMIT_MS);
 }
 

@@ -6,10 +6,11 @@ services:
     restart: unless-stopped
 
   agent:
-    # The image is built here. Its name is under localhost/, so that no updater pulls a stranger's image in its place.
-    image: ${XYLEM_IMAGE:-localhost/xylem/xylem}
+    # The image is built here. On Docker Hub its default name may belong to anyone, and some updaters ignore
+    # pull_policy, so set XYLEM_IMAGE=localhost/xylem in .env.
+    image: ${XYLEM_IMAGE:-xylem/xylem}
     pull_policy: never
-    build: &build { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
+    build: { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
     # Offers the service `app` as the node `photos`. Each agent of a site needs its own --name.
     command: [join, --if-needed, --name=photos, --node=photos=app:80]
     environment: { XYLEM_JOIN_TOKEN: '${XYLEM_JOIN_TOKEN:-}', XDG_STATE_HOME: /var/lib }
@@ -21,9 +22,6 @@ services:
     cap_drop: [ALL]
     security_opt: ['no-new-privileges:true']
     ulimits: { core: 0 }
-
-  # Also gives the image the name xylem/xylem, for commands and files that use that name. It starts no container.
-  image-alias: { image: xylem/xylem, pull_policy: never, build: *build, scale: 0 }
 
 volumes:
   xylem-agent:

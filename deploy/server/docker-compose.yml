@@ -1,10 +1,11 @@
 # A single server. Set SERVER_NAME and ACME_EMAIL in .env beside this file; see docs/operate/docker.md.
 services:
   server:
-    # The image is built here. Its name is under localhost/, so that no updater pulls a stranger's image in its place.
-    image: ${XYLEM_IMAGE:-localhost/xylem/xylem}
+    # The image is built here. On Docker Hub its default name may belong to anyone, and some updaters ignore
+    # pull_policy, so set XYLEM_IMAGE=localhost/xylem in .env.
+    image: ${XYLEM_IMAGE:-xylem/xylem}
     pull_policy: never
-    build: &build { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
+    build: { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
     command:
       - server
       - --address=${SERVER_NAME:?set it in .env to the DNS name of this server}
@@ -23,9 +24,6 @@ services:
     cap_drop: [ALL]
     security_opt: ['no-new-privileges:true']
     ulimits: { core: 0 }
-
-  # Also gives the image the name xylem/xylem, for commands and files that use that name. It starts no container.
-  image-alias: { image: xylem/xylem, pull_policy: never, build: *build, scale: 0 }
 
 volumes:
   xylem-server:
