@@ -29,7 +29,7 @@ import { listRegistries, openOutbound } from './outbound.ts';
 import type { Outbound } from './outbound.ts';
 import { AgentShutdown } from './shutdown.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
-import { watchApps } from '@xylem/agent/nodes/app-checks';
+import { watchApps } from '@xylem/agent/app-checks';
 
 export interface AgentOverrides extends ComponentOverrides {
   readonly logDestination?: NonNullable<TelemetryOptions['logDestination']>;

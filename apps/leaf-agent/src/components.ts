@@ -6,7 +6,7 @@ import type { AgentContext, AgentFeature, StartFeature } from '@xylem/agent/feat
 import { GrantIssuer } from '@xylem/agent/grants/issuer';
 import { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { NetworkGate } from '@xylem/agent/networks/gate';
-import type { AppCheckDeps } from '@xylem/agent/nodes/app-checks';
+import type { AppCheckDeps } from '@xylem/agent/app-checks';
 import { NodeList } from '@xylem/agent/nodes/list';
 import { machineFingerprint } from '@xylem/agent/nodes/machine';
 import { OwnerGate } from '@xylem/agent/owner/gate';

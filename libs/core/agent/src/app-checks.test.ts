@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
-import { NetworkGate } from '../networks/gate.ts';
+import { NetworkGate } from './networks/gate.ts';
 import { checkApps } from './app-checks.ts';
-import { NodeList } from './list.ts';
+import { NodeList } from './nodes/list.ts';
 
 test('only dead apps that the agent may reach are reported, and only when that changes', async (t) => {
   const live = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');

@@ -4,11 +4,11 @@ import type { Target } from '@xylem/base';
 import type { Resolver } from '@xylem/net/resolve';
 import type { Policy } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
-import type { NetworkGate } from '../networks/gate.ts';
-import type { OwnerGate } from '../owner/gate.ts';
-import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
-import { connectNode } from './connect.ts';
-import type { NodeList } from './list.ts';
+import type { NetworkGate } from './networks/gate.ts';
+import type { OwnerGate } from './owner/gate.ts';
+import type { LeafPolicyCache } from './trust/leaf-policy.ts';
+import { connectNode } from './nodes/connect.ts';
+import type { NodeList } from './nodes/list.ts';
 
 export interface AppCheckDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest'>;

@@ -34,7 +34,7 @@ for (const [name, agents, expected, node = 'wiki'] of [
   ['a truncated list of ports', [agent({ nodes: [{ ...wiki, ports: many(16, (at) => at + 1) }] })], /^$/],
   ['a truncated list of nodes', [agent({ nodes: many(64, (at) => ({ ...wiki, name: `n${at}` })) })], /^$/],
 ])
-  test(`an app's upstream: ${name}`, () => {
+  test(`an app's upstream: ${name as string}`, () => {
     const { upstreamProblem, isDown } = findUpstreamProblem({ leaf: 'home', node, port: 80 }, agents);
     assert.match(`${isDown ? 'down ' : ''}${upstreamProblem}`, expected);
   });

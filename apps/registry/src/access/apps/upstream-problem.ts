@@ -51,7 +51,7 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
       `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`,
     );
   return down(
-    `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (in a container, add --node=${node}=SERVICE:${port} to the agent's command)`,
+    `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (with Docker, add the app to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command)`,
   );
 }
 

@@ -38,9 +38,11 @@ export function describeUserChange(record: UserRecord): z.output<typeof userChan
 export function describeEffect(before: UserRecord | undefined, after: UserRecord): Readonly<Record<string, string>> {
   const state = after.disabled ? 'disabled' : 'enabled';
   const effect = before === undefined ? 'added' : before.disabled === after.disabled ? 'changed' : state;
-  const listMissing = (groups: readonly string[], from: readonly string[]): string =>
-    groups.filter((group) => !from.includes(group)).join(', ');
   const old = before?.groups ?? [];
   const [addedGroups, removedGroups] = [listMissing(after.groups, old), listMissing(old, after.groups)];
   return { effect, ...(addedGroups && { addedGroups }), ...(removedGroups && { removedGroups }) };
+}
+
+function listMissing(groups: readonly string[], from: readonly string[]): string {
+  return groups.filter((group) => !from.includes(group)).join(', ');
 }

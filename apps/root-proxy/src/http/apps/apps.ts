@@ -247,7 +247,7 @@ export class WebAppProxy {
     }
   }
 
-  /** Resolves when the apps have begun to answer the requests that have been forwarded so far. */
+  /** Resolves when the apps have answered the requests that have been forwarded so far. */
   answered(): Promise<void> {
     return this.#forwarder.answered();
   }
