@@ -8,6 +8,7 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 /** Resolves with the socket and the node's greeting, which is empty if the dial failed. */
@@ -58,6 +59,8 @@ test('a deployment under pressure', async (suite) => {
         );
         await once(socket.end(), 'close');
       }
+      // A sealed lane counts as busy until the agent has reported its connection's end, which takes 20 ms.
+      await rig.recorder.until('idle lanes', () => rig.recorder.events(EVENT.connectionClosed, 'p1')[2], WAIT_MS);
       active.agent.kill('SIGSTOP');
       const stoppedAt = performance.now();
       const inDoubt = dial(published, 'once');

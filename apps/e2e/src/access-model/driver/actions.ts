@@ -2,6 +2,7 @@
 import { existsSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { status as Status } from '@grpc/grpc-js';
 import {
   EnrolmentError,
   hashPublicKey,
@@ -10,6 +11,7 @@ import {
   sendAccountRequest,
   sendPublishRequest,
 } from '@xylem/api';
+import { StatusError } from '@xylem/grpc';
 import { generateClientKey } from '@xylem/pki/client-certificate';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
@@ -384,6 +386,8 @@ function changeAppKey(
   return programs.run('apps', ...args, '--admin-dir', registry.adminDirectory, '--root', root);
 }
 
+const INVALID_EDIT = [Status.INVALID_ARGUMENT, Status.NOT_FOUND, Status.ALREADY_EXISTS];
+
 /** Rejects unless the action succeeds or the registry refuses it for good. */
 export async function performAction<Kind extends keyof Actions>(
   deployment: ModelDeployment,
@@ -397,6 +401,8 @@ export async function performAction<Kind extends keyof Actions>(
     return { kind: 'allowed', detail: typeof result === 'string' ? result : undefined };
   } catch (error) {
     if (error instanceof EnrolmentError && error.stage === 'answer' && error.final) return refused(error.message);
+    if (action.do === 'editPolicy' && error instanceof StatusError && INVALID_EDIT.includes(error.code))
+      return refused(error.message);
     throw error;
   }
 }

@@ -43,6 +43,6 @@ export function describeEffect(before: UserRecord | undefined, after: UserRecord
   return { effect, ...(addedGroups && { addedGroups }), ...(removedGroups && { removedGroups }) };
 }
 
-function listMissing(groups: readonly string[], from: readonly string[]): string {
-  return groups.filter((group) => !from.includes(group)).join(', ');
+function listMissing(names: readonly string[], from: readonly string[]): string {
+  return names.filter((group) => !from.includes(group)).join(', ');
 }
