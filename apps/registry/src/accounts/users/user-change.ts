@@ -43,6 +43,6 @@ export function describeEffect(before: UserRecord | undefined, after: UserRecord
   return { effect, ...(addedGroups && { addedGroups }), ...(removedGroups && { removedGroups }) };
 }
 
-function listMissing(names: readonly string[], from: readonly string[]): string {
-  return names.filter((group) => !from.includes(group)).join(', ');
+function listMissing(all: readonly string[], from: readonly string[]): string {
+  return all.filter((group) => !from.includes(group)).join(', ');
 }
