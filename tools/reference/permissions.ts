@@ -15,6 +15,7 @@ export const CALLERS: Readonly<Record<(Operation | (typeof ROOT_PROXY_OPERATIONS
   admin: 'administrators',
   'local-admin': 'the local administrator',
   'root-proxy': 'root proxies',
+  'openid-client': 'apps, with their OpenID client secret or token where the endpoint needs one',
   'identity-provider': 'identity providers, with a SCIM token',
 };
 

@@ -66,6 +66,10 @@ import { encodePublications } from './access/publications/wire.ts';
 import { AppService } from './access/apps/app-service.ts';
 import { buildAppClaims } from './access/grants/app-claims.ts';
 import type { ActivePolicy } from './access/policy/active-policy.ts';
+import { OpenIdClients } from './access/openid/clients.ts';
+import { OpenIdEndpoints } from './access/openid/endpoints.ts';
+import { OpenIdSigningKeys } from './access/openid/signing-keys.ts';
+import { OpenIdTokens } from './access/openid/tokens.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -91,7 +95,16 @@ export interface OpenedServices {
 }
 
 /** The services that `openServices` adds to those of `openAreas`. */
-type LaterService = 'observer' | 'apps' | 'webCertificate' | 'selfSigned' | 'addresses' | 'resources' | 'accessReports';
+type LaterService =
+  | 'observer'
+  | 'apps'
+  | 'webCertificate'
+  | 'selfSigned'
+  | 'addresses'
+  | 'resources'
+  | 'accessReports'
+  | 'openId'
+  | 'openIdClients';
 
 type CoreServices = Pick<
   RegistryServices,
@@ -154,20 +167,36 @@ export async function openServices(
     onProblem: (detail) => telemetry.log.warn(EVENT.accessHistoryFailed, { detail }),
   });
   closers.push(() => accessReports.close());
+  const openId = openOpenIdProvider(areas, tls);
   return {
     services: {
       ...areas,
+      ...openId,
       observer,
       addresses,
       resources,
       accessReports,
       selfSigned: await openSelfSigned(context, core, addresses),
-      apps: new AppService({ ...core, settings: context.settings, acme }),
+      apps: new AppService({ ...core, ...openId, settings: context.settings, acme }),
       webCertificate: () => acme && encodeAcmeStatus(acme),
     },
     tls,
     acme,
     storeInitialPolicy: access.start,
+  };
+}
+
+function openOpenIdProvider(
+  services: Omit<RegistryServices, LaterService>,
+  tls: TlsSource,
+): Pick<RegistryServices, 'openId' | 'openIdClients'> {
+  const { store, sshSecrets, logins } = services;
+  const clients = new OpenIdClients(services);
+  const own = { clients, keys: new OpenIdSigningKeys(store, sshSecrets), tokens: new OpenIdTokens(store) };
+  const trust = (): string => tls.current().ca;
+  return {
+    openIdClients: clients,
+    openId: new OpenIdEndpoints({ ...services, ...own, trust, mfaSessions: logins.mfa.sessions }),
   };
 }
 

@@ -1,5 +1,6 @@
 import type { Operation } from '@xylem/proxy/operations/operation';
 import { FEATURE_OPERATIONS } from './features.ts';
+import { OPENID_OPERATIONS } from './http/openid.ts';
 import { SCIM_OPERATIONS } from './http/scim.ts';
 import { APP_OPERATIONS } from './http/ui/app-operations.ts';
 import { CONSOLE_OPERATIONS } from './http/ui/console-operations.ts';
@@ -30,5 +31,6 @@ export const OPERATIONS = [
   ...CONSOLE_OPERATIONS,
   ...APP_OPERATIONS,
   ...SCIM_OPERATIONS,
+  ...OPENID_OPERATIONS,
   ...FEATURE_OPERATIONS,
 ] as const satisfies readonly Operation<never>[];

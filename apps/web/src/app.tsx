@@ -80,6 +80,7 @@ function Page() {
   if (screen.value === 'sign-in-again') return <LazyScreen name="SignInWindowScreen" />;
   // Render nothing during the session request, so that the layout does not flash before the sign-in screen.
   if (session.value === undefined) return null;
+  if (path.value === '/openid/authorize') return <LazyScreen name="OpenIdScreen" />;
   if (session.value === null) return <SignInScreen />;
   if (screen.value === 'open') return <OpenScreen />;
   return (

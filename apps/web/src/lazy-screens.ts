@@ -26,3 +26,4 @@ export { UserScreen } from './people/user-page.tsx';
 export { showUnconfirmedChange } from './ui/unconfirmed.tsx';
 export { AppsScreen } from './apps/screen.tsx';
 export { AppTilesScreen } from './apps/tiles.tsx';
+export { OpenIdScreen } from './open/openid.tsx';

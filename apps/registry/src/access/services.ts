@@ -11,6 +11,8 @@ import type { AppService } from './apps/app-service.ts';
 import type { AppPinStore } from './apps/app-pins.ts';
 import type { Http2SettingStore } from './apps/http2-setting.ts';
 import type { GrantIssuer } from './grants/grant-issuer.ts';
+import type { OpenIdClients } from './openid/clients.ts';
+import type { OpenIdEndpoints } from './openid/endpoints.ts';
 
 /** What the operations of this area may use, except those of `policy`, which is an earlier layer. */
 export interface AccessServices {
@@ -28,4 +30,6 @@ export interface AccessServices {
   readonly appPins: AppPinStore;
   readonly http2: Http2SettingStore;
   readonly grants: GrantIssuer;
+  readonly openId: OpenIdEndpoints;
+  readonly openIdClients: OpenIdClients;
 }

@@ -21,6 +21,7 @@ import { NOTIFICATION_OPERATIONS } from '../cluster/notifications/operations.ts'
 import { POLICY_OPERATIONS } from '../access/policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../access/publications/operations.ts';
 import { APP_OPERATIONS } from '../access/apps/operations.ts';
+import { OPENID_OPERATIONS } from '../access/openid/operations.ts';
 import { SCIM_OPERATIONS } from '../accounts/scim/operations.ts';
 import { RESOURCE_OPERATIONS } from '../resources/operations.ts';
 import { ACCOUNT_OPERATIONS } from '../accounts/users/account-operations.ts';
@@ -56,6 +57,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,
   ...APP_OPERATIONS,
+  ...OPENID_OPERATIONS,
   ...SCIM_OPERATIONS,
   ...RESOURCE_OPERATIONS,
   ...ACCOUNT_OPERATIONS,

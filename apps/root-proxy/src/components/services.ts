@@ -16,6 +16,7 @@ import { BrowserRpcBridge } from '../http/ui/rpc-bridge.ts';
 import { PeerHttpForwarder } from '../http/ui/peer-forwarder.ts';
 import { BinaryDownload, openDownloadCatalog } from '../http/ui/binary-download.ts';
 import { WebSignIn } from '../auth/sign-in.ts';
+import { OpenIdForwarder } from '../http/openid.ts';
 import { ScimEndpoint } from '../http/scim.ts';
 import { WebUiServer } from '../http/ui/web-ui.ts';
 import type { ExecutableCatalog } from '@xylem/service/executables';
@@ -135,6 +136,7 @@ function buildWebServices(
       administer: (request) => link.unary(RegistryService.administer, request),
     }),
     elsewhere: new PeerHttpForwarder(peers),
+    openId: new OpenIdForwarder(link),
     scim: new ScimEndpoint((...call) => link.unary(RegistryService.scim, ...call)),
     program: new BinaryDownload(catalog, (...credential) => revoked.refusalOf(...credential)),
     onFault,

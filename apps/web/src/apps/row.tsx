@@ -13,6 +13,7 @@ import { State } from '../ui/state.tsx';
 import { EditAppDialog, assertStored } from './edit-dialog.tsx';
 import { shortenSubject } from './edits.ts';
 import type { AppRow } from './list.ts';
+import { OpenIdDialog } from './openid-dialog.tsx';
 import { ShareDialog } from './share-dialog.tsx';
 import { listFindings } from './status.ts';
 
@@ -59,7 +60,7 @@ export function Row(props: RowProps) {
       </td>
 
       <td class="row-actions">
-        {details !== undefined && session.value?.isAdmin && <Actions app={details} {...props} />}
+        {details !== undefined && session.value?.isAdmin && <Actions app={app ?? details} {...props} />}
         {mayOpen && (
           <a class="button main" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
             Open
@@ -108,6 +109,7 @@ function Audience({ app, access }: { readonly app: admin.App; readonly access: A
 function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }) {
   const { host } = app;
   const [isSharing, edited] = [useSignal(false), useSignal<admin.GetAppResponse | undefined>(undefined)];
+  const isConfiguringOpenId = useSignal(false);
   const edit = async (): Promise<void> => {
     edited.value = await call(AdminService.getApp, { host });
   };
@@ -141,8 +143,19 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
       >
         Share
       </button>
+      <button
+        type="button"
+        aria-haspopup="dialog"
+        aria-label={`OpenID: ${host}`}
+        onClick={() => (isConfiguringOpenId.value = true)}
+      >
+        OpenID{app.openidClient && ' ✓'}
+      </button>
       {edited.value && (
         <EditAppDialog current={edited.value} onSaved={onSaved} onClose={() => (edited.value = undefined)} />
+      )}
+      {isConfiguringOpenId.value && (
+        <OpenIdDialog app={app} query={query} onClose={() => (isConfiguringOpenId.value = false)} />
       )}
       {isSharing.value && <ShareDialog app={app} query={query} onClose={() => (isSharing.value = false)} />}
     </>

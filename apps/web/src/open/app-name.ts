@@ -11,7 +11,7 @@ export const isStrayHost = signal(false);
 
 /** Never rejects, because the host name serves as well. */
 export async function loadAppName(): Promise<void> {
-  const { title = host, isStray = false } = (await fetch(`/api/app-name?host=${host}`)
+  const { title = appName.value, isStray = false } = (await fetch(`/api/app-name?host=${host}`)
     .then((response) => response.json())
     .catch(() => ({}))) as { readonly title?: string; readonly isStray?: boolean };
   [appName.value, isStrayHost.value] = [title, isStray];

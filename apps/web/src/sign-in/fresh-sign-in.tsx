@@ -23,15 +23,20 @@ const CHANNEL = 'xylem-signed-in';
 let asking: Promise<boolean> | undefined;
 
 /** Resolves with true once the same user has signed in again, and with false if they cancel. */
-export function askForFreshSignIn(): Promise<boolean> {
-  asking ??= ask(session.value?.user ?? '').finally(() => (asking = undefined));
+export function askForFreshSignIn(
+  reason = 'This change needs a recent sign-in. It continues afterwards, with everything that you typed.',
+): Promise<boolean> {
+  asking ??= ask(session.value?.user ?? '', reason).finally(() => (asking = undefined));
   return asking;
 }
 
-async function ask(user: string): Promise<boolean> {
+async function ask(user: string, reason: string): Promise<boolean> {
   const methods = await fetchSignInMethods().catch((): SignInMethods => ({}));
   const isDone = await showDialog<true>('Sign in again', (done) => (
-    <FreshSignInForm user={user} methods={methods} onDone={() => done(true)} />
+    <>
+      <p class="dim">{reason}</p>
+      <FreshSignInForm user={user} methods={methods} onDone={() => done(true)} />
+    </>
   ));
   // The passkey or the provider may have signed in a different user, in whose name the change must not be made.
   return isDone === true && session.value?.user === user;
@@ -59,7 +64,6 @@ function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps
   };
   return (
     <>
-      <p class="dim">This change needs a recent sign-in. It continues afterwards, with everything that you typed.</p>
       <AccountForm verb="Sign in" onSubmit={(valueOf) => signIn({ user, password: valueOf('password') }).then(onDone)}>
         <input autocomplete="username" value={user} readOnly hidden />
         <label>

@@ -133,3 +133,4 @@ export {
   requestDelegations,
 } from './users/delegations.ts';
 export type { DelegationCreation } from './users/delegations.ts';
+export { OPENID_PATHS } from './openid.ts';

@@ -27,6 +27,8 @@ const CHANGE_KINDS: readonly AuditKind[] = [
   'token.removed',
   'scim-token.added',
   'scim-token.removed',
+  'openid-client.put',
+  'openid-client.removed',
   'api-key.added',
   'api-key.revoked',
   'workload-rule.put',

@@ -101,6 +101,12 @@ export type AuditKind =
   | 'upgrade.signed'
   /** The certificate that an HTTPS app presented on first use was stored as trusted. */
   | 'app.pinned'
+  /** An administrator created or changed an app's OpenID client. */
+  | 'openid-client.put'
+  /** An app's OpenID client was removed, by itself or with the app. */
+  | 'openid-client.removed'
+  /** A user was signed in to an app with OpenID Connect, or the policy refused that. */
+  | 'openid.authorized'
   /** An administrator set whether browsers get HTTP/2, for one host or for the deployment (`*`). */
   | 'http2.set'
   /** An administrator announced a public address of the deployment, or recorded a former address (`isEarlier`). */

@@ -149,14 +149,24 @@ export class JoinedDeployment {
     return this.#services;
   }
 
-  async startRegistry(): Promise<Service> {
-    const { listen, enrol, ops, dataDir } = this.#registry;
+  startRegistry(): Promise<Service> {
+    return this.#startRegistry(REGISTRY, this.#registry);
+  }
+
+  /** Starts another registry on the same etcd, and resolves with its address. */
+  async startReplica(id: string): Promise<string> {
+    const [listen, enrol, ops] = [await freeAddress(), await freeAddress(), await freeAddress()];
+    await this.#startRegistry(id, { listen, enrol, ops, dataDir: join(this.directory, id) });
+    return listen;
+  }
+
+  async #startRegistry(id: string, { listen, enrol, ops, dataDir }: RegistrySettings): Promise<Service> {
     const { certificateTtlMs, absenceMs, registry } = this.#options;
     const service = this.#start(
-      REGISTRY,
+      id,
       'registry',
       {
-        id: REGISTRY,
+        id,
         listen,
         dataDir,
         enrol: { listen: enrol },
@@ -173,7 +183,7 @@ export class JoinedDeployment {
   }
 
   /** Starts a root proxy that joins with a token file, and waits until it is registered. */
-  async startProxy(id: string, publicAddress?: string, web: object = {}): Promise<JoinedProxy> {
+  async startProxy(id: string, publicAddress?: string, web: object = {}, keys: object = {}): Promise<JoinedProxy> {
     const token = await this.token('--role', 'proxy', '--name', id);
     const tokenFile = join(this.directory, `${id}.token`);
     writeFileSync(tokenFile, token, { mode: 0o600 });
@@ -191,6 +201,7 @@ export class JoinedDeployment {
       web,
       ops: { listen: addresses.ops },
       ...this.#options.proxyKeys,
+      ...keys,
     });
     await waitReady(service, addresses.ops);
     this.#login ??= this.#addUser();

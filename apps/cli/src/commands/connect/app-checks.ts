@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
@@ -33,11 +34,14 @@ export async function checkApp(
   root: string,
   login: ClientConfig | undefined,
 ): Promise<readonly Finding[]> {
+  const emailWarnings = app.openidClient?.warnings ?? [];
   const checks = {
     dns: checkDns(app.host, root),
     certificate: checkCertificate(app, root),
     upstream: checkUpstream(app, login),
     ...(app.rulesProblem && { rules: Promise.resolve(warn(app.rulesProblem)) }),
+    ...(app.openidClient && { openid: checkIssuer(app.openidClient.issuer) }),
+    ...(emailWarnings.length > 0 && { email: Promise.resolve(warn(emailWarnings.join('; '))) }),
   };
   return Promise.all(
     Object.entries(checks).map(async ([what, check]) => {
@@ -112,6 +116,26 @@ async function checkCertificate(
   return warn(
     `not trusted, so browsers will warn about it; on the server, run xylem server --acme EMAIL --port 443, or add the name to web.cert; ${inFront}`,
   );
+}
+
+/** The app's own server calls the issuer, and has no user who could accept a certificate warning. */
+export async function checkIssuer(issuer: string): Promise<Result> {
+  const url = new URL(issuer);
+  const host = url.hostname.replaceAll(/[[\]]/g, '');
+  const test = `to test that, run there: curl ${issuer}/.well-known/openid-configuration`;
+  const options = {
+    host,
+    ...(isIP(host) === 0 && { servername: host }),
+    ca: [...trustedCas()],
+    rejectUnauthorized: false,
+  };
+  const socket = await connectToRoot(`${url.hostname}:${url.port || 443}`, options);
+  socket.destroy();
+  return socket.authorized
+    ? { state: 'ok', text: `the issuer is ${issuer}; the app's own server or container must reach it; ${test}` }
+    : warn(
+        `the certificate of the issuer ${issuer} is not trusted here, and apps refuse such an issuer; on the server, run xylem server --acme EMAIL --port 443, or make the app's own server or container trust the certificate; ${test}`,
+      );
 }
 
 async function checkUpstream(app: admin.App, login: ClientConfig | undefined): Promise<Result> {

@@ -29,6 +29,7 @@ import { awaitCertificate } from './app-certificate.ts';
 import { checkApp } from './app-checks.ts';
 import { readHost } from './app-host.ts';
 import { addHttp2Command, suggestHttp2 } from './app-http2.ts';
+import { addOpenIdCommand } from './app-openid.ts';
 import {
   ADMIN_DIR_OPTION,
   CERTIFICATE_OPTION,
@@ -101,7 +102,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     .option('--no-public', 'undo --public')
     .option('--disallow <user|group:name>', 'undo an --open-to or --allow (repeatable)', append)
     .option('--unset <option>', 'remove an option, named as in the output of xylem apps show (repeatable)', append);
-  add('rm <host>', 'remove an app and revoke its keys', async ({ channel, deadlineMs }, self) => {
+  add('rm <host>', 'remove an app, with its keys and its OpenID client', async ({ channel, deadlineMs }, self) => {
     const host = readHost(self);
     const { change } = await channel.unary(AdminService.removeApp, { host }, deadlineMs);
     reportChange(change, terminal);
@@ -110,6 +111,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
       : `removed the app ${host}\n`;
   });
   addHttp2Command(group, terminal);
+  addOpenIdCommand(group, terminal);
   addClientCommand(group, 'share <host>', 'print a share link and key, which open the app without a sign-in')
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option('--name <name>', 'name of the key in lists and the audit log (default: generated)')
@@ -256,6 +258,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
       : [`may reach the port directly: ${listFirst(portUsers, MAX_NAMED_USERS, portUserCount) || 'nobody'}`]),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeAppKey),
+    ...(app.openidClient?.redirectUris.map((uri) => `OpenID redirect: ${uri}`) ?? []),
     ...suggestHttp2(app, http2),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;

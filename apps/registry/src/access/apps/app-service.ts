@@ -1,8 +1,7 @@
 import { formatTarget, listFirst } from '@xylem/base';
-import { parseHostPort } from '@xylem/net';
-import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { formatAccessDuration, formatExpiry, parseHostName, listClosedUpstreams, describeLosses } from '@xylem/policy';
+import { formatAccessDuration, formatExpiry, listClosedUpstreams, describeLosses } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';
 import { selectPage } from '@xylem/wire/admin';
@@ -16,13 +15,21 @@ import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventor
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
-import { describePublishedHost, listPublications, readApps } from '../policy/host-names.ts';
+import {
+  describePublishedHost,
+  formatAppUrl,
+  listPublications,
+  missingAppError,
+  readAppHost,
+  readApps,
+} from '../policy/host-names.ts';
 import type { PolicyStore } from '../policy/policies.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
 import { findUpstreamProblem } from './upstream-problem.ts';
 import type { ReportingAgent } from './upstream-problem.ts';
+import type { OpenIdClients } from '../openid/clients.ts';
 
 interface AppServiceDeps {
   readonly store: RegistryStore;
@@ -30,6 +37,7 @@ interface AppServiceDeps {
   readonly policies: PolicyStore;
   readonly activePolicy: ActivePolicy;
   readonly publications: PublicationService;
+  readonly openIdClients: OpenIdClients;
   readonly replica: RegistryRunner;
   readonly acme: AcmeRenewer | undefined;
 }
@@ -56,7 +64,7 @@ export class AppService {
   async get(text: string): Promise<admin.GetAppResponse> {
     const { activePolicy, settings } = this.#deps;
     await activePolicy.catchUp();
-    const host = readHost(text);
+    const host = readAppHost(text);
     const app = activePolicy.rules.policy.apps?.get(host);
     if (app === undefined) throw missingAppError(host);
     const { leaf, node, port } = app;
@@ -69,7 +77,7 @@ export class AppService {
       (recordedBy ?? sealedBy) === undefined ? user : [],
     );
     const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
-    const described = this.#describe(host, app, this.#listAgents([leaf]), old.get(host));
+    const described = this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users);
     const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
@@ -84,7 +92,7 @@ export class AppService {
   }
 
   async put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
-    const host = readHost(request.host);
+    const host = readAppHost(request.host);
     const change = await this.#edit(host, actor, (policy) => {
       const exists = findAppKey(policy, host) !== undefined;
       if (request.isUpdate && !exists) throw missingAppError(host);
@@ -101,13 +109,13 @@ export class AppService {
   async retryCertificate(text: string): Promise<admin.RetryAppCertificateResponse> {
     const { acme, activePolicy } = this.#deps;
     await activePolicy.catchUp();
-    const host = readHost(text);
+    const host = readAppHost(text);
     if (activePolicy.rules.policy.apps?.has(host) !== true) throw missingAppError(host);
     return { isRetrying: (await acme?.retryEarly(host)) ?? false };
   }
 
   remove(text: string, actor: string): Promise<admin.AppChange> {
-    const host = readHost(text);
+    const host = readAppHost(text);
     return this.#edit(host, actor, (policy) => {
       if (findAppKey(policy, host) === undefined) throw missingAppError(host);
       return removeApp(policy, host);
@@ -162,12 +170,17 @@ export class AppService {
       .map((known) => ({ ...known, failedChecks: listFailedAppChecks(mirror, known) }));
   }
 
-  #describe(host: string, app: WebApp, agents: readonly ReportingAgent[], rulesProblem = ''): admin.App {
-    const { settings, acme, publications } = this.#deps;
-    const { port = 443 } = parseHostPort(settings.root ?? '') ?? {};
+  #describe(
+    host: string,
+    app: WebApp,
+    agents: readonly ReportingAgent[],
+    rulesProblem = '',
+    users: readonly string[] = [],
+  ): admin.App {
+    const { settings, acme, publications, openIdClients } = this.#deps;
     return {
       host,
-      url: `https://${host}${port === 443 ? '' : `:${port}`}`,
+      url: formatAppUrl(host, settings.root ?? ''),
       upstream: `${app.options?.trust === undefined ? '' : 'https://'}${formatTarget(app)}`,
       options: describeOptions(app),
       keys: publications.listAppKeys(host).flatMap(({ at, user, keys = [] }) =>
@@ -180,6 +193,7 @@ export class AppService {
       ),
       ...findUpstreamProblem(app, agents),
       rulesProblem,
+      openidClient: openIdClients.describe(host, users),
       ...describeCertificate(host, acme),
     };
   }
@@ -218,16 +232,6 @@ function describeCertificate(
       ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate`
       : `the last attempt failed: ${failure.detail}; ${acme.remedyFor(failure)}; next attempt in ${Math.max(1, Math.ceil((failure.retryAtMs - Date.now()) / 60_000))} min`;
   return { certificateState: 'failed', certificateProblem };
-}
-
-function readHost(text: string): string {
-  const host = parseHostName(text);
-  if (host.ok) return host.value;
-  throw new RegistryRequestError('invalid', host.why);
-}
-
-function missingAppError(host: string): RegistryRequestError {
-  return notFoundError('invalid', `there is no app ${host}; see: xylem apps ls`);
 }
 
 /** Lists headers by name only, because their values may be secrets that auditors must not read. */

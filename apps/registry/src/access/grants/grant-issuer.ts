@@ -40,6 +40,11 @@ export interface GrantIssuerDeps {
   readonly now?: () => number;
 }
 
+type ExtensibleLogin = Pick<
+  VerifiedStatement<Pick<AccessToken, 'user' | 'by'>>,
+  'content' | 'issuedAtMs' | 'expiresAtMs'
+>;
+
 /**
  * Rate limit on leaf policy requests per root proxy. After a policy change, a root proxy refetches the policy of every
  * connected leaf cluster.
@@ -137,7 +142,7 @@ export class GrantIssuer {
     const { content, issuedAtMs: loginAtMs, expiresAtMs } = token;
     const { user, login } = content;
     const { signer, signAssertion } = this.#deps;
-    const untilMs = await this.#extendLogin(token, app, cookieApp?.signInTtlMs);
+    const untilMs = await this.extendLogin(token, app, cookieApp?.signInTtlMs);
     const nowMs = Date.now();
     // Once the login has expired, agents accept the session only for the app's upstream.
     const only = cookieApp && expiresAtMs - nowMs < MIN_SESSION_MS ? { only: formatTarget(cookieApp) } : undefined;
@@ -152,7 +157,7 @@ export class GrantIssuer {
   }
 
   /** Returns when the login's sign-in to the app ends, or 0 if it does not outlast the login. */
-  async #extendLogin(token: VerifiedStatement<AccessToken>, app: string, signInTtlMs = 0): Promise<number> {
+  async extendLogin(token: ExtensibleLogin, app: string, signInTtlMs = 0): Promise<number> {
     const { content, issuedAtMs, expiresAtMs } = token;
     const ttlMs = signInTtlMs && Math.min(signInTtlMs, this.#deps.findSignInLimitMs(app, expiresAtMs));
     if (issuedAtMs + ttlMs <= expiresAtMs || content.by !== undefined) return 0;

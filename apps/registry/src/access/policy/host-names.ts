@@ -3,9 +3,10 @@
  * Only an app may take a name over, from a publication, which then ends; see `displacesPublication`.
  */
 import { formatTarget, parsePort } from '@xylem/base';
-import { RegistryRequestError } from '@xylem/operations/errors';
+import { parseHostPort } from '@xylem/net';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX, userKey } from '@xylem/pki';
-import { findSharedAppHost, readPolicy } from '@xylem/policy';
+import { findSharedAppHost, parseHostName, readPolicy } from '@xylem/policy';
 import type { Policy, PublicationSummary } from '@xylem/policy';
 import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -90,4 +91,20 @@ export async function assertHostAvailable(deps: HostNameDeps, claimant: HostOwne
 
 export function describePublishedHost(host: string, user: string): string {
   return `${host} is published by ${user}; choose another host name, or first run: xylem publish rm ${host}`;
+}
+
+export function readAppHost(text: string): string {
+  const host = parseHostName(text);
+  if (host.ok) return host.value;
+  throw new RegistryRequestError('invalid', host.why);
+}
+
+export function missingAppError(host: string): RegistryRequestError {
+  return notFoundError('invalid', `there is no app ${host}; see: xylem apps ls`);
+}
+
+/** @param root The deployment's public address, whose port the apps share. */
+export function formatAppUrl(host: string, root: string): string {
+  const { port = 443 } = parseHostPort(root) ?? {};
+  return `https://${host}${port === 443 ? '' : `:${port}`}`;
 }

@@ -20,6 +20,7 @@ import {
   findSharedAppHost,
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
+import { removeOpenIdClients } from './app-clients.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { advanceSignInLimits } from './sign-in-limits.ts';
@@ -154,7 +155,17 @@ export class PolicyStore {
     for (const { user, at } of displaced) if (change[0]?.has(at) === true) await unpublish(user, actor, at);
     for (const { user, at } of listRevivedKeys(read.record?.yaml, outcome.policy, users))
       await unpublish(user, actor, at);
+    const [had, has] = [
+      (host: string) => change[0]?.has(host) === true,
+      (host: string) => change[1]?.has(host) === true,
+    ];
+    // An older release leaves the client of a removed app behind, and a new app of that name must not inherit it. An
+    // unreadable policy may well have had the app.
+    if (readPolicy(read.record?.yaml ?? '').ok) await removeOpenIdClients(this.#deps, (host) => !had(host), actor);
     const version = await this.#replace(read, yaml, actor, change);
+    // A client without its app signs nobody in, so a failure is harmless.
+    for (const host of await removeOpenIdClients(this.#deps, (each) => !has(each), actor).catch(() => []))
+      warnings.push(`the OpenID client of ${host} was removed with the app`);
     for (const { user, at } of displaced)
       await unpublish(user, actor, at).catch(() =>
         warnings.push(`the app ${at} still hides a publication; run: xylem publish rm ${at}`),

@@ -70,6 +70,12 @@ export class TargetDecisions {
     return evaluatePolicy(this.#source.rules.policy, this.#buildQuery(question, extra));
   }
 
+  /** Evaluates a browser's request to an app. Rules that name the upstream's host in another way are left to the agent. */
+  decideApp(question: UserTarget): Grant | GrantDenial {
+    const request = { ...this.#buildQuery(question), aliases: [], isRecorded: false, isSealed: false };
+    return evaluateGrant(this.#source.rules.policy, request, request.nowMs);
+  }
+
   /** Evaluates a dial as if it were recorded and sealed, and lists the accounts and roles that may be delegated. */
   decideDelegation(
     question: UserTarget,

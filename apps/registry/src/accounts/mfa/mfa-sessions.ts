@@ -23,8 +23,12 @@ export class MfaSessionStore {
    * Returns when the login last verified a second factor, in Unix milliseconds, or 0 if it never has. The value is read
    * directly from the store, so it is never stale.
    */
-  async read(accessToken: string): Promise<number> {
-    return (await this.#times.read(hashSecret(accessToken))).record ?? 0;
+  read(accessToken: string): Promise<number> {
+    return this.readByHash(hashSecret(accessToken));
+  }
+
+  async readByHash(tokenHash: string): Promise<number> {
+    return (await this.#times.read(tokenHash)).record ?? 0;
   }
 
   /** Whether the login has presented a factor, even if the time is unknown. */

@@ -79,6 +79,12 @@ export class SshSecrets {
     return this.#read().current;
   }
 
+  /** The secret in use, and then those that could take its place when a stolen root is distrusted. */
+  get withSuccessors(): Secrets {
+    const { current, ofRoots } = this.#read();
+    return [current, ...ofRoots.filter((secret) => !secret.equals(current))];
+  }
+
   ofSite(leaf: string): Secrets {
     const { current, ofRoots } = this.#read();
     const removal = this.#mirror.get(removedSiteKey(leaf));

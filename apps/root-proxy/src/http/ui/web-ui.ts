@@ -36,6 +36,8 @@ const MAX_NETWORKS = 10_000;
 /** WebSocket close codes from the private-use range (RFC 6455, 7.4.2). */
 const CLOSE = { signedOut: 4_401, failed: 4_500 } as const;
 const MAX_REASON_BYTES = 120;
+/** The callers whose routes ignore the session cookie, so that their requests may come from any origin. */
+const OTHER_SERVERS: ReadonlySet<string> = new Set(['identity-provider', 'openid-client']);
 
 /** Finds the operation for a request or WebSocket of the web UI, and checks that the client may call that operation. */
 export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
@@ -112,7 +114,7 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
   async #dispatch(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { method = '' } = request;
     const found = findRoute(this.#requests, method, path);
-    const mayBeCrossOrigin = method === 'GET' || method === 'HEAD' || found?.operation.caller === 'identity-provider';
+    const mayBeCrossOrigin = method === 'GET' || method === 'HEAD' || OTHER_SERVERS.has(found?.operation.caller ?? '');
     if (!mayBeCrossOrigin && !isSameOriginRequest(request.headers, source))
       throw new HttpStatusError(403, 'Cross-origin requests are not allowed.');
     if (found === undefined) throw new HttpStatusError(404, 'Not found.');

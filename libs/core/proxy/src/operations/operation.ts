@@ -112,12 +112,12 @@ export type UserWebCall = WebCall & { readonly principal: UserPrincipal };
 
 /**
  * Declares who may call a web route. With `anyone`, the handler must itself verify any password, link or secret path.
- * With `identity-provider`, a registry verifies the token. Requests other than GET and HEAD must be same-origin, except
- * for `identity-provider`.
+ * With `identity-provider` and `openid-client`, a registry verifies the credentials. Except for these two, requests
+ * other than GET and HEAD must be same-origin.
  */
 type WebDeclaration<Services> = { readonly route: WebRoute } & (
   | {
-      readonly caller: 'anyone' | 'identity-provider';
+      readonly caller: 'anyone' | 'identity-provider' | 'openid-client';
       /** Whether to rate limit requests per client network. Set it for requests that put load on a registry. */
       readonly isRateLimited?: boolean;
       readonly handle: (call: WebCall, services: Services) => void | Promise<void>;

@@ -776,7 +776,11 @@ export interface App {
   /** Names the agents that are too old for the app's rules. Empty if there are none. */
   rulesProblem: string;
   /** Whether `upstream_problem` is a fault of the app itself, and not a site that is offline or closed by its owner. */
-  isDown?: boolean | undefined;
+  isDown?:
+    | boolean
+    | undefined;
+  /** Set if the app uses Xylem as its OpenID provider. */
+  openidClient?: OpenIdClient | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -863,6 +867,54 @@ export interface GetAppResponse {
     | undefined;
   /** The users and groups in the rules that PutApp has added, such as `user:alice`. Empty in the responses of release 0.6. */
   subjects: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What an app needs in order to sign its users in with OpenID Connect, apart from the secret. */
+export interface OpenIdClient {
+  issuer: string;
+  /** The app's host name. */
+  clientId: string;
+  redirectUris: string[];
+  /** The users who may open the app, but for whom it receives no email address. Set by GetApp and PutOpenIdClient. */
+  warnings: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PutOpenIdClientRequest {
+  host: string;
+  /**
+   * The exact addresses to which a sign-in may return. A path, such as `/oauth2/callback`, is one at the app's own
+   * URL. An update without any keeps the present ones.
+   */
+  redirectUris: string[];
+  /** Whether the client must exist already. Otherwise it must not. */
+  isUpdate: boolean;
+  /** Whether an update replaces the secret. */
+  replacesSecret: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PutOpenIdClientResponse {
+  client?:
+    | OpenIdClient
+    | undefined;
+  /** Empty if the secret is unchanged. Only its hash is stored, so it cannot be shown again. */
+  secret: string;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveOpenIdClientRequest {
+  host: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveOpenIdClientResponse {
+  removed: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8109,6 +8161,7 @@ function createBaseApp(): App {
     certificateProblem: "",
     rulesProblem: "",
     isDown: undefined,
+    openidClient: undefined,
     _unknownFields: {},
   };
 }
@@ -8144,6 +8197,9 @@ export const App: MessageFns<App> = {
     }
     if (message.isDown !== undefined) {
       writer.uint32(80).bool(message.isDown);
+    }
+    if (message.openidClient !== undefined) {
+      OpenIdClient.encode(message.openidClient, writer.uint32(90).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8249,6 +8305,14 @@ export const App: MessageFns<App> = {
             message.isDown = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.openidClient = OpenIdClient.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8284,6 +8348,9 @@ export const App: MessageFns<App> = {
     message.certificateProblem = object.certificateProblem ?? "";
     message.rulesProblem = object.rulesProblem ?? "";
     message.isDown = object.isDown ?? undefined;
+    message.openidClient = (object.openidClient !== undefined && object.openidClient !== null)
+      ? OpenIdClient.fromPartial(object.openidClient)
+      : undefined;
     return message;
   },
 };
@@ -9091,6 +9158,475 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
       ? Http2Setting.fromPartial(object.http2)
       : undefined;
     message.subjects = object.subjects?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseOpenIdClient(): OpenIdClient {
+  return { issuer: "", clientId: "", redirectUris: [], warnings: [], _unknownFields: {} };
+}
+
+export const OpenIdClient: MessageFns<OpenIdClient> = {
+  encode(message: OpenIdClient, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.issuer !== "") {
+      writer.uint32(10).string(message.issuer);
+    }
+    if (message.clientId !== "") {
+      writer.uint32(18).string(message.clientId);
+    }
+    for (const v of message.redirectUris) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(34).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenIdClient {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenIdClient();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.issuer = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.clientId = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.redirectUris.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OpenIdClient>, I>>(base?: I): OpenIdClient {
+    return OpenIdClient.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OpenIdClient>, I>>(object: I): OpenIdClient {
+    const message = createBaseOpenIdClient();
+    message.issuer = object.issuer ?? "";
+    message.clientId = object.clientId ?? "";
+    message.redirectUris = object.redirectUris?.map((e) => e) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBasePutOpenIdClientRequest(): PutOpenIdClientRequest {
+  return { host: "", redirectUris: [], isUpdate: false, replacesSecret: false, _unknownFields: {} };
+}
+
+export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
+  encode(message: PutOpenIdClientRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    for (const v of message.redirectUris) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.isUpdate !== false) {
+      writer.uint32(24).bool(message.isUpdate);
+    }
+    if (message.replacesSecret !== false) {
+      writer.uint32(32).bool(message.replacesSecret);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PutOpenIdClientRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePutOpenIdClientRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.redirectUris.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isUpdate = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.replacesSecret = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PutOpenIdClientRequest>, I>>(base?: I): PutOpenIdClientRequest {
+    return PutOpenIdClientRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PutOpenIdClientRequest>, I>>(object: I): PutOpenIdClientRequest {
+    const message = createBasePutOpenIdClientRequest();
+    message.host = object.host ?? "";
+    message.redirectUris = object.redirectUris?.map((e) => e) || [];
+    message.isUpdate = object.isUpdate ?? false;
+    message.replacesSecret = object.replacesSecret ?? false;
+    return message;
+  },
+};
+
+function createBasePutOpenIdClientResponse(): PutOpenIdClientResponse {
+  return { client: undefined, secret: "", unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const PutOpenIdClientResponse: MessageFns<PutOpenIdClientResponse> = {
+  encode(message: PutOpenIdClientResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.client !== undefined) {
+      OpenIdClient.encode(message.client, writer.uint32(10).fork()).join();
+    }
+    if (message.secret !== "") {
+      writer.uint32(18).string(message.secret);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PutOpenIdClientResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePutOpenIdClientResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.client = OpenIdClient.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PutOpenIdClientResponse>, I>>(base?: I): PutOpenIdClientResponse {
+    return PutOpenIdClientResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PutOpenIdClientResponse>, I>>(object: I): PutOpenIdClientResponse {
+    const message = createBasePutOpenIdClientResponse();
+    message.client = (object.client !== undefined && object.client !== null)
+      ? OpenIdClient.fromPartial(object.client)
+      : undefined;
+    message.secret = object.secret ?? "";
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRemoveOpenIdClientRequest(): RemoveOpenIdClientRequest {
+  return { host: "", _unknownFields: {} };
+}
+
+export const RemoveOpenIdClientRequest: MessageFns<RemoveOpenIdClientRequest> = {
+  encode(message: RemoveOpenIdClientRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.host !== "") {
+      writer.uint32(10).string(message.host);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveOpenIdClientRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveOpenIdClientRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveOpenIdClientRequest>, I>>(base?: I): RemoveOpenIdClientRequest {
+    return RemoveOpenIdClientRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveOpenIdClientRequest>, I>>(object: I): RemoveOpenIdClientRequest {
+    const message = createBaseRemoveOpenIdClientRequest();
+    message.host = object.host ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveOpenIdClientResponse(): RemoveOpenIdClientResponse {
+  return { removed: false, unconfirmed: undefined, _unknownFields: {} };
+}
+
+export const RemoveOpenIdClientResponse: MessageFns<RemoveOpenIdClientResponse> = {
+  encode(message: RemoveOpenIdClientResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.removed !== false) {
+      writer.uint32(8).bool(message.removed);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveOpenIdClientResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveOpenIdClientResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.removed = reader.bool();
+            continue;
+          }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveOpenIdClientResponse>, I>>(base?: I): RemoveOpenIdClientResponse {
+    return RemoveOpenIdClientResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveOpenIdClientResponse>, I>>(object: I): RemoveOpenIdClientResponse {
+    const message = createBaseRemoveOpenIdClientResponse();
+    message.removed = object.removed ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -16660,6 +17196,30 @@ export const AdminServiceService = {
     responseSerialize: (value: RemoveAppResponse): Buffer => Buffer.from(RemoveAppResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveAppResponse => RemoveAppResponse.decode(value),
   },
+  /** Lets an app use Xylem as its OpenID provider, or changes the app's client. */
+  putOpenIdClient: {
+    path: "/xylem.admin.v1.AdminService/PutOpenIdClient" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PutOpenIdClientRequest): Buffer =>
+      Buffer.from(PutOpenIdClientRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PutOpenIdClientRequest => PutOpenIdClientRequest.decode(value),
+    responseSerialize: (value: PutOpenIdClientResponse): Buffer =>
+      Buffer.from(PutOpenIdClientResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PutOpenIdClientResponse => PutOpenIdClientResponse.decode(value),
+  },
+  /** Removes an app's OpenID client. Its codes and tokens stop working. */
+  removeOpenIdClient: {
+    path: "/xylem.admin.v1.AdminService/RemoveOpenIdClient" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveOpenIdClientRequest): Buffer =>
+      Buffer.from(RemoveOpenIdClientRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveOpenIdClientRequest => RemoveOpenIdClientRequest.decode(value),
+    responseSerialize: (value: RemoveOpenIdClientResponse): Buffer =>
+      Buffer.from(RemoveOpenIdClientResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveOpenIdClientResponse => RemoveOpenIdClientResponse.decode(value),
+  },
   /** Returns whether browsers get HTTP/2 for apps and published hosts. */
   getHttp2: {
     path: "/xylem.admin.v1.AdminService/GetHttp2" as const,
@@ -16995,6 +17555,10 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   putApp: handleUnaryCall<PutAppRequest, PutAppResponse>;
   /** Removes an app from the policy, with its keys and the rule that PutApp has added for it. */
   removeApp: handleUnaryCall<RemoveAppRequest, RemoveAppResponse>;
+  /** Lets an app use Xylem as its OpenID provider, or changes the app's client. */
+  putOpenIdClient: handleUnaryCall<PutOpenIdClientRequest, PutOpenIdClientResponse>;
+  /** Removes an app's OpenID client. Its codes and tokens stop working. */
+  removeOpenIdClient: handleUnaryCall<RemoveOpenIdClientRequest, RemoveOpenIdClientResponse>;
   /** Returns whether browsers get HTTP/2 for apps and published hosts. */
   getHttp2: handleUnaryCall<GetHttp2Request, GetHttp2Response>;
   /** Turns HTTP/2 to browsers on or off, for the deployment or for one host. A host's setting ends with the host. */

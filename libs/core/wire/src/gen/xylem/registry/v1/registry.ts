@@ -837,6 +837,52 @@ export interface ScimResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface OpenIdRequest {
+  /** The HTTP method. */
+  method: string;
+  /** Such as `/openid/token`. */
+  path: string;
+  /** The headers of these names, or empty. */
+  authorization: string;
+  contentType: string;
+  body: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface OpenIdResponse {
+  /** HTTP status code. */
+  status: number;
+  /** JSON. */
+  body: string;
+  /** The WWW-Authenticate header, if any. */
+  challenge: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AuthorizeOpenIdRequest {
+  /** The parameters of the authorization request, URL-encoded. */
+  query: string;
+  /** The access token of the browser's login, or empty if nobody is signed in. */
+  accessToken: string;
+  /** Whether the user has signed in for this very request, which satisfies `prompt=login` and `max_age`. */
+  isFresh: boolean;
+  /** The browser's IP address. */
+  address: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AuthorizeOpenIdResponse {
+  /** `redirect`, `needs-login`, `needs-second-factor` or `refused`. */
+  outcome: string;
+  /** For `redirect`: a registered address of the app, with a code or an error. */
+  location: string;
+  /** For `refused` and `needs-second-factor`: the cause, for the person at the browser. */
+  detail: string;
+  /** The app's title or host name, if the request names a client. */
+  app: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface GetSshCertificateRequest {
   /** The access token that the user presented. */
   accessToken: string;
@@ -7904,6 +7950,434 @@ export const ScimResponse: MessageFns<ScimResponse> = {
   },
 };
 
+function createBaseOpenIdRequest(): OpenIdRequest {
+  return { method: "", path: "", authorization: "", contentType: "", body: "", _unknownFields: {} };
+}
+
+export const OpenIdRequest: MessageFns<OpenIdRequest> = {
+  encode(message: OpenIdRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.method !== "") {
+      writer.uint32(10).string(message.method);
+    }
+    if (message.path !== "") {
+      writer.uint32(18).string(message.path);
+    }
+    if (message.authorization !== "") {
+      writer.uint32(26).string(message.authorization);
+    }
+    if (message.contentType !== "") {
+      writer.uint32(34).string(message.contentType);
+    }
+    if (message.body !== "") {
+      writer.uint32(42).string(message.body);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenIdRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenIdRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.method = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.authorization = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.contentType = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.body = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OpenIdRequest>, I>>(base?: I): OpenIdRequest {
+    return OpenIdRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OpenIdRequest>, I>>(object: I): OpenIdRequest {
+    const message = createBaseOpenIdRequest();
+    message.method = object.method ?? "";
+    message.path = object.path ?? "";
+    message.authorization = object.authorization ?? "";
+    message.contentType = object.contentType ?? "";
+    message.body = object.body ?? "";
+    return message;
+  },
+};
+
+function createBaseOpenIdResponse(): OpenIdResponse {
+  return { status: 0, body: "", challenge: "", _unknownFields: {} };
+}
+
+export const OpenIdResponse: MessageFns<OpenIdResponse> = {
+  encode(message: OpenIdResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.status !== 0) {
+      writer.uint32(8).uint32(message.status);
+    }
+    if (message.body !== "") {
+      writer.uint32(18).string(message.body);
+    }
+    if (message.challenge !== "") {
+      writer.uint32(26).string(message.challenge);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenIdResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenIdResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.status = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.body = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.challenge = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OpenIdResponse>, I>>(base?: I): OpenIdResponse {
+    return OpenIdResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OpenIdResponse>, I>>(object: I): OpenIdResponse {
+    const message = createBaseOpenIdResponse();
+    message.status = object.status ?? 0;
+    message.body = object.body ?? "";
+    message.challenge = object.challenge ?? "";
+    return message;
+  },
+};
+
+function createBaseAuthorizeOpenIdRequest(): AuthorizeOpenIdRequest {
+  return { query: "", accessToken: "", isFresh: false, address: "", _unknownFields: {} };
+}
+
+export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
+  encode(message: AuthorizeOpenIdRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.query !== "") {
+      writer.uint32(10).string(message.query);
+    }
+    if (message.accessToken !== "") {
+      writer.uint32(18).string(message.accessToken);
+    }
+    if (message.isFresh !== false) {
+      writer.uint32(24).bool(message.isFresh);
+    }
+    if (message.address !== "") {
+      writer.uint32(34).string(message.address);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AuthorizeOpenIdRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAuthorizeOpenIdRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.query = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.accessToken = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isFresh = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AuthorizeOpenIdRequest>, I>>(base?: I): AuthorizeOpenIdRequest {
+    return AuthorizeOpenIdRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AuthorizeOpenIdRequest>, I>>(object: I): AuthorizeOpenIdRequest {
+    const message = createBaseAuthorizeOpenIdRequest();
+    message.query = object.query ?? "";
+    message.accessToken = object.accessToken ?? "";
+    message.isFresh = object.isFresh ?? false;
+    message.address = object.address ?? "";
+    return message;
+  },
+};
+
+function createBaseAuthorizeOpenIdResponse(): AuthorizeOpenIdResponse {
+  return { outcome: "", location: "", detail: "", app: "", _unknownFields: {} };
+}
+
+export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
+  encode(message: AuthorizeOpenIdResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.outcome !== "") {
+      writer.uint32(10).string(message.outcome);
+    }
+    if (message.location !== "") {
+      writer.uint32(18).string(message.location);
+    }
+    if (message.detail !== "") {
+      writer.uint32(26).string(message.detail);
+    }
+    if (message.app !== "") {
+      writer.uint32(34).string(message.app);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AuthorizeOpenIdResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAuthorizeOpenIdResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.outcome = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.app = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AuthorizeOpenIdResponse>, I>>(base?: I): AuthorizeOpenIdResponse {
+    return AuthorizeOpenIdResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AuthorizeOpenIdResponse>, I>>(object: I): AuthorizeOpenIdResponse {
+    const message = createBaseAuthorizeOpenIdResponse();
+    message.outcome = object.outcome ?? "";
+    message.location = object.location ?? "";
+    message.detail = object.detail ?? "";
+    message.app = object.app ?? "";
+    return message;
+  },
+};
+
 function createBaseGetSshCertificateRequest(): GetSshCertificateRequest {
   return { accessToken: "", target: undefined, key: Buffer.alloc(0), _unknownFields: {} };
 }
@@ -9105,6 +9579,28 @@ export const RegistryServiceService = {
     responseSerialize: (value: ScimResponse): Buffer => Buffer.from(ScimResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ScimResponse => ScimResponse.decode(value),
   },
+  /** Answers an app's request to the OpenID provider, at any endpoint but the authorization endpoint. */
+  openId: {
+    path: "/xylem.registry.v1.RegistryService/OpenId" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: OpenIdRequest): Buffer => Buffer.from(OpenIdRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): OpenIdRequest => OpenIdRequest.decode(value),
+    responseSerialize: (value: OpenIdResponse): Buffer => Buffer.from(OpenIdResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): OpenIdResponse => OpenIdResponse.decode(value),
+  },
+  /** Decides an app's OpenID authorization request, for the browser that the app has sent to the web UI. */
+  authorizeOpenId: {
+    path: "/xylem.registry.v1.RegistryService/AuthorizeOpenId" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AuthorizeOpenIdRequest): Buffer =>
+      Buffer.from(AuthorizeOpenIdRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AuthorizeOpenIdRequest => AuthorizeOpenIdRequest.decode(value),
+    responseSerialize: (value: AuthorizeOpenIdResponse): Buffer =>
+      Buffer.from(AuthorizeOpenIdResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AuthorizeOpenIdResponse => AuthorizeOpenIdResponse.decode(value),
+  },
   /** Answers an `api_call` that the calling root proxy received in its session. */
   answerApiCall: {
     path: "/xylem.registry.v1.RegistryService/AnswerApiCall" as const,
@@ -9163,6 +9659,10 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   getUserId: handleUnaryCall<GetUserIdRequest, GetUserIdResponse>;
   /** Answers an identity provider's request to `/scim/v2`. It can only take access away. */
   scim: handleUnaryCall<ScimRequest, ScimResponse>;
+  /** Answers an app's request to the OpenID provider, at any endpoint but the authorization endpoint. */
+  openId: handleUnaryCall<OpenIdRequest, OpenIdResponse>;
+  /** Decides an app's OpenID authorization request, for the browser that the app has sent to the web UI. */
+  authorizeOpenId: handleUnaryCall<AuthorizeOpenIdRequest, AuthorizeOpenIdResponse>;
   /** Answers an `api_call` that the calling root proxy received in its session. */
   answerApiCall: handleUnaryCall<AnswerApiCallRequest, AnswerApiCallResponse>;
 }

@@ -1,0 +1,240 @@
+/** The OpenID provider with openid-client, on two registries and two root proxies that share a real etcd. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import * as openid from 'openid-client';
+import { startAppSite } from '../web/app-site.ts';
+import { authorize, discover, fetchThrough } from './relying-party.ts';
+
+const HOST = 'wiki.localhost';
+const PHONE = 'app.immich:///oauth-callback';
+const BARE_ORIGIN = 'https://pve.localhost:8006';
+let site, first, second, client, config, ada;
+
+const parameters = (more = {}) => ({
+  client_id: HOST,
+  redirect_uri: client.redirectUris[0],
+  response_type: 'code',
+  scope: 'openid',
+  ...more,
+});
+const obtainCode = async (token = ada, more = {}) =>
+  new URL((await authorize(first, token, parameters(more))).location).searchParams.get('code');
+const signIn = async (token = ada) =>
+  openid.authorizationCodeGrant(config, new URL((await authorize(first, token, parameters())).location));
+const addClient = async (host, flags) => {
+  const { out } = await site.deployment.administer(...`apps openid add ${host} --json ${flags}`.split(' '));
+  return JSON.parse(out);
+};
+async function post(fields, address = second) {
+  const body = new URLSearchParams({ client_id: HOST, client_secret: client.clientSecret, ...fields });
+  const response = await fetchThrough(address, `${client.issuer}/token`, { method: 'POST', body });
+  const json = await response.json();
+  return { ...json, summary: `${response.status} ${json.error ?? 'ok'}` };
+}
+const redeem = (code, more = {}, address = second) =>
+  post({ grant_type: 'authorization_code', code, redirect_uri: client.redirectUris[0], ...more }, address);
+const refresh = (tokens) => post({ grant_type: 'refresh_token', refresh_token: tokens.refresh_token });
+const userinfo = async (tokens) =>
+  (
+    await fetchThrough(second, `${client.issuer}/userinfo`, {
+      headers: { authorization: `Bearer ${tokens.access_token}` },
+    })
+  ).status;
+
+before(async () => {
+  site = await startAppSite(9);
+  first = `127.0.0.1:${site.port}`;
+  const registries = [await site.deployment.startReplica('r2')];
+  second = (await site.deployment.startProxy('p2', undefined, {}, { registries })).addresses.public;
+  await site.xylem(`apps add ${HOST} app.berlin:80 --open-to group:family`);
+  assert.equal((await fetchThrough(second, `https://${first}/openid/keys`)).status, 404, 'without a client');
+  ada = await site.addUser('ada', '--group', 'family', '--email', 'ada@example.com');
+  client = await addClient(HOST, `--redirect /callback --redirect ${PHONE} --redirect ${BARE_ORIGIN}`);
+  config = await discover(second, client);
+});
+after(() => site.deployment.close());
+
+test('the command prints the settings, and names the users without an email address', async () => {
+  assert.deepEqual([client.issuer, client.clientId], [`https://${first}/openid`, HOST]);
+  assert.deepEqual(client.redirectUris, [`https://${HOST}:${site.port}/callback`, PHONE, BARE_ORIGIN]);
+  const shown = await site.xylem(`apps show ${HOST}`);
+  assert.match(shown, /^warn +openid: the certificate of the issuer .* is not trusted/m);
+  assert.match(shown, /^warn +email: the app gets no email address for tester, because none is set/m);
+  assert.match(await site.xylem(`apps openid add ${HOST} --redirect /x`, 1), /already has an OpenID client/);
+});
+
+for (const authenticate of [openid.ClientSecretBasic, openid.ClientSecretPost])
+  for (const isProtected of [true, false])
+    test(`openid-client signs in with ${authenticate.name}, ${isProtected ? 'with' : 'without'} PKCE, nonce and state`, async () => {
+      const own = await discover(second, client, authenticate);
+      const verifier = openid.randomPKCECodeVerifier();
+      const challenge = {
+        code_challenge: await openid.calculatePKCECodeChallenge(verifier),
+        code_challenge_method: 'S256',
+      };
+      const scope = 'openid profile email groups offline_access unknown';
+      const url = openid.buildAuthorizationUrl(
+        own,
+        parameters(isProtected ? { ...challenge, nonce: 'n', state: 's', scope } : {}),
+      );
+      const { location } = await authorize(first, ada, url.searchParams);
+      const checks = isProtected ? { pkceCodeVerifier: verifier, expectedNonce: 'n', expectedState: 's' } : {};
+      const tokens = await openid.authorizationCodeGrant(own, new URL(location), { ...checks, maxAge: 3_600 });
+      const { sub } = tokens.claims();
+      const expected = {
+        sub,
+        name: 'ada',
+        preferred_username: 'ada',
+        email: 'ada@example.com',
+        email_verified: true,
+        groups: ['family'],
+      };
+      assert.match(sub, /^[0-9a-f]{32}$/);
+      assert.partialDeepStrictEqual(tokens.claims(), expected);
+      const renewed = await openid.refreshTokenGrant(own, tokens.refresh_token);
+      assert.partialDeepStrictEqual(renewed.claims(), expected);
+      assert.deepEqual(await openid.fetchUserInfo(own, renewed.access_token, sub), expected);
+    });
+
+test("a phone app's scheme and a bare origin are redirect addresses", async () => {
+  for (const uri of [PHONE, BARE_ORIGIN])
+    assert.equal((await redeem(await obtainCode(ada, { redirect_uri: uri }), { redirect_uri: uri })).summary, '200 ok');
+});
+
+test('an authorization request goes back only to a registered address', async () => {
+  const outsider = await site.addUser('otto');
+  const registered = client.redirectUris[0];
+  for (const [token, more, expected, isFresh] of [
+    [ada, { redirect_uri: `${registered}/x` }, /^refused the app wants to return to .*not registered/],
+    [ada, { redirect_uri: `${registered}?x`, response_type: 'token' }, /^refused the app wants to return/],
+    ['', { redirect_uri: 'https://unused.invalid/' }, /^refused the app wants to return/],
+    [ada, { redirect_uri: '' }, /^refused .*redirect_uri/],
+    [ada, { client_id: 'other.localhost' }, /^refused the app's client ID, "other.localhost", is unknown/],
+    [ada, { response_mode: 'form_post' }, /^refused .*form_post/],
+    [ada, { state: 'x'.repeat(9_000) }, /^refused .*longer than/],
+    [ada, { nonce: 'x'.repeat(3_000) }, /^redirect .*error=invalid_request/],
+    [ada, { response_type: 'token' }, /^redirect .*error=unsupported_response_type/],
+    [ada, { code_challenge: 'x'.repeat(43), code_challenge_method: 'plain' }, /^redirect .*error=invalid_request/],
+    [ada, { request_uri: 'https://127.0.0.1:9/' }, /^redirect .*error=request_uri_not_supported/],
+    [ada, { prompt: 'none' }, /^redirect .*code=/],
+    [ada, { prompt: 'consent select_account' }, /^redirect .*code=/],
+    [ada, { prompt: 'login' }, /^needs-login/],
+    [ada, { max_age: '0' }, /^needs-login/],
+    [ada, { prompt: 'login', max_age: '0' }, /^redirect .*code=/, true],
+    ['', {}, /^needs-login/, true],
+    ['', { prompt: 'none' }, /^redirect .*error=login_required/],
+    [outsider, {}, /^refused .*otto/],
+    [outsider, { prompt: 'none' }, /^redirect .*error=access_denied/],
+  ]) {
+    const { outcome, location, detail } = await authorize(first, token, parameters(more), isFresh);
+    assert.match(`${outcome} ${location}${detail}`, expected, JSON.stringify(more).slice(0, 100));
+    assert.ok(location === '' || location.startsWith(registered), location);
+  }
+  const body = new URLSearchParams(parameters());
+  const posted = await fetchThrough(first, `${client.issuer}/authorize`, { method: 'POST', body });
+  assert.equal(posted.headers.get('location'), `/openid/authorize?${body.toString()}`);
+});
+
+test('a wrong secret, client, address or verifier is refused, and a reused code ends its tokens', async () => {
+  await site.xylem('apps add other.localhost app.berlin:80');
+  const other = await addClient('other.localhost', `--redirect ${client.redirectUris[0]}`);
+  const verifier = openid.randomPKCECodeVerifier();
+  const challenge = {
+    code_challenge: await openid.calculatePKCECodeChallenge(verifier),
+    code_challenge_method: 'S256',
+  };
+  const code = await obtainCode(ada, challenge);
+  for (const [more, expected] of [
+    [{ client_secret: 'unused' }, '401 invalid_client'],
+    [{ client_secret: other.clientSecret }, '401 invalid_client'],
+    [{ client_id: other.clientId, client_secret: other.clientSecret }, '400 invalid_grant'],
+    [{ redirect_uri: PHONE }, '400 invalid_grant'],
+    [{ code_verifier: openid.randomPKCECodeVerifier() }, '400 invalid_grant'],
+    [{ code_verifier: '' }, '400 invalid_grant'],
+    [{ code: 'x'.repeat(43) }, '400 invalid_grant'],
+    [{ grant_type: 'client_credentials' }, '400 unsupported_grant_type'],
+    [{ padding: 'x'.repeat(10_000) }, '413 invalid_request'],
+  ])
+    assert.equal(
+      (await redeem(code, { code_verifier: verifier, ...more })).summary,
+      expected,
+      Object.keys(more).join(),
+    );
+  assert.equal(
+    (await redeem(await obtainCode(), { code_verifier: verifier })).summary,
+    '400 invalid_grant',
+    'a downgrade',
+  );
+  const tokens = await redeem(code, { code_verifier: verifier });
+  assert.deepEqual(
+    [tokens.summary, await userinfo(tokens), await userinfo({ access_token: tokens.refresh_token })],
+    ['200 ok', 200, 401],
+  );
+  assert.equal((await redeem(code, { code_verifier: verifier })).summary, '400 invalid_grant');
+  assert.deepEqual([await userinfo(tokens), (await refresh(tokens)).summary], [401, '400 invalid_grant']);
+});
+
+test('a code that is presented to two registries at once is redeemed once, and a flood of sign-ins is limited', async () => {
+  const token = await site.addUser('racer', '--group', 'family');
+  for (let round = 0; round < 100; round += 1) {
+    const code = await obtainCode(token);
+    const results = await Promise.all([first, second].map((address) => redeem(code, {}, address)));
+    assert.deepEqual(results.map(({ summary }) => summary).sort(), ['200 ok', '400 invalid_grant']);
+  }
+  const statuses = [];
+  for (let round = 0; round < 50; round += 1) statuses.push((await authorize(first, token, parameters())).status);
+  assert.equal(statuses.at(-1), 429);
+  const audited = readFileSync(join(site.deployment.directory, 'r1.audit'), 'utf8').match(
+    /openid\.authorized.*user\/racer/g,
+  );
+  assert.equal(audited.length, 100 + statuses.filter((status) => status === 200).length);
+  assert.equal((await authorize(first, ada, parameters())).outcome, 'redirect', 'other users are not affected');
+});
+
+test('an email address that two users share is withheld', async () => {
+  await site.xylem('users set otto --email ADA@example.com');
+  assert.equal((await signIn()).claims().email, undefined);
+  assert.match(await site.xylem(`apps show ${HOST}`), /no email address for ada, because another user has the same/);
+});
+
+for (const [name, withdraw] of [
+  ['disabling', (user) => site.xylem(`users disable ${user}`)],
+  ['removal', (user) => site.xylem(`users rm ${user}`)],
+  ['leaving the group', (user) => site.xylem(`users set ${user} --remove-group family`)],
+  [
+    'a logout',
+    (user) =>
+      site.deployment.xylem(['logout', '--identity-dir', join(site.deployment.directory, user), '--root', first]),
+  ],
+  [
+    'a new client',
+    async () => {
+      await site.xylem(`apps openid rm ${HOST}`);
+      client = await addClient(HOST, '--redirect /callback');
+    },
+  ],
+])
+  test(`${name} ends codes, refresh and userinfo`, async () => {
+    const user = name.replaceAll(' ', '-');
+    const token = await site.addUser(user, '--group', 'family');
+    const [tokens, code] = [await signIn(token), await obtainCode(token)];
+    assert.equal(await userinfo(tokens), 200);
+    await withdraw(user);
+    assert.deepEqual(
+      [await userinfo(tokens), (await refresh(tokens)).summary, (await redeem(code)).summary],
+      [401, '400 invalid_grant', '400 invalid_grant'],
+    );
+  });
+
+test('a new secret keeps the tokens, and a removed app takes its client along', async () => {
+  const tokens = await redeem(await obtainCode());
+  const { out } = await site.deployment.administer(...`apps openid set ${HOST} --new-secret --json`.split(' '));
+  assert.equal((await refresh(tokens)).summary, '401 invalid_client');
+  client = JSON.parse(out);
+  assert.equal((await refresh(tokens)).summary, '200 ok');
+  assert.match(await site.xylem(`apps rm ${HOST}`), /the OpenID client of wiki.localhost was removed/);
+  await site.xylem(`apps add ${HOST} app.berlin:80 --open-to group:family`);
+  assert.deepEqual([(await refresh(tokens)).summary, await userinfo(tokens)], ['401 invalid_client', 401]);
+});

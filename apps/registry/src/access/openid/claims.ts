@@ -1,0 +1,50 @@
+/** What an app learns about a user. */
+import { listFirst } from '@xylem/base';
+import { resolvePrincipals } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import { getUserEmail, getUserGroups } from '../../store/records/user-record.ts';
+import type { UserRecord } from '../../store/records/user-record.ts';
+
+export const CLAIM_NAMES = ['sub', 'name', 'preferred_username', 'email', 'email_verified', 'groups'];
+
+const MAX_NAMED = 10;
+
+/** The holders of each email address, for each list of users. */
+const holdersByList = new WeakMap<readonly UserRecord[], ReadonlyMap<string | undefined, readonly UserRecord[]>>();
+
+/** Returns the user's address, unless another user has it too: many apps link accounts by address. */
+function findOwnEmail(user: UserRecord, all: readonly UserRecord[]): string | undefined {
+  const holders = holdersByList.get(all) ?? Map.groupBy(all, (each) => getUserEmail(each)?.toLowerCase());
+  holdersByList.set(all, holders);
+  const email = getUserEmail(user);
+  return email && holders.get(email.toLowerCase())?.some(({ name }) => name !== user.name) ? undefined : email;
+}
+
+/** Returns the claims other than `sub`. Only an administrator or the identity provider can set an email address. */
+export function buildClaims(user: UserRecord, all: readonly UserRecord[], policy: Policy): Record<string, unknown> {
+  const email = findOwnEmail(user, all);
+  return {
+    name: user.name,
+    preferred_username: user.name,
+    ...(email !== undefined && { email, email_verified: true }),
+    groups: [...resolvePrincipals(policy, user.name, getUserGroups(user, Date.now())).groups].sort(),
+  };
+}
+
+/** Names those of an app's users for whom it gets no email address. */
+export function warnOfEmails(users: readonly UserRecord[], all: readonly UserRecord[]): string[] {
+  const { missing, shared } = Object.groupBy(
+    users.filter((user) => findOwnEmail(user, all) === undefined),
+    (user) => (getUserEmail(user) === undefined ? 'missing' : 'shared'),
+  );
+  const describe = (those: readonly UserRecord[] | undefined, cause: string): string[] =>
+    those === undefined
+      ? []
+      : [
+          `the app gets no email address for ${listFirst(
+            those.map(({ name }) => name),
+            MAX_NAMED,
+          )}, because ${cause}, and many apps need one; set one with: xylem users set NAME --email ADDRESS`,
+        ];
+  return [...describe(missing, 'none is set'), ...describe(shared, 'another user has the same')];
+}

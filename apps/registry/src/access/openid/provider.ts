@@ -1,0 +1,209 @@
+/**
+ * Configures oidc-provider, which implements the protocol. This module is loaded only once a client exists.
+ *
+ * The library's sessions, interactions and grants are never stored. They are made up for each request from Xylem's login,
+ * or from the record of the token that is presented, so none can outlive that login or stand in for it.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { RequestListener } from 'node:http';
+import { OPENID_PATHS } from '@xylem/api';
+import type { JWK } from 'jose';
+import { Provider, errors, interactionPolicy } from 'oidc-provider';
+import type { Adapter, AdapterPayload, Configuration, KoaContextWithOIDC } from 'oidc-provider';
+import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
+import { CLAIM_NAMES } from './claims.ts';
+import type { OpenIdExchange } from './exchange.ts';
+
+const SCOPES = ['openid', 'profile', 'email', 'groups', 'offline_access'];
+const CODE_LIFETIME_S = 60;
+const TOKEN_LIFETIME_S = 3_600;
+/** Bounds the parameters that a stored record keeps, such as the nonce. */
+const MAX_PAYLOAD_BYTES = 2_048;
+const SESSION = 'login';
+const MS_PER_SECOND = 1_000;
+
+const exchanges = new AsyncLocalStorage<OpenIdExchange>();
+
+function current(): OpenIdExchange {
+  const exchange = exchanges.getStore();
+  if (exchange === undefined) throw new Error('assertion failed: the OpenID provider was called outside a request');
+  return exchange;
+}
+
+/** Returns a function that makes the HTTP handler for one request. `keys` are private, and the first one signs. */
+export function createProvider(issuer: string, keys: JWK[]): (exchange: OpenIdExchange) => RequestListener {
+  const provider = new Provider(issuer, { ...CONFIGURATION, jwks: { keys } });
+  provider.proxy = true;
+  provider.on('server_error', (_context, error) => (current().fault = error));
+  // Only a hash of the secret is stored.
+  provider.Client.prototype.compareClientSecret = (secret) =>
+    isSameHash(hashSecret(secret), current().client?.secretHash ?? '');
+  // The library would refuse a client with both a web address and a phone app's, so it never sees the real list.
+  provider.Client.prototype.redirectUriAllowed = (uri) => current().client?.redirectUris.includes(uri) === true;
+  provider.use(async (context, next) => {
+    await next();
+    if (context.path === '/.well-known/openid-configuration')
+      Object.assign(context.body as object, { response_modes_supported: ['query', 'fragment'] });
+  });
+  const handle = provider.callback();
+  return (exchange) => (request, response) => {
+    request.headers.cookie = `${SESSION}=${SESSION}`;
+    void exchanges.run(exchange, handle, request, response);
+  };
+}
+
+const NOT_STORED: Adapter = {
+  upsert: async () => undefined,
+  find: async () => undefined,
+  findByUserCode: async () => undefined,
+  findByUid: async () => undefined,
+  consume: async () => undefined,
+  destroy: async () => undefined,
+  revokeByGrantId: async () => undefined,
+};
+
+function createTokenAdapter(kind: string): Adapter {
+  return {
+    ...NOT_STORED,
+    async upsert(token, { jti: _token, ...payload }, lifetimeS = 0) {
+      if (JSON.stringify(payload).length > MAX_PAYLOAD_BYTES)
+        throw new errors.InvalidRequest('a parameter is too long');
+      await current().addToken(kind, token, payload, lifetimeS * MS_PER_SECOND);
+    },
+    async find(token) {
+      const record = await current().findToken(kind, token);
+      return record && { ...record.payload, jti: token, consumed: record.redemption !== undefined };
+    },
+    // The library has checked that the code is unused, but another registry may have done the same.
+    async consume() {
+      if (!(await current().redeemCode())) throw new errors.InvalidGrant('authorization code already consumed');
+    },
+  };
+}
+
+const ADAPTERS: Readonly<Record<string, Adapter>> = {
+  AuthorizationCode: createTokenAdapter('code'),
+  AccessToken: createTokenAdapter('access'),
+  RefreshToken: createTokenAdapter('refresh'),
+  Client: {
+    ...NOT_STORED,
+    find: async (id): Promise<AdapterPayload | undefined> =>
+      (await current().findClient(id)) && {
+        client_id: id,
+        client_secret: 'unused',
+        redirect_uris: ['https://unused.invalid/'],
+        grant_types: ['authorization_code', 'refresh_token'],
+        require_auth_time: true,
+      },
+  },
+  Session: {
+    ...NOT_STORED,
+    async find() {
+      const { login } = current();
+      return login && { accountId: login.userId, loginTs: Math.floor(login.issuedAtMs / MS_PER_SECOND) };
+    },
+  },
+  Grant: {
+    ...NOT_STORED,
+    async find(jti) {
+      const { signIn } = current();
+      const exp = Math.ceil((signIn?.untilMs ?? 0) / MS_PER_SECOND);
+      return (
+        signIn && {
+          jti,
+          exp,
+          accountId: signIn.login.userId,
+          clientId: signIn.host,
+          openid: { scope: SCOPES.join(' ') },
+        }
+      );
+    },
+    // The library calls this when a code is presented again.
+    destroy: () => current().revoke(),
+  },
+};
+
+/** The library's checks of the login, followed by the app's rule. Nobody is asked for consent or to choose an account. */
+function createInteractionPolicy(): interactionPolicy.Prompt[] {
+  const { Check, Prompt, base } = interactionPolicy;
+  const unasked = ['consent', 'select_account'].map((name) => new Prompt({ name, requestable: true }));
+  for (const prompt of unasked) prompt.checks.clear();
+  const refuseIf = (kind: string, description: string, error: string): interactionPolicy.Check =>
+    new Check(kind, description, error, async () => (await current().judge())?.kind === kind);
+  const rule = new Prompt(
+    { name: 'rule' },
+    refuseIf('ended', 'the login has ended', 'login_required'),
+    refuseIf('denied', 'the user may not open this app', 'access_denied'),
+    refuseIf('needs-second-factor', 'a second factor is required', 'interaction_required'),
+  );
+  return [...base().filter(({ name }) => name === 'login'), rule, ...unasked];
+}
+
+/** No token outlasts its sign-in. */
+function lifetime(mostS: number): () => number {
+  return () =>
+    Math.max(1, Math.min(mostS, Math.floor(((current().signIn?.untilMs ?? 0) - Date.now()) / MS_PER_SECOND)));
+}
+
+const CONFIGURATION: Configuration = {
+  adapter: (name) => ADAPTERS[name] ?? NOT_STORED,
+  routes: {
+    authorization: OPENID_PATHS.authorization,
+    token: OPENID_PATHS.token,
+    userinfo: OPENID_PATHS.userinfo,
+    jwks: OPENID_PATHS.keys,
+  },
+  features: {
+    devInteractions: { enabled: false },
+    dPoP: { enabled: false },
+    pushedAuthorizationRequests: { enabled: false },
+    resourceIndicators: { enabled: false },
+    rpInitiatedLogout: { enabled: false },
+  },
+  responseTypes: ['code'],
+  scopes: SCOPES,
+  // Few apps ask for the scope `groups`, so `openid` alone releases every claim, also in the ID token.
+  claims: { openid: CLAIM_NAMES, auth_time: null },
+  conformIdTokenClaims: false,
+  clientAuthMethods: ['client_secret_basic', 'client_secret_post'],
+  enabledJWA: { idTokenSigningAlgValues: ['RS256'] },
+  allowOmittingSingleRegisteredRedirectUri: false,
+  pkce: { required: () => false },
+  clockTolerance: 0,
+  cookies: { names: { session: SESSION } },
+  expiresWithSession: () => false,
+  issueRefreshToken: () => true,
+  rotateRefreshToken: false,
+  clientBasedCORS: () => false,
+  ttl: {
+    AuthorizationCode: lifetime(CODE_LIFETIME_S),
+    AccessToken: lifetime(TOKEN_LIFETIME_S),
+    IdToken: lifetime(TOKEN_LIFETIME_S),
+    RefreshToken: lifetime(Infinity),
+    Grant: CODE_LIFETIME_S,
+    Interaction: CODE_LIFETIME_S,
+    Session: CODE_LIFETIME_S,
+  },
+  interactions: {
+    policy: createInteractionPolicy(),
+    url: (_context, { prompt }) => {
+      current().prompt = prompt.name;
+      return OPENID_PATHS.authorization;
+    },
+  },
+  loadExistingGrant: ({ oidc }: KoaContextWithOIDC) => {
+    const grant = new oidc.provider.Grant({ accountId: oidc.account?.accountId, clientId: oidc.client?.clientId });
+    grant.jti = current().signIn?.id ?? 'refused';
+    grant.addOIDCScope(SCOPES.join(' '));
+    return grant;
+  },
+  async findAccount(_context, sub, token) {
+    const verdict = await current().judge();
+    if (verdict?.kind === 'allowed') return { accountId: sub, claims: () => ({ ...verdict.claims, sub }) };
+    // In an authorization request, the interaction policy explains the refusal.
+    return token === undefined ? { accountId: sub, claims: () => ({ sub }) } : undefined;
+  },
+  renderError: (context, out) => {
+    context.body = out;
+  },
+};

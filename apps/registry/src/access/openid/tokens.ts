@@ -1,0 +1,61 @@
+import { randomUUID } from 'node:crypto';
+import * as z from 'zod';
+import { Collection, jsonDecoder } from '../../store/collection.ts';
+import type { StoredRecord } from '../../store/collection.ts';
+import { hashSecret } from '../../store/hashed-secrets.ts';
+import { OPENID_TOKENS_PREFIX } from '../../store/records/openid-records.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { loginSchema } from './sign-ins.ts';
+
+/** One authorization. Its code and all the tokens that follow from the code carry a copy. */
+const signInSchema = z.object({
+  /** What the library calls the grant's ID. */
+  id: z.string(),
+  login: loginSchema,
+  host: z.string(),
+  clientCreatedAtMs: z.int(),
+  /** When it ends at the latest. */
+  untilMs: z.int(),
+});
+
+const tokenRecord = z.object({
+  signIn: signInSchema,
+  /** The library's data, without the token itself. */
+  payload: z.record(z.string(), z.unknown()),
+  /** Set once a code is redeemed. It is random, so that a write with an unknown outcome can recognize itself. */
+  redemption: z.string().optional(),
+});
+
+export type SignIn = z.output<typeof signInSchema>;
+export type TokenRecord = z.output<typeof tokenRecord>;
+
+/** Stores codes, access tokens and refresh tokens by their hashes, until they expire. Methods reject with a StoreDownError. */
+export class OpenIdTokens {
+  readonly #tokens: Collection<TokenRecord>;
+  readonly #revoked: Collection<string>;
+
+  constructor(store: RegistryStore) {
+    this.#tokens = new Collection(store, OPENID_TOKENS_PREFIX, jsonDecoder(tokenRecord));
+    this.#revoked = new Collection(store, `${OPENID_TOKENS_PREFIX}revoked/`, String);
+  }
+
+  add(kind: string, token: string, record: TokenRecord, ttlMs: number): Promise<void> {
+    return this.#tokens.put(`${kind}/${hashSecret(token)}`, record, ttlMs);
+  }
+
+  /** Resolves with undefined if the token is unknown, or its sign-in was revoked. */
+  async find(kind: string, token: string): Promise<StoredRecord<TokenRecord> | undefined> {
+    const read = await this.#tokens.find(`${kind}/${hashSecret(token)}`);
+    return read && (await this.#revoked.find(read.record.signIn.id)) === undefined ? read : undefined;
+  }
+
+  /** Marks a code as used. Of several registries that have read the same code, only one gets true. */
+  redeem(read: StoredRecord<TokenRecord>): Promise<boolean> {
+    return this.#tokens.replace(read, { ...read.record, redemption: randomUUID() });
+  }
+
+  /** Ends all tokens of a sign-in, including those that are being issued right now. */
+  revoke({ id, untilMs }: SignIn): Promise<void> {
+    return this.#revoked.put(id, 'revoked', untilMs - Date.now());
+  }
+}

@@ -1,0 +1,21 @@
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import * as z from 'zod';
+import { jsonDecoder } from '../collection.ts';
+
+/** Clients are stored outside the policy, by their app's host name, so that an older release ignores them. */
+export const OPENID_CLIENTS_PREFIX = `${AUTHORITY_PREFIX}openid-clients/`;
+/** Tokens change often and keys are rarely read, so both are stored outside the mirrored prefix. */
+export const OPENID_TOKENS_PREFIX = '/xylem/openid/v1/tokens/';
+export const OPENID_KEYS_PREFIX = '/xylem/openid/v1/keys/';
+
+const clientRecord = z.object({
+  host: z.string(),
+  secretHash: z.string(),
+  redirectUris: z.array(z.string()),
+  /** Tokens hold this time, so that none works with a later client of the same app. */
+  createdAtMs: z.int(),
+});
+
+export type OpenIdClientRecord = z.output<typeof clientRecord>;
+
+export const decodeOpenIdClient = jsonDecoder(clientRecord);

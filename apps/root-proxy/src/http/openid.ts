@@ -1,0 +1,115 @@
+/** Forwards the requests for Xylem's OpenID provider to a registry, which authenticates and answers them. */
+import { status as Status } from '@grpc/grpc-js';
+import { OPENID_PATHS } from '@xylem/api';
+import { RateQuota } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
+import {
+  enforceRateLimit,
+  readJsonBody,
+  readRequestBody,
+  sendJsonResponse,
+  sendResponse,
+} from '@xylem/proxy/http/respond';
+import { extractHost } from '@xylem/proxy/net/clients';
+import { webOperation } from '@xylem/proxy/operations/operation';
+import type { Operation, WebCall } from '@xylem/proxy/operations/operation';
+import { RegistryService } from '@xylem/wire/registry';
+import * as z from 'zod';
+import type { RegistryChannel } from '../registry/registry-channel.ts';
+
+export interface OpenIdServices {
+  readonly openId: OpenIdForwarder;
+}
+
+/** Rate limit per client network. All apps of a site usually share one address. */
+const NETWORK_RATE = { perSecond: 30, burst: 600 } as const;
+const MAX_NETWORKS = 10_000;
+const MAX_BODY_BYTES = 8_192;
+const DEADLINE_MS = 10_000;
+
+const authorizationRequest = z.strictObject({ query: z.string().max(2 * MAX_BODY_BYTES), isFresh: z.boolean() });
+
+/** A browser's GET request to the authorization endpoint loads the web UI, which then calls one of the last two routes. */
+export const OPENID_OPERATIONS: readonly Operation<OpenIdServices>[] = [
+  ...[OPENID_PATHS.discovery, OPENID_PATHS.keys, OPENID_PATHS.token, OPENID_PATHS.userinfo].map((path) =>
+    webOperation<OpenIdServices>({
+      route: `ANY ${path}`,
+      caller: 'openid-client',
+      handle: (call, { openId }) => openId.serve(call),
+    }),
+  ),
+  webOperation({ route: `POST ${OPENID_PATHS.authorization}`, caller: 'openid-client', handle: repeatAsGet }),
+  webOperation({
+    route: 'POST /api/openid/authorize',
+    caller: 'user',
+    handle: (call, { openId }) => openId.authorize(call, call.principal.token),
+  }),
+  webOperation({
+    route: 'POST /api/openid/authorize-signed-out',
+    caller: 'anyone',
+    handle: (call, { openId }) => openId.authorize(call, ''),
+  }),
+];
+
+/** An app may post its authorization request (OpenID Connect Core, 3.1.2.1). */
+async function repeatAsGet({ request, response }: WebCall): Promise<void> {
+  const query = new URLSearchParams(String(await readRequestBody(request, MAX_BODY_BYTES))).toString();
+  sendResponse(response, 303, '', { Location: `${OPENID_PATHS.authorization}?${query}` });
+}
+
+export class OpenIdForwarder {
+  readonly #link: Pick<RegistryChannel, 'unary'>;
+  readonly #networks = new RateQuota(NETWORK_RATE, MAX_NETWORKS);
+
+  constructor(link: Pick<RegistryChannel, 'unary'>) {
+    this.#link = link;
+  }
+
+  /** Serves a request from an app's own server. */
+  async serve({ request, response, source, path }: WebCall): Promise<void> {
+    const { method = '', headers } = request;
+    try {
+      enforceRateLimit(this.#networks, source);
+      const { authorization = '', 'content-type': contentType = '' } = headers;
+      if (authorization.length + contentType.length > MAX_BODY_BYTES)
+        throw new HttpStatusError(431, 'A header is too long.');
+      const body = String(await readRequestBody(request, MAX_BODY_BYTES));
+      const forwarded = { method: method === 'HEAD' ? 'GET' : method, path, authorization, contentType, body };
+      const answer = await this.#link.unary(RegistryService.openId, forwarded, DEADLINE_MS).catch(explainFailure);
+      const challenge = answer.challenge && { 'WWW-Authenticate': answer.challenge };
+      sendResponse(response, answer.status, answer.body, { 'Content-Type': 'application/json', ...challenge });
+    } catch (error) {
+      if (!(error instanceof HttpStatusError)) throw error;
+      // An app discards its refresh token after `invalid_grant`, but not after this code.
+      const code = error.status === 429 || error.status >= 500 ? 'temporarily_unavailable' : 'invalid_request';
+      sendResponse(response, error.status, JSON.stringify({ error: code, error_description: error.message }), {
+        'Content-Type': 'application/json',
+        ...(!request.complete && { Connection: 'close' }),
+        ...error.headers,
+      });
+    }
+  }
+
+  /** Tells the web UI where an authorization request leads. Rejects with an HttpStatusError. */
+  async authorize({ request, response, source }: WebCall, accessToken: string): Promise<void> {
+    enforceRateLimit(this.#networks, source);
+    const { data } = authorizationRequest.safeParse(await readJsonBody(request));
+    if (data === undefined) throw new HttpStatusError(400, "The app's request is malformed or too long.");
+    const { outcome, location, detail, app } = await this.#link
+      .unary(RegistryService.authorizeOpenId, { ...data, accessToken, address: extractHost(source) }, DEADLINE_MS)
+      .catch(explainFailure);
+    if (outcome === 'needs-second-factor') throw new SecondFactorRequiredError(detail);
+    sendJsonResponse(response, { outcome, location, detail, app });
+  }
+}
+
+function explainFailure(error: unknown): never {
+  if (!(error instanceof StatusError)) throw error;
+  if (error.code === Status.RESOURCE_EXHAUSTED) throw new HttpStatusError(429, error.detail, { 'Retry-After': 5 });
+  const detail =
+    error.code === Status.UNIMPLEMENTED
+      ? 'The registry is no OpenID provider. All registries need release 0.8 and the built-in CA.'
+      : 'The registry or its store is unavailable. Try again soon.';
+  throw new HttpStatusError(503, detail, { 'Retry-After': 5 });
+}

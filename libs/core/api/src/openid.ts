@@ -1,0 +1,11 @@
+const ISSUER = '/openid';
+
+/** The paths of the OpenID provider, at the web UI's address. Apps store the issuer, so it must never change. */
+export const OPENID_PATHS = {
+  issuer: ISSUER,
+  discovery: `${ISSUER}/.well-known/openid-configuration`,
+  authorization: `${ISSUER}/authorize`,
+  token: `${ISSUER}/token`,
+  userinfo: `${ISSUER}/userinfo`,
+  keys: `${ISSUER}/keys`,
+} as const;
