@@ -160,13 +160,7 @@ export async function openServices(
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
   const acme = startAcme(context, core);
   const resources = openResources(context, core);
-  const accessReports = new AccessReports({
-    store,
-    history: settings.accessHistory,
-    hasExternalCa,
-    onProblem: (detail) => telemetry.log.warn(EVENT.accessHistoryFailed, { detail }),
-  });
-  closers.push(() => accessReports.close());
+  const accessReports = openAccessReports(context, store, hasExternalCa);
   const openId = openOpenIdProvider(areas, tls);
   return {
     services: {
@@ -184,6 +178,21 @@ export async function openServices(
     acme,
     storeInitialPolicy: access.start,
   };
+}
+
+function openAccessReports(
+  { settings, telemetry, closers }: Context,
+  store: CoreServices['store'],
+  hasExternalCa: boolean,
+): AccessReports {
+  const reports = new AccessReports({
+    store,
+    history: settings.accessHistory,
+    hasExternalCa,
+    onProblem: (detail) => telemetry.log.warn(EVENT.accessHistoryFailed, { detail }),
+  });
+  closers.push(() => reports.close());
+  return reports;
 }
 
 function openOpenIdProvider(

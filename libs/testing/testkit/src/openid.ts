@@ -1,6 +1,3 @@
-// The reference makes the declarations available to projects that import this file.
-// oxlint-disable-next-line typescript/triple-slash-reference
-/// <reference path="./oidc-provider.d.ts" />
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';

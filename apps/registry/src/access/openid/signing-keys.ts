@@ -22,7 +22,7 @@ const MAX_CACHED_KEYS = 8;
 export class OpenIdSigningKeys {
   readonly #secrets: Pick<SshSecrets, 'withSuccessors'>;
   readonly #records: Collection<string>;
-  readonly #keys = new BoundedMap<string, Promise<JWK>>(MAX_CACHED_KEYS);
+  readonly #keys = new BoundedMap<string, Promise<JWK> | undefined>(MAX_CACHED_KEYS);
 
   constructor(store: RegistryStore, secrets: Pick<SshSecrets, 'withSuccessors'>) {
     this.#secrets = secrets;
@@ -40,7 +40,7 @@ export class OpenIdSigningKeys {
         const key = this.#keys.get(id) ?? this.#open(id, new CookieCipher(deriveSecret(secret, PURPOSE)));
         this.#keys.set(id, key);
         return key.catch((error: unknown) => {
-          this.#keys.delete(id);
+          this.#keys.set(id, undefined);
           throw error;
         });
       }),
