@@ -15,10 +15,14 @@ import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { EVENT } from '@xylem/service';
 import { freeAddress, startSshd } from '@xylem/testkit';
 import { PROMPTLY, eventually } from '@xylem/testkit/eventually';
+import { WebSocketServer } from 'ws';
 import { signIn } from './app-site.ts';
 
-const APPS = ['wiki', 'photos', 'ntlm-browser', 'ntlm-curl'].map((name) => `${name}.team.localhost`);
+const APPS = ['wiki', 'photos', 'ntlm-browser', 'ntlm-curl', 'keyed', 'keyed-later'].map(
+  (name) => `${name}.team.localhost`,
+);
 const POLICY = JSON.stringify({
+  admins: ['tester'],
   apps: Object.fromEntries(APPS.map((host) => [host, 'app.berlin:80'])),
   rules: [
     {
@@ -53,6 +57,7 @@ async function answer(request, response) {
   else response.writeHead(200, { 'content-type': 'text/html', 'cache-control': 'no-store' }).end(`app ${path}${body}`);
 }
 const app = createServer((request, response) => void answer(request, response));
+new WebSocketServer({ server: app }).on('connection', (socket) => socket.close(1000, 'hello'));
 const url = (name, path = '/') => `https://${name}.team.localhost:${port}${path}`;
 const file = (name) => join(deployment.directory, name);
 const http2 = async (...args) => (await deployment.administer('apps', 'http2', ...args)).out;
@@ -72,8 +77,8 @@ async function createCertificate(...hosts) {
   return { cert, key, digest: hash('sha256', spki, 'base64') };
 }
 
-async function enter(t, name) {
-  const page = await browser.newPage();
+async function enter(t, name, options = {}) {
+  const page = await browser.newPage(options);
   t.after(() => page.close());
   page.setDefaultTimeout(60_000);
   await page.goto(url(name), { waitUntil: 'commit' });
@@ -149,6 +154,41 @@ test("a browser that reuses an app's connection reaches a passthrough host and t
     () => readFileSync(file('net-log')).includes(':status: 421'),
     PROMPTLY,
   );
+});
+
+test('WebSockets work after an app gets a certificate key, whichever connection the browser has', async (t) => {
+  const greet = (page) =>
+    page.evaluate(
+      () => new Promise((resolve) => new WebSocket('/').addEventListener('close', ({ reason }) => resolve(reason))),
+    );
+  const shared = await enter(t, 'wiki');
+  await visit(shared, 'keyed');
+  const own = await enter(t, 'keyed-later');
+  for (const name of ['keyed', 'keyed-later'])
+    await xylem(
+      'apps',
+      'share',
+      `${name}.team.localhost`,
+      '--certificate',
+      file(`${name}.p12`),
+      '--root',
+      `127.0.0.1:${port}`,
+    );
+  await Promise.all([visit(shared, 'keyed'), visit(own, 'keyed-later')]);
+  assert.deepEqual([await greet(shared), await greet(own)], ['hello', 'hello']);
+});
+
+test('Safari, which may not repeat a request after status 421, signs in without meeting that status', async (t) => {
+  const userAgent =
+    'Mozilla/5.0 (Macintosh; Intel Mac OS X 10_15_7) AppleWebKit/605.1.15 (KHTML, like Gecko) Version/14.1 Safari/605.1.15';
+  const start = readFileSync(file('net-log')).length;
+  const page = await enter(t, 'wiki', { userAgent });
+  for (const name of ['keyed', 'photos']) assert.equal(await visit(page, name), 'h2');
+  assert.equal(await (await page.goto(url('vault', '/end-of-safari'))).text(), 'vault');
+  const log = () => String(readFileSync(file('net-log')).subarray(start));
+  // Chromium writes its log in batches.
+  await eventually(async () => (await page.reload()) && log().includes('GET /end-of-safari'));
+  assert.deepEqual([log().includes(':status: 421'), log().includes(':status: 307')], [false, true]);
 });
 
 test('curl and Chromium complete an NTLM login over HTTP/1.1', async (t) => {

@@ -19,7 +19,7 @@ import { clientNetworkKey, extractHost, isLoopback } from '@xylem/proxy/net/clie
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import { findAcmeAnswer, sendAcmeAnswer } from './acme-challenge.ts';
 import type { WebAppProxy } from './apps/apps.ts';
-import { chooseDowngrade } from './apps/browser-protocol.ts';
+import { chooseMove } from './apps/browser-protocol.ts';
 import { AppHttp2Sessions } from './apps/http2-sessions.ts';
 import { answerHealthCheck } from './health-checks.ts';
 import { isTransportRequest, UPGRADE_MISSING_REJECTION, upgradeTransport } from './transport-upgrade.ts';
@@ -310,15 +310,20 @@ export class ProxyHttpServer {
   #acceptHttp2(socket: Socket): void {
     const source = this.#browserAt(socket);
     if (source === undefined) return void socket.destroy();
-    const prefersHttp2 = (host: string): boolean => this.#options.apps.prefersHttp2(host);
-    const serverName = socket instanceof TLSSocket ? socket.servername : undefined;
+    const { apps } = this.#options;
+    const serverName = (socket instanceof TLSSocket && socket.servername) || '';
     // Otherwise the client has offered only HTTP/2.
-    const wasPreferred = typeof serverName === 'string' && prefersHttp2(serverName);
+    const wasPreferred = apps.prefersHttp2(serverName);
+    const connection = { serverName, wasAsked: apps.asksForCertificate(serverName) };
     this.#http2.accept(socket, (exchange, session) => {
-      const downgrade = wasPreferred ? chooseDowngrade(exchange, serverName, prefersHttp2) : undefined;
-      if (downgrade === 'misdirected')
-        return exchange.fail({ status: 421, text: 'This host needs a connection of its own.\n', headers: [] });
-      if (downgrade === 'goaway') session.close();
+      const move = wasPreferred ? chooseMove(exchange, connection, apps) : undefined;
+      const text = 'This host needs a connection of its own.\n';
+      if (move === 'misdirected') return exchange.fail({ status: 421, text, headers: [] });
+      if (move !== undefined) session.close();
+      if (move === 'redirect') {
+        const url = `https://${exchange.headers.host}${exchange.target}`;
+        return exchange.fail({ status: 307, text, headers: [['Location', url]] });
+      }
       this.#serveApp(exchange, socket, this.#sourceOf(exchange, source));
     });
   }

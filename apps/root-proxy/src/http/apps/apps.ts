@@ -20,7 +20,7 @@ import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
 import { asksForConnectionLogin, chooseProtocol, needsHttp1, readHttp2Setting } from './browser-protocol.ts';
 import type { ProtocolSettings } from './browser-protocol.ts';
-import { chooseAuthority } from './authority.ts';
+import { chooseAuthority, normalizeHost } from './authority.ts';
 import { addCorsHeaders, preflightHeaders } from './cors.ts';
 import { isNavigation } from './fetch-metadata.ts';
 import { sendPage } from './pages.ts';
@@ -138,9 +138,11 @@ export class WebAppProxy {
     return authorizer.served.apps.size > 0 && name.includes('.') && isIP(name) === 0 ? 'unknown' : undefined;
   }
 
-  /** Reports whether a client that offers both versions of HTTP gets HTTP/2. */
+  /** Reports whether a client that offers both versions of HTTP gets HTTP/2. Only the apps served here can. */
   prefersHttp2(serverName: string): boolean {
-    return chooseProtocol(this.#protocolSettings(normalizeHost(serverName))) === 'http2';
+    const host = normalizeHost(serverName);
+    const isServed = this.isApp(host) && this.#publishedAt(host)?.passthrough !== true;
+    return isServed && chooseProtocol(this.#protocolSettings(host)) === 'http2';
   }
 
   /** Reports whether the TLS handshake for a server name asks for a client certificate. */
@@ -269,8 +271,8 @@ export class WebAppProxy {
     const app = this.#deps.authorizer.served.apps.get(host) ?? published;
     if (this.#deps.authorizer.version === undefined)
       throw new HttpStatusError(503, 'The server is starting. Try again soon.');
-    // A browser may reuse an app's HTTP/2 connection for the web UI, or for a TLS passthrough host that the same
-    // certificate covers. Status 421 makes the browser open a new connection.
+    // A client may reuse an app's HTTP/2 connection for the web UI, or for a TLS passthrough host that the same
+    // certificate covers. Status 421 tells it to open a new connection.
     if (app === undefined || !this.isApp(host) || published?.passthrough === true)
       throw new HttpStatusError(421, 'There is no app with this host name.');
     const clientAddress = extractHost(source);
@@ -396,9 +398,4 @@ export class WebAppProxy {
     const home = request.authMethod === 'sign-in' ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
     exchange.fail(explainToBrowser(exchange, reply, { name: request.app.title ?? request.host, home }));
   }
-}
-
-/** Normalizes a host, so that `grafana.apps.example:443` and `Grafana.apps.example.` are equal. */
-function normalizeHost(host: string): string {
-  return host.toLowerCase().replace(/\.?(?::\d+)?$/, '');
 }

@@ -1,4 +1,5 @@
 /** Decides whether a request is public, needs a key or needs a sign-in. */
+import type { IncomingHttpHeaders } from 'node:http';
 import { isFromSources } from '@xylem/api';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { registry } from '@xylem/wire/registry';
@@ -19,7 +20,7 @@ interface PublicEntry {
 export function chooseAuthMethod(request: Request): AppRequest['authMethod'] {
   const [first] = request.publications;
   if (first?.at === request.host) return first.keys === undefined ? 'public' : 'key';
-  if (hasAccessToken(request)) return 'sign-in';
+  if (hasAccessToken(request.exchange.headers)) return 'sign-in';
   if (findPublicEntry(request) !== undefined) return 'public';
   return presentsKey(request) || usesCertificate(request) ? 'key' : 'sign-in';
 }
@@ -46,10 +47,14 @@ export function dependsOnSource(request: Pick<Request, 'publications' | 'verifie
 }
 
 export function hasCredentials(request: Request): boolean {
-  return hasAccessToken(request) || hasKeyHeader(request.exchange.headers) || readAppCookie(request) !== '';
+  return hasHeaderCredentials(request.exchange.headers) || readAppCookie(request) !== '';
 }
 
-function hasAccessToken({ exchange: { headers } }: Request): boolean {
+export function hasHeaderCredentials(headers: IncomingHttpHeaders): boolean {
+  return hasAccessToken(headers) || hasKeyHeader(headers);
+}
+
+function hasAccessToken(headers: IncomingHttpHeaders): boolean {
   return headers['xylem-authorization'] !== undefined;
 }
 

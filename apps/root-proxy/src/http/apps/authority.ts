@@ -27,6 +27,11 @@ export function chooseAuthority({ host, sent, granted, page, destination = '' }:
   return host + (usesArrival ? arrival : omitDefault(readPort(page)));
 }
 
+/** Normalizes a host, so that `grafana.apps.example:443` and `Grafana.apps.example.` are equal. */
+export function normalizeHost(host: string): string {
+  return host.toLowerCase().replace(/\.?(?::\d+)?$/, '');
+}
+
 /** Returns the port with its colon, or an empty string. */
 function readPort(address: string): string {
   return /:\d+$/.exec(address)?.[0] ?? '';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   asksForConnectionLogin,
-  chooseDowngrade,
+  chooseMove,
   chooseProtocol,
   needsHttp1,
   readHttp2Setting,
@@ -33,18 +33,45 @@ test('a browser is offered the protocol of the host, or else of the deployment',
     assert.equal(chooseProtocol(settings), expected, JSON.stringify(settings));
 });
 
-test('a browser leaves a connection only for a host that gets HTTP/1.1', () => {
-  for (const [serverName, headers, isMultiplexingBrowser, expected] of [
-    ['on', { host: 'on' }, true, undefined],
-    ['on', { host: 'off' }, true, 'misdirected'],
-    ['off', { host: 'off' }, true, 'goaway'],
-    ['on', { host: 'off' }, false, undefined],
-    ['on', { host: 'off', 'x-forwarded-for': '192.0.2.1' }, true, undefined],
-  ])
+test('a browser leaves a connection only for a host that it does not suit, in a way that the browser follows', () => {
+  const hosts = {
+    prefersHttp2: (host) => !host.startsWith('off'),
+    asksForCertificate: (host) => host.startsWith('keyed'),
+  };
+  const SAFARI = { 'user-agent': 'Mozilla/5.0 AppleWebKit/605.1.15 Version/14.1 Safari/605.1.15' };
+  const CHROME = { 'user-agent': 'Mozilla/5.0 AppleWebKit/537.36 Chrome/140.0.0.0 Safari/537.36' };
+  const PAGE = { ...CHROME, 'sec-fetch-site': 'none', 'sec-fetch-dest': 'document', cookie: '__Host-xylem=a' };
+  const [OWN, OTHER] = ['same-origin', 'same-site'].map((site) => ({ ...CHROME, 'sec-fetch-site': site }));
+  for (const [serverName, host, others, expected, wasAsked = false] of [
+    ['on', 'on', PAGE, undefined],
+    ['on', 'other', { ...PAGE, ...SAFARI }, undefined],
+    ['on', 'off', PAGE, 'misdirected'],
+    ['off', 'off', PAGE, 'goaway'],
+    ['off', 'off', SAFARI, 'goaway'],
+    ['off', 'off2', PAGE, 'goaway'],
+    ['on', 'off', { 'user-agent': 'curl/8' }, undefined],
+    ['on', 'off', { ...PAGE, 'x-forwarded-for': '192.0.2.1' }, undefined],
+    ['on', 'off', SAFARI, 'redirect'],
+    ['on', 'off', { ...OWN, ...SAFARI }, 'redirect'],
+    ['on', 'off', { ...OTHER, ...SAFARI }, 'misdirected'],
+    ['on', 'keyed', PAGE, 'misdirected'],
+    ['on', 'keyed', OWN, 'misdirected'],
+    ['on', 'keyed', OTHER, undefined],
+    ['on', 'keyed', { ...PAGE, ...SAFARI }, 'redirect'],
+    ['on', 'keyed', { ...PAGE, 'xylem-key': 'k' }, undefined],
+    ['keyed2', 'keyed', PAGE, 'misdirected', true],
+    ['keyed', 'keyed:8443', PAGE, undefined, true],
+    ['keyed', 'keyed', PAGE, 'redirect'],
+    ['keyed', 'keyed', OWN, 'goaway'],
+  ]) {
+    const headers = { host, ...others };
+    const exchange = { headers, isMultiplexingBrowser: headers['user-agent'].startsWith('Mozilla/') };
     assert.equal(
-      chooseDowngrade({ headers, isMultiplexingBrowser }, serverName, (host) => host === 'on'),
+      chooseMove(exchange, { serverName, wasAsked }, hosts),
       expected,
+      JSON.stringify([serverName, headers]),
     );
+  }
 });
 
 test('a client is sent back to HTTP/1.1 only if it can follow', () => {

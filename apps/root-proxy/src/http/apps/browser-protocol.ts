@@ -2,6 +2,9 @@
 import { authenticatesConnection, headerTokens } from '@xylem/http-proxy';
 import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
 import type { access } from '@xylem/wire/access';
+import { hasHeaderCredentials } from './auth-method.ts';
+import { normalizeHost } from './authority.ts';
+import { findPageTarget } from './fetch-metadata.ts';
 
 type Protocol = 'http1' | 'http2';
 
@@ -30,17 +33,46 @@ export function chooseProtocol({ deployment, host, upstream, bindsConnections }:
   return bindsConnections ? 'http1' : (host ?? deployment);
 }
 
+/** A connection that got HTTP/2 because its host prefers that. */
+export interface SharedConnection {
+  readonly serverName: string;
+  /** Whether that host asked for client certificates when the connection was opened. */
+  readonly wasAsked: boolean;
+}
+
+export interface HostSettings {
+  prefersHttp2(host: string): boolean;
+  asksForCertificate(host: string): boolean;
+}
+
 /**
- * Decides how to move a browser off a connection that got HTTP/2 for `serverName`, if its request is for a host that gets
- * HTTP/1.1. HTTP_1_1_REQUIRED does not serve, because Chromium applies it to the whole connection.
+ * Decides how to move a browser off a connection that does not suit the host of its request. HTTP_1_1_REQUIRED does not
+ * serve, because Chromium applies it to the whole connection.
+ *
+ * - `misdirected`: status 421, after which the browser repeats the request on another connection.
+ * - `redirect`: GOAWAY and a redirect to the same URL. It works in every browser, but costs the connection.
+ * - `goaway`: the request is served, and later ones need a new connection.
  */
-export function chooseDowngrade(
-  { headers, isMultiplexingBrowser }: Pick<HttpExchange, 'headers' | 'isMultiplexingBrowser'>,
-  serverName: string,
-  prefersHttp2: (host: string) => boolean,
-): 'goaway' | 'misdirected' | undefined {
-  if (!isMultiplexingBrowser || 'x-forwarded-for' in headers || prefersHttp2(headers.host ?? '')) return undefined;
-  return prefersHttp2(serverName) ? 'misdirected' : 'goaway';
+export function chooseMove(
+  exchange: Pick<HttpExchange, 'method' | 'headers' | 'isMultiplexingBrowser'>,
+  { serverName, wasAsked }: SharedConnection,
+  hosts: HostSettings,
+): 'misdirected' | 'redirect' | 'goaway' | undefined {
+  const { headers } = exchange;
+  if (!exchange.isMultiplexingBrowser || 'x-forwarded-for' in headers) return undefined;
+  const { host = '', 'user-agent': agent = '', 'sec-fetch-site': site } = headers;
+  const isOwn = normalizeHost(host) === normalizeHost(serverName);
+  const isPage = findPageTarget(exchange) !== undefined;
+  const isFirstParty = isPage || site === 'same-origin';
+  // Chromium cannot choose a certificate, or none, for a WebSocket. It must have done so for an earlier request.
+  const mustBeAsked =
+    isFirstParty && !(isOwn && wasAsked) && !hasHeaderCredentials(headers) && hosts.asksForCertificate(host);
+  if (!mustBeAsked && hosts.prefersHttp2(host)) return undefined;
+  if (isOwn) return mustBeAsked && isPage ? 'redirect' : 'goaway';
+  // Repeating is optional (RFC 9110, 15.5.20), and Safari may not. A redirect would fail another origin's CORS check.
+  const isWebKit = agent.includes('AppleWebKit/') && !agent.includes('Chrome/');
+  if (isWebKit && (isFirstParty || site === undefined)) return 'redirect';
+  return hosts.prefersHttp2(serverName) ? 'misdirected' : 'goaway';
 }
 
 /** Reports whether the client must repeat an HTTP/2 request over HTTP/1.1, because its login is bound to a connection. */
