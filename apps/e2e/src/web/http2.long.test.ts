@@ -181,11 +181,10 @@ test('WebSockets work after an app gets a certificate key, whichever connection 
 test('Safari, which may not repeat a request after status 421, signs in without meeting that status', async (t) => {
   const userAgent =
     'Mozilla/5.0 (Macintosh; Intel Mac OS X 10_15_7) AppleWebKit/605.1.15 (KHTML, like Gecko) Version/14.1 Safari/605.1.15';
-  const start = readFileSync(file('net-log')).length;
   const page = await enter(t, 'wiki', { userAgent });
   for (const name of ['keyed', 'photos']) assert.equal(await visit(page, name), 'h2');
   assert.equal(await (await page.goto(url('vault', '/end-of-safari'))).text(), 'vault');
-  const log = () => String(readFileSync(file('net-log')).subarray(start));
+  const log = () => readFileSync(file('net-log'), 'utf8').split(userAgent).slice(1).join();
   // Chromium writes its log in batches.
   await eventually(async () => (await page.reload()) && log().includes('GET /end-of-safari'));
   assert.deepEqual([log().includes(':status: 421'), log().includes(':status: 307')], [false, true]);
