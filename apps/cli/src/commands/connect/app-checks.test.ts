@@ -20,3 +20,14 @@ test('an app that may reject the Host header gets the advice to set one', () => 
     assert.deepEqual([result.state, result.text.includes('--host-header')], [state, isAdvised], `${status} ${body}`);
   }
 });
+
+test('an app that may reject X-Forwarded-For gets the advice to trust the agent', () => {
+  for (const [status, body, expected] of [
+    [400, '400: Bad Request', /^warn (?!.*--host-header).*use_x_forwarded_for.*trusted_proxies/],
+    [400, 'Bad Request', /^ok .*X-Forwarded-For/],
+    [403, '403: Forbidden', /^ok (?!.*X-Forwarded-For)/],
+  ] as const) {
+    const { state, text } = describeAnswer(APP, status, body);
+    assert.match(`${state} ${text}`, expected);
+  }
+});

@@ -22,6 +22,8 @@ const TIMEOUT_MS = 15_000;
 const MAX_ERROR_BYTES = 4_096;
 /** The statuses with which apps reject a Host header that they do not know. */
 const HOST_REFUSALS: ReadonlySet<number> = new Set([400, 403, 421]);
+/** The whole body with which Home Assistant rejects X-Forwarded-For. It is the default of its web framework, aiohttp. */
+const HOME_ASSISTANT_REFUSAL = '400: Bad Request';
 /** Failures of a handshake that do not show who has the port. */
 const NO_ANSWER: ReadonlySet<ConnectError['reason']> = new Set(['timeout', 'server-closed', 'not-tls']);
 
@@ -175,7 +177,7 @@ async function checkUpstream(app: admin.App, login: ClientConfig | undefined): P
   }
 }
 
-/** Judges the app's own response. A refusal is a warning only if it mentions the host, because it may ask for a login. */
+/** Judges the app's own response. A refusal is a warning only if it shows its cause, because it may ask for a login. */
 export function describeAnswer(
   { host, upstream, options }: Pick<admin.App, 'host' | 'upstream' | 'options'>,
   status: number,
@@ -185,6 +187,13 @@ export function describeAnswer(
   if (!HOST_REFUSALS.has(status)) return { state: status < 500 ? 'ok' : 'warn', text };
   const remedy = `allow ${host} in the app's settings, or run: xylem apps set ${host} --host-header localhost`;
   if (/\bhosts?\b/i.test(body)) return warn(`${text}, and seems to reject the Host header; ${remedy}`);
-  const isSet = options.some(({ name }) => name === 'hostHeader');
-  return { state: 'ok', text: isSet ? text : `${text}; if it rejects the Host header, ${remedy}` };
+  if (body.trim() === HOME_ASSISTANT_REFUSAL)
+    return warn(
+      `${text}, as Home Assistant does to a reverse proxy that it does not trust; in its http settings, turn on use_x_forwarded_for, and add the agent's address, which its log names, to trusted_proxies`,
+    );
+  const hints = [
+    ...(options.some(({ name }) => name === 'hostHeader') ? [] : [`if it rejects the Host header, ${remedy}`]),
+    ...(status === 400 ? ["if it rejects X-Forwarded-For, add the agent's address to the app's trusted proxies"] : []),
+  ];
+  return { state: 'ok', text: [text, ...hints].join('; ') };
 }
