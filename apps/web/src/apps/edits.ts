@@ -24,6 +24,8 @@ export const OPTION_FIELDS: readonly OptionField[] = [
   { name: 'formPostOrigins', label: 'Origins that may post forms', example: 'https://id.example.com', isList: true },
   { name: 'formPostPaths', label: 'Paths that accept those forms', example: '/saml/acs', isList: true },
   { name: 'cookieDomain', label: 'Domain for its cookies', example: 'apps.example.com' },
+  { name: 'webdav', label: 'Rewrite WebDAV destinations', example: 'true' },
+  { name: 'missingKeyStatus', label: 'Status for programs without a key', example: '400' },
 ];
 
 const SSH_PORT = 22;

@@ -3,7 +3,7 @@
  * whether a user may reach a target, and explains the decision. Nothing here performs I/O.
  */
 
-export { APP_KEYS, appSchema, decodeAppsWithOptions, encodeAppsWithOptions } from './file/apps.ts';
+export { APP_KEYS, appSchema, decodeAppsWithOptions, encodeAppsWithOptions, hasOwnScheme } from './file/apps.ts';
 export { canonicalPolicy } from './file/canonical.ts';
 export { decodeDistributedPolicy, encodeDistributedPolicy } from './file/distribution.ts';
 export { PolicyDocument } from './file/document.ts';

@@ -62,6 +62,10 @@ const APP_OPTIONS = {
     'domain for which the app may set cookies, which every host in it receives',
   ],
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
+  missingKeyStatus: [
+    '--missing-key-status <400|401>',
+    "status for programs without a valid key: 400 for Nextcloud's clients, 401 to always ask for a password",
+  ],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
   protocol: ['--protocol <http1|http2>', 'HTTP version of the requests that are sent to the app'],
 } as const;
@@ -150,6 +154,7 @@ function withAppOptions(command: Command): Command {
       append,
     )
     .option('--exclusive', "close the app's port to direct connections, so that the app can trust Xylem-User")
+    .option('--webdav', 'let clients copy and rename files on a WebDAV server that ignores X-Forwarded-Proto')
     .option('--public', 'let anyone open the app without a sign-in; for an app with a login of its own')
     .option(
       '--source <cidr>',
@@ -180,7 +185,7 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
     return values === undefined ? [] : { name, values };
   });
   const options = [...unset.map((name) => ({ name, values: [] })), ...given];
-  if ('exclusive' in flags) options.push({ name: 'exclusive', values: ['true'] });
+  for (const name of ['exclusive', 'webdav']) if (name in flags) options.push({ name, values: ['true'] });
   const request = {
     host: readHost(self),
     upstream: self.args[1] ?? '',

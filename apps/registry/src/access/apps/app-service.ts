@@ -235,11 +235,13 @@ function describeCertificate(
 }
 
 /** Lists headers by name only, because their values may be secrets that auditors must not read. */
-function describeOptions({ options, title, signInTtlMs }: WebApp): admin.AppOption[] {
+function describeOptions({ options, title, signInTtlMs, webdav, missingKeyStatus }: WebApp): admin.AppOption[] {
   const { trust, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
   const all = {
     title,
     signInTtl: signInTtlMs === undefined ? undefined : formatAccessDuration(signInTtlMs),
+    webdav: webdav && 'true',
+    missingKeyStatus,
     ...others,
     requestHeaders: Object.keys(requestHeaders),
     responseHeaders: Object.keys(responseHeaders),

@@ -24,6 +24,7 @@ const createPolicy = (formPosts) => ({
       ca: 'system',
       serverName: 'web.lan',
       protocol: 'http2',
+      corsOrigins: 'moz-extension://a',
       exclusive: true,
     },
     'b.example': {
@@ -38,7 +39,9 @@ const createPolicy = (formPosts) => ({
       signInTtl: '30d',
       requestHeaders: { A: '1' },
       responseHeaders: { B: '2' },
-      corsOrigins: ['https://a.example'],
+      webdav: true,
+      missingKeyStatus: 400,
+      corsOrigins: ['https://a.example', 'capacitor://localhost'],
       embedOrigins: ['https://a.example'],
       cookieDomain: 'c.example',
       rewriteHosts: ['web.lan'],
@@ -93,7 +96,11 @@ for (const release of readReleases().filter(({ format, name }) => format > 1 && 
     const load = (pattern) => import(join(checkout, globSync(pattern, { cwd: checkout })[0]));
     const old = { ...(await load('apps/registry/src/**/policy-record.ts')), ...(await load('libs/**/read-policy.ts')) };
     const policy = createPolicy(release.name === '0.5' ? {} : FORM_POSTS);
-    for (const yaml of [stringify(policy, { aliasDuplicateObjects: false }), JSON.stringify(policy)]) {
+    for (const yaml of [
+      stringify(policy, { aliasDuplicateObjects: false, indentSeq: false }),
+      stringify(policy, { aliasDuplicateObjects: false }),
+      JSON.stringify(policy),
+    ]) {
       const stored = encodePolicyRecord({ version: 1, yaml, setBy: '', setAtMs: 0, text: '0'.repeat(32), history: [] });
       assert.equal(decodePolicyRecord(stored).yaml, yaml);
       const read = old.readPolicy(old.decodePolicyRecord(stored).yaml);

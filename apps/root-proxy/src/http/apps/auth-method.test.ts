@@ -104,3 +104,32 @@ test('a request for credentials mentions certificates only if the host accepts o
     await assert.rejects(authenticateAppRequest(refused, { browsers: { page: 'xylem.example' } }), expectation);
   }
 });
+
+test('a program without a valid key is refused in the way that makes it send one', async () => {
+  const [JAVA, NODE] = [{ accept: 'text/html, image/gif, image/jpeg, */*; q=0.2' }, { 'sec-fetch-mode': 'cors' }];
+  const SCRIPT = { ...NODE, 'sec-fetch-site': 'same-origin' };
+  for (const [missingKeyStatus, headers, certificate, expected] of [
+    [undefined, {}, undefined, '401 Basic'],
+    [undefined, NODE, undefined, '401 Basic'],
+    [undefined, SCRIPT, undefined, '401 Bearer'],
+    [undefined, JAVA, undefined, '302'],
+    [undefined, {}, 'old', '401 Basic'],
+    ['401', JAVA, undefined, '401 Basic'],
+    ['400', {}, undefined, '400'],
+    ['400', JAVA, 'revoked', '400'],
+    ['400', {}, 'old', '400'],
+    ['400', SCRIPT, undefined, '401 Bearer'],
+    ['400', { ...NAVIGATION, 'sec-fetch-site': 'none' }, undefined, '401 Bearer'],
+  ]) {
+    const sent = { ...request(AWAY, certificate, headers), app: { missingKeyStatus } };
+    const authenticate = async () =>
+      chooseAuthMethod(sent) === 'key'
+        ? new KeyAuthenticator({ record() {} }).authenticate(sent)
+        : authenticateAppRequest(sent, { browsers: { page: 'xylem.example' } });
+    const {
+      status,
+      headers: { 'WWW-Authenticate': challenge = '' },
+    } = await authenticate().catch((error) => error);
+    assert.equal(`${status} ${challenge.split(' ')[0]}`.trim(), expected, JSON.stringify([missingKeyStatus, headers]));
+  }
+});

@@ -23,6 +23,13 @@ function request(line: string, others = {}, options = {}) {
 
 test('another origin may link to an app, and needs the exception that the refusal names for anything else', () => {
   for (const [line, headers, options, expected] of [
+    ['GET', { origin: 'https://app.example:443' }, {}, /^admitted/],
+    ['GET', { origin: 'https://app.example:8443' }, {}, /--cors-origin https:..app.example:8443$/],
+    ['GET', { origin: 'http://app.example:443' }, {}, /--cors-origin/],
+    ['POST', { origin: 'moz-extension://a1' }, {}, /--cors-origin moz-extension:..a1$/],
+    ['GET cross-site websocket empty', { origin: 'moz-extension://a1' }, {}, /--cors-origin moz-extension:..a1$/],
+    ['GET', { origin: 'safari-web-extension://A1' }, { corsOrigins: ['safari-web-extension://a1'] }, /^admitted/],
+    ['GET', { origin: 'moz-extension://a2' }, { corsOrigins: ['moz-extension://a1'] }, /--cors-origin/],
     ['GET cross-site navigate document', {}, {}, /^admitted/],
     ['GET cross-site navigate empty', {}, {}, /^admitted/],
     ['GET same-site cors empty', { ...HTML, ...ORIGIN, ...REFERER }, EMBED, /--cors-origin https:..board.example$/],

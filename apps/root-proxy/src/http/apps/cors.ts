@@ -1,8 +1,10 @@
 /** Decides which other origins may call or embed a web app, and adds the response headers that tell browsers so. */
 import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList } from '@xylem/http-proxy';
+import { hasOwnScheme } from '@xylem/policy';
 import { readAuthorizationKey } from '../../published/keys.ts';
 import { findPageTarget, isEmbedding, isFormPost, mayLoadTab, readOrigin } from './fetch-metadata.ts';
+import { isPublicOrigin } from './redirects.ts';
 import type { AppRequest } from './types.ts';
 import { isAllowedFormPost, nameOrigin } from './form-posts.ts';
 
@@ -10,9 +12,10 @@ import { isAllowedFormPost, nameOrigin } from './form-posts.ts';
 const PREFLIGHT_MAX_AGE_S = 600;
 
 /** Reports whether the request comes from the app's own pages, from the address bar, or from no browser at all. */
-function isOwnOrigin({ exchange, scheme, authority }: AppRequest): boolean {
+function isOwnOrigin(request: AppRequest): boolean {
+  const { exchange } = request;
   const { origin, 'sec-fetch-site': site } = exchange.headers;
-  if (site === undefined) return origin === undefined || origin === `${scheme}://${authority}`;
+  if (site === undefined) return origin === undefined || isPublicOrigin(origin, request);
   return (site === 'same-origin' && readOrigin(exchange) === origin) || site === 'none';
 }
 
@@ -81,6 +84,8 @@ export function explainCrossSiteRefusal({ host, path, exchange }: AppRequest): s
   const orElse = (text: string, placeholder = 'https://ORIGIN'): string =>
     /^[\w:/.-]+$/.test(text) ? text : placeholder;
   const allow = `administrator can allow it, repeating the flags for any values that are already set: xylem apps set ${host}`;
+  if (hasOwnScheme(origin))
+    return `If this extension or program is trusted, an ${allow} --cors-origin ${orElse(origin)}`;
   if (isFormPost(exchange)) {
     const flags = `--form-post-origin ${orElse(nameOrigin(origin), 'https://PROVIDER')} --form-post-path ${orElse(path.replace(/\?.*/, ''), 'PATH')}`;
     const caveat =
@@ -130,5 +135,6 @@ export function addCorsHeaders(headers: HeaderList, request: AppRequest): Header
 }
 
 function allowedOrigin({ app, exchange }: AppRequest): string | undefined {
-  return app.options?.corsOrigins?.find((origin) => origin === readOrigin(exchange));
+  const origin = readOrigin(exchange) ?? '';
+  return app.options?.corsOrigins?.includes(origin.toLowerCase()) === true ? origin : undefined;
 }

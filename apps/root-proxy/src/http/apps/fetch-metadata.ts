@@ -14,6 +14,11 @@ export function findPageTarget({ headers }: Request): 'tab' | 'frame' | 'unknown
   return destination === 'empty' ? 'unknown' : 'frame';
 }
 
+/** Safari before 16.4 and Chromium's WebSockets count as programs. `Sec-Fetch-Mode` proves nothing: Node's fetch sends it. */
+export function isFromProgram({ headers }: Request): boolean {
+  return headers['sec-fetch-site'] === undefined;
+}
+
 export function mayLoadTab(request: Request): boolean {
   const target = findPageTarget(request);
   return target === 'tab' || target === 'unknown';

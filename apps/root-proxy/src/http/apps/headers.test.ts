@@ -24,6 +24,23 @@ test('a visitor reaches the app without identity headers', () => {
   );
 });
 
+test("the option webdav gives the upstream's scheme to the app's own URL in Destination, and to no other", () => {
+  const place = { scheme: 'https', authority: 'dav.example', exchange: { headers: {} }, publications: [] };
+  for (const [settings, name, value, expected = value] of [
+    [{}, 'Destination', 'https://dav.example/a'],
+    [{ webdav: true }, 'Destination', 'https://dav.example/a%2F?b', 'http://dav.example/a%2F?b'],
+    [{ webdav: true }, 'destination', 'https://DAV.example:443/a', 'http://dav.example/a'],
+    [{ webdav: true }, 'Destination', 'https://dav.example.org/a'],
+    [{ webdav: true }, 'Destination', '/a'],
+    [{ webdav: true }, 'Origin', 'https://dav.example'],
+    [{ webdav: true, options: { trust: {} } }, 'Destination', 'https://dav.example/a'],
+    [{ options: { hostHeader: 'nas' } }, 'Origin', 'https://dav.example:443', 'http://nas'],
+  ]) {
+    const headers = buildAppRequestHeaders([[name, value]], { ...place, app: settings }, { user: '' });
+    assert.equal(new Map(headers).get(name), expected);
+  }
+});
+
 test('a browser does not store a response that varies by the user', () => {
   for (const [vary, expected] of [
     ['Xylem-User', 'private, no-store, no-transform'],

@@ -54,10 +54,11 @@ export function buildAppRequestHeaders(
     'Host',
     hostHeader ?? request.authority,
   );
-  if (hostHeader !== undefined) {
+  if (hostHeader !== undefined || request.app.webdav === true) {
+    const rewritten = hostHeader === undefined ? /^destination$/i : URL_HEADER;
     headers = headers.map(([name, value]) => [
       name,
-      URL_HEADER.test(name) ? toUpstreamUrl(value, request, hostHeader) : value,
+      rewritten.test(name) ? toUpstreamUrl(value, request, hostHeader ?? request.authority) : value,
     ]);
   }
   const added: HeaderField[] = [

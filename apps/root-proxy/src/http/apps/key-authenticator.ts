@@ -15,7 +15,7 @@ import {
   readAuthorizationKey,
 } from '../../published/keys.ts';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin } from './cors.ts';
-import { isNavigation, isOwnForm } from './fetch-metadata.ts';
+import { isFromProgram, isNavigation, isOwnForm } from './fetch-metadata.ts';
 import { SHARE_LINK_PAGE, sendPage } from './pages.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
@@ -40,6 +40,17 @@ export function adviseOnCertificate({ publications, certificate }: AppRequest): 
   return certificate === undefined
     ? '\nThis site also accepts client certificates, but none arrived. A CDN or proxy that terminates TLS does not pass them on.'
     : '\nThis site also accepts client certificates. Yours may have been revoked, or be for another site.';
+}
+
+/** Nextcloud's clients offer to choose a client certificate only after status 400, which is how nginx asks for one. */
+export function keyRequired(
+  { app, exchange }: AppRequest,
+  text: string,
+  challenge: Readonly<Record<string, string>>,
+): HttpStatusError {
+  return app.missingKeyStatus === '400' && isFromProgram(exchange)
+    ? new HttpStatusError(400, text)
+    : new HttpStatusError(401, text, challenge);
 }
 
 /** Reports whether the keys belong to an app in the policy. Unlike a published host, it has options and a sign-in. */
@@ -196,7 +207,7 @@ export class KeyAuthenticator {
       ...find((published) => findCertificateKey(published, certificate)),
     ];
     if (!secrets.some(Boolean) && keys.length === 0)
-      throw new HttpStatusError(401, MISSING + adviseOnForm(request) + adviseOnCertificate(request), challenge);
+      throw keyRequired(request, MISSING + adviseOnForm(request) + adviseOnCertificate(request), challenge);
     const unexpired = keys.filter(({ key }) => key.expiresAtMs > Date.now());
     const valid = unexpired.find(({ key }) => isFromSources(key.sources, request.verifiedAddress)) ?? unexpired[0];
     if (valid !== undefined) {
@@ -220,6 +231,6 @@ export class KeyAuthenticator {
     const maySignIn =
       isSharedApp(request) && secrets.includes(readAppCookie(request)) && isNavigation(request.exchange);
     const forget = maySignIn && { 'Set-Cookie': formatExpiredCookie(request.exchange.headers) };
-    throw new HttpStatusError(401, INVALID + adviseOnForm(request), { ...challenge, ...forget });
+    throw keyRequired(request, INVALID + adviseOnForm(request), { ...challenge, ...forget });
   }
 }

@@ -33,11 +33,16 @@ export function rewriteRedirect(name: string, value: string, request: AppRequest
 }
 
 /** Replaces the app's public origin in a URL with the origin that the upstream server sees in the Host header. */
-export function toUpstreamUrl(url: string, { scheme, authority, app }: AppRequest, hostHeader: string): string {
-  const origin = `${scheme}://${authority}`;
-  const rest = url.slice(origin.length);
-  if (url.slice(0, origin.length).toLowerCase() !== origin.toLowerCase() || !/^(?:[/?#]|$)/.test(rest)) return url;
-  return `${app.options?.trust === undefined ? 'http' : 'https'}://${hostHeader}${rest}`;
+export function toUpstreamUrl(url: string, request: AppRequest, hostHeader: string): string {
+  const [origin = ''] = /^\w+:\/\/[^/?#]*/.exec(url) ?? [];
+  if (!isPublicOrigin(origin, request)) return url;
+  return `${request.app.options?.trust === undefined ? 'http' : 'https'}://${hostHeader}${url.slice(origin.length)}`;
+}
+
+/** Reports whether this is the app's own origin. Unlike browsers, programs may spell out the default port. */
+export function isPublicOrigin(origin: string, { scheme, authority }: AppRequest): boolean {
+  const normalize = (text: string): string => text.toLowerCase().replace(scheme === 'https' ? /:443$/ : /:80$/, '');
+  return normalize(origin) === normalize(`${scheme}://${authority}`);
 }
 
 function toPublicUrl(url: string, request: AppRequest): string {

@@ -10,8 +10,8 @@ import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
 import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
 import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin, listFrameAncestors } from './cors.ts';
-import { findPageTarget, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
-import { adviseOnCertificate } from './key-authenticator.ts';
+import { findPageTarget, isFromProgram, isNavigation, isOwnForm, mayLoadTab, readOrigin } from './fetch-metadata.ts';
+import { adviseOnCertificate, keyRequired } from './key-authenticator.ts';
 import {
   createFragmentRedirect,
   createSignedInPage,
@@ -160,16 +160,18 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
     return new SignInPromptError(
       createSignInPrompt(signInFor(APP_SIGN_IN_PATH), exchange.method === 'POST', listFrameAncestors(request)),
     );
-  if (exchange.method !== 'GET' || !mayLoadTab(exchange)) {
+  // Some programs accept HTML, such as Java's HTTP client, and cannot be told from an old browser.
+  const isRefused = request.app.missingKeyStatus !== undefined && isFromProgram(exchange);
+  if (exchange.method !== 'GET' || !mayLoadTab(exchange) || isRefused) {
     const remedy = `send an access token (xylem login --print-token) in the header ${TOKEN_HEADER}: Bearer <token>`;
     const isCrossSite = isForbiddenCrossOrigin(request) && path !== APP_SIGN_IN_PATH;
     // git sends a key only after a Basic challenge. Browsers must not get that challenge, or they would prompt for a
     // password.
-    const mayHaveKey = publications.length > 0 && exchange.headers['sec-fetch-mode'] === undefined;
+    const mayHaveKey = publications.length > 0 && isFromProgram(exchange);
     const text = isCrossSite
       ? describeCrossSite(request)
       : `Sign in at ${scheme}://${authority}, ${publications.length > 0 ? 'send a key in the Xylem-Key header, ' : ''}or ${remedy}${adviseOnCertificate(request)}`;
-    return new HttpStatusError(401, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
+    return keyRequired(request, text, { 'WWW-Authenticate': mayHaveKey ? `Basic realm="${host}"` : 'Bearer' });
   }
   const forget = { 'Set-Cookie': formatExpiredCookie(exchange.headers) };
   // A client without this header may run no scripts.

@@ -7,6 +7,7 @@
 import { isNetworkPattern } from '@xylem/base';
 import * as z from 'zod';
 import { toExtendedNamesFallback, usesExtendedNames } from './extended-names.ts';
+import { hasOwnScheme } from '../file/apps.ts';
 import { PolicyDocument } from '../file/document.ts';
 import type { ScalarSource, YamlPath } from '../file/document.ts';
 import { formatAppTarget, formatSubject, formatTargetPattern } from '../file/grammar.ts';
@@ -37,6 +38,7 @@ const POLICY_WITH_APPS = z.object({
   apps: z.record(z.string(), z.unknown()).catch({}),
   rules: z.array(z.looseObject({})).default([]),
 });
+const APP_WITH_ORIGINS = z.object({ corsOrigins: z.union([z.string(), z.array(z.string())]) });
 /** No certificate has this fingerprint, so a root proxy sends no request to an app with these options. */
 const UNSERVABLE_APP = { serverName: 'needs-xylem-0.7', pin: `sha256:${'0'.repeat(64)}` };
 const INERT_RULE = 'deny: [xylem-nobody], leaves: [xylem-database-rule], nodes: [xylem-database-rule]';
@@ -46,6 +48,7 @@ const INERT_RULE = 'deny: [xylem-nobody], leaves: [xylem-database-rule], nodes: 
  * release undoes those whose field it knows, so the rewrite for the newest keys comes first.
  */
 const REWRITES = {
+  clientsUndo: withoutClientOptions,
   appsUndo: withoutAppRules,
   rolesUndo: withoutOptionalKeys,
   recipientsUndo: withoutPostQuantumRecipients,
@@ -168,6 +171,24 @@ export function withoutOptionalKeys(text: string, parse: Parser = parseAnew): Po
     ...rules.flatMap((_, index) => remove(['rules', index], 'databaseSessionRole', 'delegate')),
     ...Object.keys(apps).flatMap((host) => remove(['apps', host], 'formPostOrigins', 'formPostPaths')),
   ]);
+}
+
+/** Removes the options and CORS origins that release 0.7 rejects, and without which it grants no more. */
+function withoutClientOptions(text: string, parse: Parser): PortablePolicy {
+  if (!/webdav|missingKeyStatus|corsOrigins|\\/.test(text)) return { yaml: text, undo: [] };
+  const document = parse(text);
+  const { apps = {} } = POLICY_WITH_APPS.safeParse(document.plain()).data ?? {};
+  const edits = Object.entries(apps).flatMap(([host, app]) => {
+    const remove = (key: string): readonly TextEdit[] => removeEntry(text, document, ['apps', host], key);
+    const removals = [...remove('webdav'), ...remove('missingKeyStatus')];
+    const origins = [APP_WITH_ORIGINS.safeParse(app).data?.corsOrigins ?? []].flat();
+    const kept = origins.filter((origin) => !hasOwnScheme(origin));
+    if (kept.length === origins.length) return removals;
+    if (kept.length === 0) return [...removals, ...remove('corsOrigins')];
+    // A block list may have its key's indentation, but a flow list must be further to the right.
+    return [...removals, replaceValue(text, document, ['apps', host, 'corsOrigins'], ` ${JSON.stringify(kept)}`)];
+  });
+  return editReversibly(text, edits);
 }
 
 /**

@@ -67,6 +67,11 @@ describe('apps in a policy', () => {
     assert.deepEqual([...apps], [...(policy.apps ?? [])].slice(2));
   });
 
+  it('keep the options for programs out of what an older root proxy must understand', () => {
+    const policy = parse('apps:\n  a.example: { upstream: "a.berlin:80", webdav: true, missingKeyStatus: 400 }\n');
+    assert.equal(encodeAppsWithOptions(policy.apps), '');
+  });
+
   it('with an option from a later release are not served', () => {
     const text = JSON.stringify([['a.example', { upstream: 'a.berlin:80', later: 'x' }]]);
     assert.deepEqual(decodeAppsWithOptions(text), { apps: new Map(), unreadable: ['a.example'] });
@@ -89,6 +94,11 @@ describe('apps in a policy', () => {
     [`{ ${https}, requestHeaders: { Host: b } }`, /use hostHeader/],
     [`{ ${https}, responseHeaders: { Content-Length: 1 } }`, /cannot be set/],
     [`{ ${https}, corsOrigins: ["*"] }`, /invalid CORS origin/],
+    [`{ ${https}, corsOrigins: "moz-extension://*" }`, /invalid CORS origin/],
+    [`{ ${https}, corsOrigins: "file://a" }`, /invalid CORS origin/],
+    [`{ ${https}, corsOrigins: "null" }`, /invalid CORS origin/],
+    [`{ ${https}, embedOrigins: "capacitor://localhost" }`, /invalid entry in embedOrigins/],
+    [`{ ${https}, missingKeyStatus: 200 }`, /400.*401/],
   ] as const) {
     it(`rejects ${app}`, () => {
       const result = readNewPolicy(`apps:\n  a.example: ${app}\n`);

@@ -17,6 +17,7 @@ const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]{1,256}$/;
 /** Headers that frame a message, apply to one connection, or identify the user. */
 const RESERVED_HEADER =
   /^(?:host|content-length|transfer-encoding|connection|keep-alive|te|trailer|upgrade|expect|http2-settings|proxy-connection|xylem[-_].*)$/i;
+const ORIGIN_REMEDY = 'write a scheme and host without a path, such as https://ui.apps.example';
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 /**
@@ -65,12 +66,27 @@ const ca = z.string().refine((text) => text === 'system' || isCertificateBundle(
 });
 
 const origin = (what: string, keyword?: string): z.ZodType<string, string> =>
-  checked(what, 'write a scheme and host without a path, such as https://ui.apps.example', (text) => {
-    if (text === keyword) return text;
-    const url = URL.parse(text);
-    const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
-    return isOrigin && !text.includes('*') ? url.origin : undefined;
-  });
+  checked(what, ORIGIN_REMEDY, (text) => (text === keyword ? text : toWebOrigin(text)));
+
+function toWebOrigin(text: string): string | undefined {
+  const url = URL.parse(text);
+  const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
+  return isOrigin && !text.includes('*') ? url.origin : undefined;
+}
+
+/** Reports whether this is the origin of a browser extension or a packaged app, such as `capacitor://localhost`. */
+export function hasOwnScheme(text: string): boolean {
+  return /^(?!(?:https?|wss?|ftp|file):)[a-z][a-z0-9+.-]{0,63}:\/\/[\w.-]{1,253}\/?$/i.test(text);
+}
+
+const corsOrigin = checked('CORS origin', ORIGIN_REMEDY, (text) =>
+  hasOwnScheme(text) ? text.toLowerCase().replace(/\/$/, '') : toWebOrigin(text),
+);
+
+const flag = z
+  .string()
+  .toLowerCase()
+  .pipe(z.enum(['true', 'false']));
 
 const headers = z.record(z.string(), z.string()).transform((fields, context) => {
   const entries = Object.entries(fields);
@@ -102,7 +118,7 @@ const appShape = {
   hostHeader: authority('hostHeader').optional(),
   requestHeaders: headers.optional(),
   responseHeaders: headers.optional(),
-  corsOrigins: listOf(origin('CORS origin')).optional(),
+  corsOrigins: listOf(corsOrigin).optional(),
   embedOrigins: listOf(origin('entry in embedOrigins')).optional(),
   cookieDomain: checked(
     'cookieDomain',
@@ -118,11 +134,9 @@ const appShape = {
   rewriteHosts: listOf(authority('entry in rewriteHosts')).optional(),
   title: title.optional(),
   signInTtl: signInTtl.optional(),
-  exclusive: z
-    .string()
-    .toLowerCase()
-    .pipe(z.enum(['true', 'false']))
-    .optional(),
+  exclusive: flag.optional(),
+  webdav: flag.optional(),
+  missingKeyStatus: z.enum(['400', '401']).optional(),
 };
 
 /** The keys of an app that is written as a mapping. */
@@ -132,7 +146,7 @@ export const APP_KEYS: readonly string[] = Object.keys(appShape);
 export const appSchema = z
   .preprocess((value) => (typeof value === 'string' ? { upstream: value } : value), z.strictObject(appShape))
   .transform(({ upstream: { target, isHttps }, title: shown, signInTtl: signInTtlMs, ...keys }, context): WebApp => {
-    const { ca: caText, pin: pins, exclusive, ...others } = keys;
+    const { ca: caText, pin: pins, exclusive, webdav, missingKeyStatus, ...others } = keys;
     const rest = { ...others, ...(exclusive === 'true' && { exclusive }) };
     const name = formatAppTarget(target);
     if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
@@ -152,7 +166,13 @@ export const appSchema = z
         message: `${name} accepts form posts with a hidden origin, which any website can send; limit them to the app's login path with formPostPaths (--form-post-path)`,
       });
     const options: AppOptions = isHttps ? { ...rest, trust: toTrust(caText, pins) } : rest;
-    const app = { ...target, ...(shown && { title: shown }), ...(signInTtlMs && { signInTtlMs }) };
+    const app = {
+      ...target,
+      ...(shown && { title: shown }),
+      ...(signInTtlMs && { signInTtlMs }),
+      ...(webdav === 'true' && { webdav: true as const }),
+      ...(missingKeyStatus && { missingKeyStatus }),
+    };
     return Object.keys(options).length === 0 ? app : { ...app, options };
   });
 

@@ -35,13 +35,17 @@ const distributedRule = z.looseObject({
   otherwise: z.enum(['deny', 'ignore']).default('deny'),
   reservedFor: texts.optional(),
 });
+const distributedExtras = z.object({
+  title: z.string().optional(),
+  signInTtlMs: z.int().optional(),
+  webdav: z.literal(true).optional(),
+  missingKeyStatus: z.enum(['400', '401']).optional(),
+});
 const distributedPolicy = z.object({
   admins: texts,
   auditors: texts.optional(),
   apps: z.array(z.tuple([z.string(), z.string()])).optional(),
-  appExtras: z
-    .array(z.tuple([z.string(), z.object({ title: z.string().optional(), signInTtlMs: z.int().optional() })]))
-    .optional(),
+  appExtras: z.array(z.tuple([z.string(), distributedExtras])).optional(),
   checkedUpstreams: z.array(z.object({ node: z.string(), port: z.int() })).optional(),
   cutOpenConnections: z.boolean(),
   groups: z.array(z.tuple([z.string(), texts])),
@@ -92,9 +96,10 @@ export function encodeDistributedPolicy({
   const isReplaced = ({ effect }: Rule): boolean => isPostQuantum && effect === 'record';
   const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined);
   const upstreams = new Map(rules.flatMap(listRuleApps).map(({ host, ...upstream }) => [host, upstream]));
-  const appExtras = [...(apps ?? [])].flatMap(([host, { title, signInTtlMs }]) =>
-    (title ?? signInTtlMs) === undefined ? [] : [[host, { title, signInTtlMs }]],
-  );
+  const appExtras = [...(apps ?? [])].flatMap(([host, app]) => {
+    const extras = distributedExtras.parse(app);
+    return Object.keys(extras).length === 0 ? [] : [[host, extras]];
+  });
   return JSON.stringify({
     admins: admins.map(formatSubject),
     auditors: auditors?.map(formatSubject),

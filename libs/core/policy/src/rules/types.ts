@@ -134,6 +134,10 @@ export interface AppExtras {
   readonly title?: string | undefined;
   /** How long after a login the app's cookie stays valid, if that is longer than the login itself. */
   readonly signInTtlMs?: number | undefined;
+  /** Whether the URL in `Destination` gets the upstream's scheme. */
+  readonly webdav?: true | undefined;
+  /** The status for a program that lacks valid credentials. */
+  readonly missingKeyStatus?: '400' | '401' | undefined;
 }
 
 /** An HTTP server on a node that users open under its own host name. */
