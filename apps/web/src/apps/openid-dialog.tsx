@@ -1,4 +1,5 @@
 import { useSignal } from '@preact/signals';
+import { errorMessage } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { AccountForm } from '../account/form.tsx';
@@ -21,12 +22,14 @@ interface OpenIdDialogProps {
 /** Turns Xylem's OpenID provider on or off for an app, and shows the settings that the app needs. */
 export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: OpenIdDialogProps) {
   const saved = useSignal<admin.PutOpenIdClientResponse | undefined>(undefined);
+  const problem = useSignal('');
   const { client = openidClient, secret = '' } = saved.value ?? {};
   const put = async (redirectUris: string[], replacesSecret = false): Promise<void> => {
     const request = { host, redirectUris, replacesSecret, isUpdate: client !== undefined };
     const response = await call(AdminService.putOpenIdClient, request);
     // A secret that may not have been copied yet stays on the screen.
     saved.value = { ...response, secret: response.secret || secret };
+    problem.value = '';
     await query.refresh();
   };
   return (
@@ -41,15 +44,17 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
         onSubmit={(valueOf) => put(valueOf('redirects').split(/\s+/).filter(Boolean))}
       >
         <Field
-          label="The app's redirect addresses, separated by spaces"
+          label="Redirect addresses, separated by spaces"
           name="redirects"
           defaultValue={client?.redirectUris.join(' ') ?? ''}
           placeholder="e.g. /user/oauth2/xylem/callback"
           required
+          autofocus={client === undefined}
         />
+        {client && <small class="dim">Registered: {client.redirectUris.join(', ')}</small>}
       </AccountForm>
       {client !== undefined && (
-        <p class="row-actions">
+        <p class="openid-actions">
           <ConfirmButton
             name={host}
             confirmation={{
@@ -57,7 +62,7 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
               consequences: ['Nobody can sign in to the app until it has the new secret.'],
               verb: 'Replace secret',
             }}
-            act={() => put([], true)}
+            act={() => put([], true).catch((error: unknown) => (problem.value = errorMessage(error)))}
           />
           <ConfirmButton
             name={host}
@@ -70,6 +75,11 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
           />
         </p>
       )}
+      {problem.value !== '' && (
+        <p class="problem" role="alert">
+          {reword(problem.value)}
+        </p>
+      )}
     </Dialog>
   );
 }
@@ -77,15 +87,19 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
 function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClient; readonly secret: string }) {
   return (
     <>
-      <p class="dim">Issuer, which the app's server must be able to reach and trust</p>
-      <Copyable label="the issuer" text={client.issuer} autofocus={false} />
-      <p class="dim">Client ID</p>
-      <Copyable label="the client ID" text={client.clientId} autofocus={false} />
+      <div class="openid-setting">
+        <p class="dim">Issuer, which the app's server must reach and trust</p>
+        <Copyable label="the issuer" text={client.issuer} autofocus={false} />
+      </div>
+      <div class="openid-setting">
+        <p class="dim">Client ID</p>
+        <Copyable label="the client ID" text={client.clientId} autofocus={false} />
+      </div>
       {secret !== '' && (
-        <>
+        <div class="openid-setting">
           <p class="dim">Client secret, which is not shown again</p>
           <Copyable label="the client secret" text={secret} />
-        </>
+        </div>
       )}
       {client.warnings.map((warning) => (
         <p key={warning}>

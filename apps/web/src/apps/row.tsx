@@ -35,14 +35,14 @@ export function Row(props: RowProps) {
   return (
     <tr>
       <th scope="row" class="wrap">
-        {title ?? host}
-        <small>
-          {title !== undefined && `${host} `}to {upstream}
-        </small>
+        {title ?? breakAtDots(host)}
+        {title !== undefined && <small>{breakAtDots(host)}</small>}
+        <small>to {breakAtDots(upstream)}</small>
       </th>
 
       <td class="wrap" data-heading="Who may open it">
         {app === undefined ? <Public detail="See Published ports" /> : <Audience app={app} access={access} />}
+        {app !== undefined && session.value?.isAdmin && <OpenIdButton app={app} query={props.query} />}
       </td>
       <td class="wrap">
         {app !== undefined &&
@@ -69,6 +69,11 @@ export function Row(props: RowProps) {
       </td>
     </tr>
   );
+}
+
+/** Lets a long host name wrap between its labels. */
+function breakAtDots(text: string) {
+  return text.split(/(?=\.)/).map((part) => [part, <wbr key={part} />]);
 }
 
 function Public({ detail }: { readonly detail: string }) {
@@ -106,10 +111,28 @@ function Audience({ app, access }: { readonly app: admin.App; readonly access: A
   );
 }
 
+function OpenIdButton({ app, query }: Pick<RowProps, 'query'> & { readonly app: admin.App }) {
+  const isOpen = useSignal(false);
+  const label = app.openidClient ? 'OpenID is on' : 'Set up OpenID';
+  return (
+    <>
+      <button
+        type="button"
+        class="quiet"
+        aria-haspopup="dialog"
+        aria-label={`${label}: ${app.host}`}
+        onClick={() => (isOpen.value = true)}
+      >
+        {label}
+      </button>
+      {isOpen.value && <OpenIdDialog app={app} query={query} onClose={() => (isOpen.value = false)} />}
+    </>
+  );
+}
+
 function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }) {
   const { host } = app;
   const [isSharing, edited] = [useSignal(false), useSignal<admin.GetAppResponse | undefined>(undefined)];
-  const isConfiguringOpenId = useSignal(false);
   const edit = async (): Promise<void> => {
     edited.value = await call(AdminService.getApp, { host });
   };
@@ -143,19 +166,8 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
       >
         Share
       </button>
-      <button
-        type="button"
-        aria-haspopup="dialog"
-        aria-label={`OpenID: ${host}`}
-        onClick={() => (isConfiguringOpenId.value = true)}
-      >
-        OpenID{app.openidClient && ' ✓'}
-      </button>
       {edited.value && (
         <EditAppDialog current={edited.value} onSaved={onSaved} onClose={() => (edited.value = undefined)} />
-      )}
-      {isConfiguringOpenId.value && (
-        <OpenIdDialog app={app} query={query} onClose={() => (isConfiguringOpenId.value = false)} />
       )}
       {isSharing.value && <ShareDialog app={app} query={query} onClose={() => (isSharing.value = false)} />}
     </>
