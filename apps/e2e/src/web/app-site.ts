@@ -31,12 +31,13 @@ export async function startAppSite(...ports: readonly number[]): Promise<AppSite
   return startAppSiteAt(await freeAddress(), {}, ports);
 }
 
-/** Like `startAppSite`, with the root proxy's address and further keys for the registry and the agent. */
+/** Like `startAppSite`, with the root proxy's address and further keys for the registry, the agent and `web`. */
 export async function startAppSiteAt(
   root: string,
   keys: object,
   ports: readonly number[],
   agentKeys: object = {},
+  web: object = {},
 ): Promise<AppSite> {
   const port = Number(root.split(':')[1]);
   const registry = { keys: { root, ...keys }, env: {} };
@@ -53,7 +54,7 @@ export async function startAppSiteAt(
     Object.assign(registry.keys, { authority: { certificateTtlMs: 3_600_000, userTtlMs } });
     await deployment.startRegistry();
   };
-  await deployment.startProxy('p1', root);
+  await deployment.startProxy('p1', root, web);
   await deployment.joinAgent('berlin', 'a1', root);
   const nodes = [
     { name: 'app', ports: ports.map((local, index) => ({ port: 80 + index, address: `127.0.0.1:${local}` })) },

@@ -22,7 +22,7 @@ export type { MysqlServer } from './mysql.ts';
 export { simulateBrowserLogin, LocalOidcProvider } from './openid.ts';
 export { findOpenSsh10 } from './openssh-10.ts';
 export type { OpenSsh10 } from './openssh-10.ts';
-export { guardChild, isRunning, programPath } from './process.ts';
+export { guardChild, isRunning, programPath, waitForExit } from './process.ts';
 export { NEWER_PEBBLE, startPebble } from './pebble.ts';
 export type { Pebble, PebbleOptions } from './pebble.ts';
 export { freeAddress } from './ports.ts';
