@@ -2,8 +2,10 @@
 import { createHash } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
 import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/pki';
+import { readPolicy } from '@xylem/policy';
 import { encodeSiteLabels } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../store/records/label-record.ts';
+import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../store/records/openid-records.ts';
 import { decodePolicyRecord } from '../store/records/policy-record.ts';
 import {
   SCIM_DELETED_USERS_PREFIX,
@@ -25,7 +27,7 @@ import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
 import { createPacer } from '../store/pacer.ts';
 import { sortUnique } from './resource.ts';
 import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
-import { OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
+import { CLIENT_OWNERS_PREFIX, OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { StoreSnapshot } from './snapshot.ts';
 
@@ -64,7 +66,11 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   const pace = createPacer();
   const list = <Record>(prefix: string, decode: RecordDecoder<Record>): Record[] =>
     [...snapshot.entries(prefix)].map(([key, text]) => decode(text) ?? failAt(key));
-  const owners = new Map(list(OWNERS_PREFIX, decodeOwner).map((record) => [getResourceId(record), record]));
+  const owners = new Map(
+    [OWNERS_PREFIX, CLIENT_OWNERS_PREFIX]
+      .flatMap((prefix) => list(prefix, decodeOwner))
+      .map((record) => [getResourceId(record), record]),
+  );
   const resources = new Map<string, DeployedResource>();
   const add = (resource: Resource, instance = '', isImplicit = false): void => {
     const id = getResourceId(resource);
@@ -72,6 +78,11 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     resources.set(id, { resource, instance, ownership, isImplicit: isImplicit && ownership === undefined });
   };
   for (const { yaml } of list(POLICY_KEY, decodePolicyRecord)) add({ kind: 'Policy', name: 'policy', text: yaml });
+  const clients = list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
+  const hasApp = clients.length === 0 ? undefined : createAppTest(resources.get('Policy/policy')?.resource);
+  // An older release leaves the client of a removed app behind. The next change of the policy deletes that client.
+  for (const { host: name, redirectUris, createdAtMs } of clients)
+    if (hasApp?.(name) === true) add({ kind: 'OpenIdClient', name, redirectUris }, String(createdAtMs));
   const users = new Map<string, UserRecord>();
   const publications = [];
   const keyedHosts = new Set(list(KEYED_HOSTS_PREFIX, decodeKeyedHosts).flat());
@@ -113,6 +124,12 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   return { resources: sorted, users, inactiveNames, keyedHosts, orphans, revision: computeRevision(sorted) };
 }
 
+/** Returns a function that reports whether the policy has an app. An unreadable policy may have any app. */
+export function createAppTest(policy: Resource | undefined): (host: string) => boolean {
+  const read = policy?.kind === 'Policy' ? readPolicy(policy.text) : undefined;
+  return (host) => read !== undefined && (!read.ok || read.policy.apps?.has(host) === true);
+}
+
 /**
  * Returns an ID that distinguishes a resource from a later one of the same name, or undefined if the resource does not
  * exist.
@@ -130,6 +147,8 @@ export function findInstance(
       return records.get(labelsKey(name)) && '';
     case 'WorkloadRule':
       return decodeWorkloadRule(records.get(`${WORKLOAD_RULES_PREFIX}${name}`) ?? '')?.createdAtMs.toString();
+    case 'OpenIdClient':
+      return decodeOpenIdClient(records.get(`${OPENID_CLIENTS_PREFIX}${name}`) ?? '')?.createdAtMs.toString();
     case 'User':
     case 'ServiceAccount':
     case 'Publication':

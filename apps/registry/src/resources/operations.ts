@@ -6,7 +6,7 @@ import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { readPage } from '../store/paging.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { choosePolicyView } from '../access/policy/policy-view.ts';
-import { OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
+import { CLIENT_OWNERS_PREFIX, OWNERS_PREFIX, decodeOwner, getResourceId } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
@@ -67,12 +67,27 @@ export const RESOURCE_OPERATIONS: readonly Operation<Services>[] = [
         (kind === '' || kind === record.kind || getResourceId(record).startsWith(`${kind}/`)) &&
         (name === '' || name === record.name) &&
         resources.isCurrent(record);
-      const page = await readPage({ store, prefix: OWNERS_PREFIX, decode: decodeOwner, filter }, request);
+      const page = await readPage(
+        { store: joinOwners(store), prefix: OWNERS_PREFIX, decode: decodeOwner, filter },
+        request,
+      );
       const owners = page.records.map((record) => ({ kind: record.kind, name: record.name, owner: record.owner }));
       return { resources: owners, nextPageToken: page.nextPageToken };
     },
   }),
 ];
+
+/** Presents the owners of OpenID clients as if they were stored after the other owners. */
+function joinOwners(store: RegistryStore): Pick<RegistryStore, 'scan'> {
+  const mark = '~';
+  return {
+    async *scan(prefix, after) {
+      if (!after.startsWith(mark)) yield* store.scan(prefix, after);
+      for await (const each of store.scan(CLIENT_OWNERS_PREFIX, after.startsWith(mark) ? after.slice(1) : ''))
+        yield { ...each, key: each.key.replace(CLIENT_OWNERS_PREFIX, prefix + mark) };
+    },
+  };
+}
 
 function checkStillAdmin({ actor, callerName, issuedAtMs, callers, activePolicy }: Call & Services): void {
   const isAdmin = callerName.startsWith(ADMIN_PREFIX) || activePolicy.isAdmin(callerName);

@@ -2,22 +2,26 @@
 import { isDeepStrictEqual } from 'node:util';
 import { listFirst } from '@xylem/base';
 import { PUBLIC_KEY_NAME } from '@xylem/api';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { findSharedAppHost, displacesPublication } from '@xylem/policy';
 import { isDisabledByScim } from '../accounts/scim/records.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
 import { extractSshKey } from '../store/records/user-record.ts';
 import { trimKeySet } from '../accounts/workloads/workload-rules.ts';
 import type { RuleDefaults } from '../accounts/workloads/workload-rules.ts';
+import { createAppTest } from './deployed.ts';
 import type { DeployedResource, Deployment } from './deployed.ts';
 import { normalizeText } from './read-files.ts';
 import type { Declaration } from './read-files.ts';
 import { NO_SOURCE, formatResource, isUserResource } from './resource.ts';
 import { markLimited } from '../accounts/users/keyed-hosts.ts';
 import { withSources } from '../accounts/users/publication-sources.ts';
-import type { Problem, Resource, Source, PublicationResource } from './resource.ts';
+import type { OpenIdClientResource, Problem, Resource, Source, PublicationResource } from './resource.ts';
+import { explainError } from './schema.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import { getResourceId } from '../store/records/apply-records.ts';
-import { readApps } from '../access/policy/host-names.ts';
+import { parseRedirectUris } from '../access/openid/redirect-uris.ts';
+import { formatAppUrl, readApps } from '../access/policy/host-names.ts';
 
 export interface PlanOptions {
   readonly owner: string;
@@ -26,6 +30,8 @@ export interface PlanOptions {
   readonly takeOver: boolean;
   /** Whether the files claim to contain every account. */
   readonly isComplete?: boolean;
+  /** The deployment's public address as host:port, if it is known. */
+  readonly root?: string;
 }
 
 /** One step of a run. It is stored in the journal as JSON. */
@@ -40,6 +46,8 @@ export interface Change extends Pick<OwnerRecord, 'kind' | 'name' | 'instance' |
   readonly after?: Resource | undefined;
   /** With `create`, whether SCIM has deactivated or deleted the user. */
   readonly isInactive?: boolean;
+  /** With `remove`, whether this is a client that goes with its app and is not the owner's. No safeguard counts it. */
+  readonly isImplied?: boolean;
   readonly source: Source;
 }
 
@@ -61,11 +69,12 @@ export function planChanges(
 ): Plan {
   const planner = new Planner(deployment, options, defaults);
   const all = [...declarations.values()];
-  for (const each of all) if (each.resource.kind !== 'Publication') planner.declare(each);
+  for (const each of all) if (!['Publication', 'OpenIdClient'].includes(each.resource.kind)) planner.declare(each);
   planner.handleUndeclared(declarations);
   if (options.isComplete === true) planner.checkUnowned(declarations);
   for (const each of all) if (each.resource.kind === 'Publication') planner.declare(each);
   planner.displacePublications(declarations);
+  planner.planClients(all);
   planner.checkReferences(declarations);
   const { changes, outcome, problems, warnings } = planner;
   return { changes: changes.sort((a, b) => rank(a) - rank(b)), outcome, problems, warnings };
@@ -78,7 +87,7 @@ export function planChanges(
  */
 export function findExcessRemovals({ changes, outcome }: Plan, limit: number): string | undefined {
   const removed = [
-    ...changes.filter(({ action, after }) => action === 'remove' || (action === 'update' && isEmptyLabels(after))),
+    ...changes.filter((each) => isCountedRemoval(each) || (each.action === 'update' && isEmptyLabels(each.after))),
     ...[...outcome.values()].filter(
       (each) => each.kind === 'Publication' && !outcome.has(getResourceId({ kind: 'User', name: each.user })),
     ),
@@ -86,6 +95,10 @@ export function findExcessRemovals({ changes, outcome }: Plan, limit: number): s
   if (removed.length <= limit) return undefined;
   const problem = `maxRemovals is ${limit}, but this run would remove ${removed.length}: ${listFirst(removed, MAX_NAMED)}`;
   return `${problem}; check that no file is missing or truncated, or raise maxRemovals for this run`;
+}
+
+export function isCountedRemoval({ action, isImplied }: Change): boolean {
+  return action === 'remove' && isImplied !== true;
 }
 
 /** Returns a resource as its owner wrote it. Without an owner, a field that has its default value is left out. */
@@ -209,6 +222,44 @@ class Planner {
           source,
           `Publication ${name}: adding or removing the app of that name ends it; delete it from the files`,
         );
+    }
+  }
+
+  /**
+   * Plans the declared OpenID clients, and the removal of those whose app the new policy removes. A client without its
+   * app is only a warning, so that it never blocks the removal of the app.
+   */
+  planClients(all: readonly Declaration[]): void {
+    const existing = [...this.#deployment.resources].filter(([, { resource }]) => resource.kind === 'OpenIdClient');
+    if (existing.length === 0 && all.every(({ resource }) => resource.kind !== 'OpenIdClient')) return;
+    const hasApp = createAppTest(this.outcome.get('Policy/policy'));
+    for (const { resource, source } of all) {
+      if (resource.kind !== 'OpenIdClient') continue;
+      if (hasApp(resource.name)) this.#declareClient(resource, source);
+      else
+        this.warnings.push(
+          `${formatResource(resource)} has no app in the policy; add the app, or delete the client from the files`,
+        );
+    }
+    for (const [id, { resource: before, instance, ownership }] of existing) {
+      const { kind, name } = before;
+      if (hasApp(name) || !this.outcome.delete(id)) continue;
+      const isImplied = ownership?.owner !== this.#options.owner;
+      this.changes.push({ action: 'remove', kind, name, instance, written: {}, before, isImplied, source: NO_SOURCE });
+      this.warnings.push(`removing the app ${name} also removes its OpenID client and the client's secret`);
+    }
+  }
+
+  #declareClient(client: OpenIdClientResource, source: Source): void {
+    const { root = '' } = this.#options;
+    try {
+      if (root === '')
+        throw new RegistryRequestError('invalid', 'the issuer is unknown', "set root in the registry's configuration");
+      const redirectUris = parseRedirectUris(client.redirectUris, formatAppUrl(client.name, root));
+      this.declare({ resource: { ...client, redirectUris }, source });
+    } catch (error) {
+      if (!(error instanceof RegistryRequestError)) throw error;
+      this.#report(source, `${formatResource(client)}: ${explainError(error)}`);
     }
   }
 
@@ -340,6 +391,7 @@ function isSame(before: Resource, after: Resource): boolean {
  */
 function toComparable(resource: Resource): Resource {
   if (resource.kind === 'Policy') return { ...resource, text: normalizeText(resource.text).trimEnd() };
+  if (resource.kind === 'OpenIdClient') return { ...resource, redirectUris: resource.redirectUris.toSorted() };
   if (resource.kind !== 'WorkloadRule') return resource;
   const claims = resource.claims.toSorted((a, b) => (a.claim < b.claim ? -1 : 1));
   return { ...resource, claims, jwks: trimKeySet(resource.jwks), ca: normalizeText(resource.ca).trim() };
@@ -351,12 +403,14 @@ function toComparable(resource: Resource): Resource {
  */
 function rank({ action, kind, after }: Change): number {
   if (action === 'remove')
-    return { Publication: 0, WorkloadRule: 0, User: 1, Policy: 2, Labels: 3, ServiceAccount: 7 }[kind];
+    return { Publication: 0, OpenIdClient: 0, WorkloadRule: 0, User: 1, Policy: 2, Labels: 3, ServiceAccount: 7 }[kind];
   if (isUserResource(after) && after.disabled === true) return 1;
   // Workload rules are validated against their site's existing labels, so update labels before the rules and create
   // labels after them.
   const labels = action === 'create' ? 6 : 3;
-  return { Policy: 2, Labels: labels, User: 4, ServiceAccount: 4, WorkloadRule: 5, Publication: 8 }[kind];
+  return { Policy: 2, Labels: labels, User: 4, ServiceAccount: 4, WorkloadRule: 5, Publication: 8, OpenIdClient: 8 }[
+    kind
+  ];
 }
 
 /**

@@ -201,8 +201,9 @@ class FileReader {
     const { path } = issue;
     if (issue.code === 'unrecognized_keys') {
       for (const key of issue.keys.slice(0, MAX_PROBLEMS)) {
+        const command = kind === 'OpenIdClient' ? 'apps openid set --new-secret' : 'users reset or xylem api-keys add';
         const remedy = SECRET_KEY.test(key)
-          ? 'secrets do not belong in these files; remove the key, and use xylem users reset or xylem api-keys add'
+          ? `secrets do not belong in these files; remove the key, and use xylem ${command}`
           : 'check its spelling in docs/operate/configuration-as-code.md';
         this.#report(locator.findKey(key), `${kind}: unknown key ${quote(key)}; ${remedy}`);
       }

@@ -13,7 +13,7 @@ import { getRuleDefaults } from '../accounts/workloads/workload-rules.ts';
 import { findInstance, readDeployment } from './deployed.ts';
 import { deleteJournals, writeJournal } from './journal.ts';
 import { createPacer } from '../store/pacer.ts';
-import { findExcessRemovals, planChanges, withoutDefaults } from './plan.ts';
+import { findExcessRemovals, isCountedRemoval, planChanges, withoutDefaults } from './plan.ts';
 import type { Change, PlanOptions } from './plan.ts';
 import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';
 import type { ParsedFiles } from './read-files.ts';
@@ -196,7 +196,7 @@ export class ResourceReconciler {
       return refuse([{ ...scope.source, message: `these files are for another owner; add --owner ${scope.owner}` }]);
     // Ignore `complete` if the files were written for another deployment.
     const isComplete = scope?.complete === true && mismatch === undefined && !given.release;
-    const options = { ...given, isComplete, prune: given.prune || isComplete };
+    const options = { ...given, root: this.#deps.root, isComplete, prune: given.prune || isComplete };
     if (files.declarations.size === 0 && !options.release) {
       const effect = options.prune ? `, so pruning would remove everything that ${options.owner} owns` : '';
       return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
@@ -209,16 +209,12 @@ export class ResourceReconciler {
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
-    const removes = changes.some(({ action }) => action === 'remove');
+    const removals = changes.filter(isCountedRemoval);
     // A file may always have been empty, so it must not block an ordinary removal.
     const kinds = new Set([...files.declarations.values()].map(({ resource }) => resource.kind));
-    if (
-      options.prune &&
-      files.emptyPaths.length > 0 &&
-      changes.some(({ action, kind }) => action === 'remove' && !kinds.has(kind))
-    )
+    if (options.prune && files.emptyPaths.length > 0 && removals.some(({ kind }) => !kinds.has(kind)))
       return refuse(files.emptyPaths.map((path) => ({ path, line: 1, message: EMPTY_FILE })));
-    if (removes && !given.prune && review.warnings.includes(NO_ADMINISTRATOR)) {
+    if (removals.length > 0 && !given.prune && review.warnings.includes(NO_ADMINISTRATOR)) {
       const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
       return refuse([{ ...NO_SOURCE, message }]);
     }

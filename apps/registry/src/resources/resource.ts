@@ -49,7 +49,21 @@ export interface PublicationResource {
   readonly sources?: readonly string[] | undefined;
 }
 
-export type Resource = PolicyResource | UserResource | WorkloadRuleResource | LabelsResource | PublicationResource;
+/** The OpenID client of the app `name`. Files cannot create a secret, so they never restore a replaced one. */
+export interface OpenIdClientResource {
+  readonly kind: 'OpenIdClient';
+  readonly name: string;
+  /** In a file, an address may be a path at the app's own URL. */
+  readonly redirectUris: readonly string[];
+}
+
+export type Resource =
+  | PolicyResource
+  | UserResource
+  | WorkloadRuleResource
+  | LabelsResource
+  | PublicationResource
+  | OpenIdClientResource;
 
 /** A position in a file. Lines start at 1. */
 export interface Source {

@@ -162,6 +162,10 @@ function findWarnings({ action, before, after }: Change, { policy, users }: Acce
     if (before.sshKeys.some((line) => !kept.includes(fingerprintSshKey(line))))
       return [`removing an SSH key of ${after.name} also ends all of their logins and connections`];
   }
+  if (action === 'create' && after?.kind === 'OpenIdClient')
+    return [
+      `files cannot give ${after.name} a secret; after applying them, run: xylem apps openid set ${after.name} --new-secret`,
+    ];
   if (after?.kind === 'WorkloadRule') return findPastedKeyWarnings(after);
   if (after?.kind !== 'Publication') return [];
   const { name: at, user, to } = after;

@@ -13,6 +13,7 @@ import {
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import * as z from 'zod';
+import { readAppHost } from '../access/policy/host-names.ts';
 import { canonicalPlace, parsePublishedTarget } from '../access/publications/publications.ts';
 import { parseSources } from '../accounts/users/publication-sources.ts';
 import { readSshKeys } from '../accounts/users/ssh-key.ts';
@@ -159,6 +160,10 @@ const publication = z
   })
   .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
 
+const openIdClient = z
+  .strictObject({ name: text.transform(checked(readAppHost)), redirectUris: list(text) })
+  .transform((fields): Resource => ({ kind: 'OpenIdClient', ...fields }));
+
 const deployment = z
   .strictObject({
     name: text.min(1, 'expected an address, such as xylem.example.com:7200').max(300).optional(),
@@ -180,5 +185,6 @@ export const SCHEMAS: Readonly<Record<string, z.ZodType<Resource | GroupDeclarat
   WorkloadRule: workloadRule,
   Labels: siteLabels,
   Publication: publication,
+  OpenIdClient: openIdClient,
   Deployment: deployment,
 };

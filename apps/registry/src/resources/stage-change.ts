@@ -8,10 +8,13 @@ import { formatTarget } from '@xylem/base';
 import { findSharedAppHost } from '@xylem/policy';
 import { decodeLabelRecord, labelsKey } from '../store/records/label-record.ts';
 import { LabelStore } from '../machines/labels/label-store.ts';
+import { removeOpenIdClients } from '../access/policy/app-clients.ts';
 import { PolicyStore } from '../access/policy/policies.ts';
 import type { ServerNameSettings } from '../access/policy/server-names.ts';
 import { checkPublishLocation, parsePublishedTarget } from '../access/publications/publications.ts';
 import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../accounts/scim/records.ts';
+import { Collection } from '../store/collection.ts';
+import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../store/records/openid-records.ts';
 import { planDeletion } from '../store/transaction.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
 import type { PasswordHasher } from '../accounts/users/passwords.ts';
@@ -25,7 +28,7 @@ import { WorkloadRuleStore } from '../accounts/workloads/workload-rules.ts';
 import { findInstance } from './deployed.ts';
 import type { Change } from './plan.ts';
 import { isUserResource } from './resource.ts';
-import type { LabelsResource, PublicationResource, Resource, UserResource } from './resource.ts';
+import type { LabelsResource, OpenIdClientResource, PublicationResource, Resource, UserResource } from './resource.ts';
 import { getResourceId, ownerKey } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
 import type { StagedStore } from './staged-store.ts';
@@ -63,7 +66,11 @@ export async function stageChange(
     if (action === 'remove') return void (await stage.commit(planDeletion(key)));
     throw new RegistryRequestError('conflict', 'another command removed it');
   }
-  if (settings.hasExternalCa && action === 'create' && (kind === 'ServiceAccount' || kind === 'WorkloadRule'))
+  if (
+    settings.hasExternalCa &&
+    action === 'create' &&
+    ['ServiceAccount', 'WorkloadRule', 'OpenIdClient'].includes(kind)
+  )
     throw new RegistryRequestError(
       'invalid',
       'this kind of resource needs the built-in CA, but this deployment uses an external CA (tls.*)',
@@ -85,8 +92,8 @@ async function readInstance(stage: StagedStore, resource: Resource): Promise<str
   const { kind, name } = resource;
   const user = resource.kind === 'Publication' ? resource.user : name;
   const keys =
-    kind === 'Labels' || kind === 'WorkloadRule'
-      ? [labelsKey(name), `${WORKLOAD_RULES_PREFIX}${name}`]
+    kind === 'Labels' || kind === 'WorkloadRule' || kind === 'OpenIdClient'
+      ? [labelsKey(name), `${WORKLOAD_RULES_PREFIX}${name}`, `${OPENID_CLIENTS_PREFIX}${name}`]
       : [userKey(user), userStateKey(user), revocationKey(`user/${user}`)];
   const reads = await Promise.all(keys.map((key) => stage.readText(key)));
   return findInstance(new Map(reads.map(({ key, record }) => [key, record])), resource);
@@ -137,6 +144,8 @@ class ResourceWriter {
       }
       case 'Labels':
         return this.#setLabels(after);
+      case 'OpenIdClient':
+        return this.#putClient(after, before === undefined);
       case 'Publication':
         if (before?.kind === 'Publication' && before.user !== after.user)
           await this.#users.unpublish(before.user, this.#actor, before.name);
@@ -149,6 +158,12 @@ class ResourceWriter {
     else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor);
     else if (resource.kind === 'Labels') await this.#setLabels({ ...resource, labels: [], nodes: [] });
     else if (resource.kind === 'Publication') await this.#users.unpublish(resource.user, this.#actor, resource.name);
+    else if (resource.kind === 'OpenIdClient')
+      await removeOpenIdClients(
+        { store: this.#store, audit: this.#store.audit },
+        (host) => host === resource.name,
+        this.#actor,
+      );
   }
 
   /** Rejects if somebody else has disabled the user since the run was planned. */
@@ -181,6 +196,28 @@ class ResourceWriter {
   async #setPolicy(text: string): Promise<void> {
     const outcome = await this.#policies.set(text, (await this.#policies.get()).version, this.#actor);
     if (outcome.kind === 'invalid') throw new RegistryRequestError('invalid', outcome.problems.join('; '));
+  }
+
+  /** Keeps the secret. A new client gets an empty hash, which matches no secret. */
+  async #putClient({ name: host, redirectUris: uris }: OpenIdClientResource, isNew: boolean): Promise<void> {
+    const redirectUris = [...uris];
+    const details = { isNew, hasNewSecret: false };
+    const entry = {
+      kind: 'openid-client.put',
+      actor: this.#actor,
+      subject: host,
+      details,
+      change: { redirectUris },
+    } as const;
+    await new Collection(this.#store, OPENID_CLIENTS_PREFIX, decodeOpenIdClient).update(
+      host,
+      (known) => {
+        if (isNew && known !== undefined) throw new RegistryRequestError('conflict', 'another command created it');
+        const record = { host, secretHash: '', createdAtMs: Date.now(), ...known, redirectUris };
+        return { result: undefined, record, entry };
+      },
+      this.#store.audit,
+    );
   }
 
   async #createUser(user: UserResource): Promise<void> {

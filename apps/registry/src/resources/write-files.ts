@@ -14,6 +14,7 @@ const FILE_NAMES: Readonly<Record<ResourceKind, string>> = {
   WorkloadRule: 'workload-rules.yaml',
   Labels: 'labels.yaml',
   Publication: 'publications.yaml',
+  OpenIdClient: 'openid-clients.yaml',
 };
 
 /** Returns one file for each kind. Every document starts with `---`, so the files can be concatenated. */
@@ -70,6 +71,8 @@ function listAllFields(resource: Resource): object {
       const nodes = Object.fromEntries(resource.nodes.map(({ node, labels }) => [node, parseLabels(labels)]));
       return { labels: parseLabels(resource.labels), nodes };
     }
+    case 'OpenIdClient':
+      return { redirectUris: resource.redirectUris };
     case 'Publication': {
       const { user, to, keys, passthrough, sources } = resource;
       return { user, to, keys, passthrough, sources };

@@ -8,6 +8,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
+import { warnIfManaged } from '../admin/preview.ts';
 import { checkIssuer } from './app-checks.ts';
 import { readHost } from './app-host.ts';
 
@@ -48,8 +49,10 @@ export function addOpenIdCommand(apps: Command, terminal: Terminal): void {
   add('set <host>', "change an app's client", put)
     .option(REDIRECT, 'replace all callback addresses (repeatable)', append)
     .option('--new-secret', 'replace the secret; the old one stops working at once');
-  add('rm <host>', "remove an app's client, and revoke its tokens", async ({ channel, deadlineMs }, self) => {
+  add('rm <host>', "remove an app's client, and revoke its tokens", async (registry, self) => {
+    const { channel, deadlineMs } = registry;
     const host = readHost(self);
+    await warnIfManaged(registry, { kind: 'OpenIdClient', name: host }, terminal);
     const { removed } = await channel.unary(AdminService.removeOpenIdClient, { host }, deadlineMs);
     if (!removed) throw new CommandError(STATUS.noHost, `${host} has no OpenID client; see: xylem apps show ${host}`);
     return self.opts<JsonFlag>().json === true
@@ -63,12 +66,14 @@ function explainOldRegistry(error: unknown): never {
   throw new CommandError(STATUS.protocol, 'the server is no OpenID provider; it needs release 0.8 and the built-in CA');
 }
 
-async function putClient({ channel, deadlineMs }: Registry, self: Command, terminal: Terminal): Promise<string> {
+async function putClient(registry: Registry, self: Command, terminal: Terminal): Promise<string> {
   const { redirect: redirectUris = [], newSecret: replacesSecret = false, json } = self.opts<ClientFlags>();
   if (redirectUris.length === 0 && !replacesSecret)
     throw new CommandError(STATUS.usage, 'nothing to change; give --redirect or --new-secret');
   const request = { host: readHost(self), redirectUris, replacesSecret, isUpdate: self.name() === 'set' };
-  const { client, secret } = await channel.unary(AdminService.putOpenIdClient, request, deadlineMs);
+  if (request.isUpdate && redirectUris.length > 0)
+    await warnIfManaged(registry, { kind: 'OpenIdClient', name: request.host }, terminal);
+  const { client, secret } = await registry.channel.unary(AdminService.putOpenIdClient, request, registry.deadlineMs);
   if (client === undefined) throw new CommandError(STATUS.protocol, 'the registry did not describe the client');
   const { issuer, clientId } = client;
   const check = await checkIssuer(issuer).catch(() => undefined);

@@ -4,6 +4,8 @@ import * as z from 'zod';
 import { jsonDecoder } from '../collection.ts';
 
 export const OWNERS_PREFIX = `${AUTHORITY_PREFIX}resource-owners/`;
+/** The owners of OpenID clients are apart, because release 0.7 refuses every run if it finds an owner of an unknown kind. */
+export const CLIENT_OWNERS_PREFIX = `${AUTHORITY_PREFIX}openid-client-owners/`;
 /** Holds the number of accepted runs. Every run increments it with a compare-and-swap, which serializes the runs. */
 export const APPLY_COUNT_KEY = `${AUTHORITY_PREFIX}apply/count`;
 /** Exists while a run that needs several transactions is being written. */
@@ -12,7 +14,7 @@ export const APPLY_PROGRESS_KEY = `${AUTHORITY_PREFIX}apply/progress`;
 export const JOURNALS_PREFIX = `${AUTHORITY_PREFIX.slice(0, -'v1/'.length)}apply-journals/v1/`;
 
 const ownerRecord = z.object({
-  kind: z.enum(['Policy', 'User', 'ServiceAccount', 'WorkloadRule', 'Labels', 'Publication']),
+  kind: z.enum(['Policy', 'User', 'ServiceAccount', 'WorkloadRule', 'Labels', 'Publication', 'OpenIdClient']),
   name: z.string(),
   owner: z.string(),
   /** Distinguishes the resource from a later one of the same name, which does not inherit the owner. */
@@ -43,7 +45,8 @@ export const decodeOwner = jsonDecoder(ownerRecord);
 export const decodeApplyProgress = jsonDecoder(applyProgress);
 
 export function ownerKey(resourceId: string): string {
-  return `${OWNERS_PREFIX}${encodeURIComponent(resourceId)}`;
+  const prefix = resourceId.startsWith('OpenIdClient/') ? CLIENT_OWNERS_PREFIX : OWNERS_PREFIX;
+  return `${prefix}${encodeURIComponent(resourceId)}`;
 }
 
 /** Identifies a resource. Users and service accounts share one namespace. */
