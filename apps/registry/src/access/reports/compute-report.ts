@@ -14,7 +14,7 @@ import type { Period, ReportFilter, ReportRow, ReportUser } from '@xylem/policy/
 import { UnconfirmedGroups, isMfaRequiredFor, withUnconfirmedGroups } from '../policy/unconfirmed-groups.ts';
 import { getUserGroups } from '../../store/records/user-record.ts';
 import type { FactChange } from './history-records.ts';
-import { listPastApprovals, listPublications } from './past-grants.ts';
+import { listOpenIdApps, listPastApprovals, listPublications } from './past-grants.ts';
 import type { RecordedUser } from './past-grants.ts';
 import { buildTimeline, parsePolicyVersion } from './timeline.ts';
 import type { Timeline, UserVersion } from './timeline.ts';
@@ -84,6 +84,8 @@ export function* computeReport(
     const approved = yield* listPastApprovals({ policy, period }, recorded, timeline);
     const state = { period, policy, approved, users, sites: sites.filter((each) => overlaps(each.period, period)) };
     rows.push(yield* listAccess(state, question), yield* listPublications(state, recorded, question));
+    // A row for each user and app would dwarf a report on everyone.
+    if (question.user !== undefined) rows.push(yield* listOpenIdApps(state, recorded, timeline, question));
     for (const name of yield* listUncertainRules(state, question)) uncertain.add(name);
     for (const { name, kind, groups, groupsAfterSignOn = groups, period: own } of users)
       if (isAdmin(policy, name, groupsAfterSignOn))

@@ -1,7 +1,7 @@
 /**
  * Facts are the parts of the stored records that decide access. They hold no credentials, and most writes, such as
- * renewals, change no fact. A fact's key consists of a subject (`policy`, `user/alice`, `site/berlin` or
- * `request/<id>`), a space, and the name of one part of that subject.
+ * renewals, change no fact. A fact's key consists of a subject (`policy`, `user/alice`, `site/berlin`,
+ * `request/<id>` or `openid/<host>`), a space, and the name of one part of that subject.
  */
 import { isNetworkPattern, matchesNetworkPattern } from '@xylem/base';
 import { IDENTITIES_PREFIX, INVENTORY_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity } from '@xylem/pki';
@@ -16,6 +16,7 @@ import {
 import { LABELS_PREFIX } from '../../store/records/label-record.ts';
 import { addressReportSchema } from '../../machines/inventory/address-reports.ts';
 import { MAX_NODES, decodeInventoryEntry } from '../../machines/inventory/inventory.ts';
+import { OPENID_CLIENTS_PREFIX } from '../../store/records/openid-records.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
 import { jsonDecoder } from '../../store/collection.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -87,6 +88,8 @@ export function readFacts(mirror: Mirror, key: string): readonly Fact[] {
   if (user !== undefined) return readUserFacts(mirror, user);
   const leaf = after(LABELS_PREFIX);
   if (leaf !== undefined) return [[`site/${leaf} labels`, text]];
+  const host = after(OPENID_CLIENTS_PREFIX);
+  if (host !== undefined) return [[`openid/${host} client`, text && '{}']];
   const id = after(ACCESS_REQUESTS_PREFIX);
   return id === undefined ? [] : readRequestFacts(mirror, id);
 }

@@ -6,6 +6,7 @@ import { identityKey, inventoryKey, userKey } from '@xylem/pki';
 import { readSnapshot } from '@xylem/store';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, fetchAllPages, workload } from '@xylem/wire/admin';
+import { openResourceBench } from '../../testing/resource-bench.ts';
 import { openRestoreBench } from '../../testing/restore-bench.ts';
 import { PASSWORD, changeRecords, openUserBench, readAsOldRegistry } from '../../testing/user-bench.ts';
 import { STORES, embedded } from '../../testing/world.ts';
@@ -259,4 +260,40 @@ test('another replica continues a report, and a restore keeps the history but re
   assert.equal((await fetchReport(r3.call, { at })).rows.length, 2);
   const { summary } = await fetchReport(r3.call, { at: lost });
   assert.deepEqual([summary.isComplete, summary.notices[0].code], [false, 'history-gap']);
+});
+
+test("a report on one user lists the apps that receive the user's identity, now and in the past", async (t) => {
+  const { call, apply } = await openResourceBench(t, await embedded(t));
+  const policy = `apps: { wiki.test: 'web.berlin:80', git.test: 'web.berlin:80', plain.test: 'web.berlin:80' }
+rules:
+  - { name: wiki, allow: [bob, carol], apps: [wiki.test, plain.test] }
+  - { name: port, allow: [group:dev], sites: [berlin], nodes: ['web:80'] }
+  - { name: blocked, deny: [carol], sites: [berlin], nodes: [web] }
+`;
+  const users =
+    '---\n[{ kind: User, name: bob }, { kind: User, name: carol }, { kind: User, name: dave, groups: [dev] }]\n';
+  const clients = ['wiki.test', 'git.test'].map(
+    (name) => `---\n{ kind: OpenIdClient, name: ${name}, redirectUris: [/cb] }\n`,
+  );
+  const list = async (request) =>
+    (await fetchReport(call, request)).rows
+      .flatMap(({ kind, rule, app }) => (kind === 'openid' ? `${rule} ${app}` : []))
+      .sort();
+  await apply(policy + users);
+  const before = await mark();
+  await apply(policy + users + clients.join(''));
+  for (const [request, expected] of [
+    [{ user: 'bob' }, ['wiki wiki.test']],
+    [{ user: 'carol' }, []],
+    [{ user: 'dave' }, ['port git.test', 'port wiki.test']],
+    [{ user: 'dave', target: 'db.berlin' }, []],
+    [{ user: 'dave', target: 'oslo' }, []],
+    [{}, []],
+  ])
+    assert.deepEqual(await list(request), expected, JSON.stringify(request));
+  const during = await mark();
+  await apply(policy + users, { prune: true });
+  assert.deepEqual(await list({ user: 'bob' }), []);
+  assert.deepEqual(await list({ user: 'bob', at: during }), ['wiki wiki.test']);
+  assert.deepEqual(await list({ user: 'bob', at: before }), []);
 });

@@ -1,4 +1,4 @@
-/** Determines when approved requests and publications were in effect. It reuses the functions that enforce them. */
+/** Determines when approved requests, publications and OpenID sign-ins were in effect. It reuses the functions that enforce them. */
 import { findSharedAppHost, evaluatePolicy, mayPublish } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
@@ -110,28 +110,54 @@ export function* listPublications(
 ): Generator<void, readonly ReportRow[]> {
   const rows: ReportRow[] = [];
   const sites = Map.groupBy(state.sites, ({ leaf }) => leaf);
-  const expiries = state.policy.rules.flatMap(({ untilMs }): Period[] =>
-    untilMs === undefined ? [] : [{ fromMs: 0, untilMs }],
-  );
   for (const user of users.filter(({ record }) => record.published.length > 0)) {
-    const approved = state.approved.filter(({ rule }) =>
-      rule.subjects.some((each) => each.kind === 'user' && each.user === user.name),
-    );
-    const edges = [
-      ...expiries,
-      ...approved.flatMap(({ period, rule }) => [period, { ...period, untilMs: rule.untilMs ?? 0 }]),
-    ];
+    const listPolicies = splitByRules(state, user);
     for (const publication of user.record.published) {
       for (const site of sites.get(publication.leaf) ?? []) {
         const whole = intersectPeriods(state.period, user.period);
-        if (!overlaps(whole, site.period) || !selectsPublication(filter, site, publication)) continue;
+        if (!overlaps(whole, site.period) || !selectsPort(filter, site, publication)) continue;
         const offered = site.nodes.filter(({ name }) => name === publication.node);
         if (offered.length > 0 && offered.every(({ isDatabase }) => isDatabase)) continue;
-        for (const period of splitPeriod(intersectPeriods(whole, site.period), edges)) {
-          const active = approved.filter((each) => overlaps(each.period, period)).map(({ rule }) => rule);
-          const rules = active.length === 0 ? state.policy.rules : [...state.policy.rules, ...active];
-          const siteLabels = new Map(site.labels === undefined ? [] : [[site.leaf, site.labels]]);
-          yield void rows.push(...toPublishedRows({ ...state.policy, rules, siteLabels }, user, publication, period));
+        for (const { period, policy } of listPolicies(site, whole))
+          yield void rows.push(...toPublishedRows(policy, user, publication, period));
+      }
+    }
+  }
+  return rows;
+}
+
+/** Returns a row for each app and period in which the app had an OpenID client, and the user could sign in to it. */
+export function* listOpenIdApps(
+  state: ReportState,
+  users: readonly RecordedUser[],
+  { openIdClients }: Timeline,
+  filter: ReportFilter,
+): Generator<void, readonly ReportRow[]> {
+  const rows: ReportRow[] = [];
+  for (const { host: app, period: registered } of openIdClients) {
+    const upstream = state.policy.apps?.get(app);
+    if (upstream === undefined) continue;
+    const { leaf, node, port } = upstream;
+    const known = state.sites.filter((site) => site.leaf === leaf);
+    // The registry signs a user in even if the app's site has no agent.
+    const absent = splitPeriod(
+      state.period,
+      known.map(({ period }) => period),
+    )
+      .filter((period) => !known.some((site) => overlaps(site.period, period)))
+      .map((period): ReportSite => ({ period, leaf, labels: undefined, nodes: [], hasAllNodes: false }));
+    for (const site of [...known, ...absent].filter((each) => selectsPort(filter, each, upstream))) {
+      for (const user of users) {
+        const { name, kind, groups, groupsAfterSignOn = groups } = user;
+        const whole = [user.period, registered].reduce(intersectPeriods, state.period);
+        for (const { period, policy } of splitByRules(state, user)(site, whole)) {
+          const query = { user: name, groups: groupsAfterSignOn, leaf, node, port, app, nowMs: period.fromMs };
+          const decision = evaluatePolicy(policy, query);
+          const rule = decision.allowed ? policy.rules.find((each) => each.name === decision.rule) : undefined;
+          const request = state.approved.find((each) => each.rule === rule)?.request;
+          if (rule !== undefined)
+            rows.push({ kind: 'openid', app, period, rule, request, ...describeSingle({ name, kind }, upstream) });
+          yield;
         }
       }
     }
@@ -139,7 +165,45 @@ export function* listPublications(
   return rows;
 }
 
-function selectsPublication(filter: ReportFilter, site: ReportSite, { node, port }: PublicationRecord): boolean {
+/** Returns a function that splits a period wherever one of the user's rules begins or ends, and gives each part's policy. */
+function splitByRules({ policy, approved: all }: ReportState, { name }: ReportUser) {
+  const approved = all.filter(({ rule }) => rule.subjects.some((each) => each.kind === 'user' && each.user === name));
+  const edges = [
+    ...policy.rules.flatMap(({ untilMs }): Period[] => (untilMs === undefined ? [] : [{ fromMs: 0, untilMs }])),
+    ...approved.flatMap(({ period, rule }) => [period, { ...period, untilMs: rule.untilMs ?? 0 }]),
+  ];
+  return (site: ReportSite, whole: Period): readonly { readonly period: Period; readonly policy: Policy }[] => {
+    const shared = intersectPeriods(whole, site.period);
+    const siteLabels = new Map(site.labels === undefined ? [] : [[site.leaf, site.labels]]);
+    return (shared.fromMs < shared.untilMs ? splitPeriod(shared, edges) : []).map((period) => {
+      const active = approved.filter((each) => overlaps(each.period, period)).map(({ rule }) => rule);
+      const rules = active.length === 0 ? policy.rules : [...policy.rules, ...active];
+      return { period, policy: { ...policy, rules, siteLabels } };
+    });
+  };
+}
+
+/** Returns the fields of a row about one user and one port. */
+function describeSingle(
+  user: Pick<ReportUser, 'name' | 'kind'>,
+  { leaf, node, port }: Pick<PublicationRecord, 'leaf' | 'node' | 'port'>,
+): Pick<ReportRow, 'users' | 'targets' | 'accounts' | 'ports' | 'exceptions' | 'conditions'> {
+  const period = { fromMs: 0, untilMs: Infinity };
+  return {
+    accounts: [],
+    ports: [{ from: port, to: port }],
+    exceptions: [],
+    conditions: [],
+    users: [{ ...user, period, via: [], ownAccounts: [] }],
+    targets: [{ leaf, host: node, period }],
+  };
+}
+
+function selectsPort(
+  filter: ReportFilter,
+  site: ReportSite,
+  { node, port }: Pick<PublicationRecord, 'node' | 'port'>,
+): boolean {
   const names = selectsHost(filter, site, node) ? [{ node, port: filter.port }] : listSelectedHosts(filter, site);
   return names.some((name) => name.node === node && port === (name.port ?? port));
 }
@@ -154,12 +218,9 @@ function toPublishedRows(
   const deciding = mayPublish(policy, query, parsePort(at) ?? at) ? evaluatePolicy(policy, query).rule : undefined;
   const rule = policy.rules.find((each) => each.name === deciding);
   if (rule === undefined) return [];
-  const always = { fromMs: 0, untilMs: Infinity };
-  const users = [{ name, kind, period: always, via: [], ownAccounts: [] }];
-  const terms = { accounts: [], ports: [{ from: port, to: port }], exceptions: [] };
+  const terms = describeSingle({ name, kind }, { leaf, node, port });
   const limit = (networks: readonly string[] | undefined): ReportRow['conditions'] =>
     networks === undefined ? [] : [{ kind: 'source', networks, ports: terms.ports }];
-  const targets = [{ leaf, host: node, period: always }];
   const row = {
     kind: 'published',
     publishedAt: at,
@@ -167,8 +228,6 @@ function toPublishedRows(
     rule,
     ...terms,
     conditions: limit(sources),
-    users,
-    targets,
   } as const;
   if (keys === undefined) return [row];
   return keys.flatMap(({ name: publishedKey, expiresAtMs: untilMs, pathPrefix = '', ...key }) => {

@@ -21,6 +21,7 @@ export interface Timeline {
   readonly users: readonly UserVersion[];
   readonly sites: readonly ReportSite[];
   readonly requests: readonly { readonly period: Period; readonly record: AccessRequestRecord }[];
+  readonly openIdClients: readonly { readonly period: Period; readonly host: string }[];
 }
 
 interface Version {
@@ -51,6 +52,7 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
     users: [],
     sites: [],
     requests: [],
+    openIdClients: [],
   };
   for (const subject of [...bySubject.keys()].sort()) {
     const [kind, name = ''] = subject.split('/');
@@ -61,6 +63,7 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
       if (request !== undefined) timeline.requests.push({ record: request, period: version.period });
       if (kind === 'user') timeline.users.push(...toUserVersions(version));
       if (kind === 'site') timeline.sites.push(toSite(name, version));
+      if (kind === 'openid') timeline.openIdClients.push({ host: name, period: version.period });
       yield;
     }
   }

@@ -14,6 +14,12 @@ export const REPORT_SECTIONS = [
     note: 'open without a login, to everyone unless a key is named',
     isOptional: true,
   },
+  {
+    kind: 'openid',
+    title: 'OpenID apps',
+    note: "receive the user's ID, name, email address and groups at sign-in",
+    isOptional: true,
+  },
 ] as const;
 
 const CONDITIONS: ReadonlyMap<string, string> = new Map([
@@ -63,10 +69,18 @@ export function describeAccounts(
 }
 
 /** Lists the restrictions on a row's access, other than ports and times. */
-export function describeConditions({ conditions, deniedTargets, publishedKey, app }: Row): readonly string[] {
+export function describeConditions({
+  conditions,
+  deniedTargets,
+  publishedKey,
+  app,
+  kind: access,
+}: Row): readonly string[] {
   const described = conditions.map(({ kind, maxAge, ports, networks = '' }) =>
     [
-      kind === 'app-only' ? `only the app ${app}` : (CONDITIONS.get(kind) ?? kind),
+      kind === 'app-only'
+        ? `${access === 'openid' ? 'signing in to' : 'only the app'} ${app}`
+        : (CONDITIONS.get(kind) ?? kind),
       networks,
       maxAge && `within ${maxAge}`,
       ports.length > 0 ? `on port ${ports.join(',')}` : '',

@@ -1,7 +1,7 @@
 import { compareText } from '@xylem/base';
 import type { Period, ReportRow, RowTarget, RowUser } from './types.ts';
 
-const KINDS: readonly ReportRow['kind'][] = ['standing', 'temporary', 'requestable', 'published'];
+const KINDS: readonly ReportRow['kind'][] = ['standing', 'temporary', 'requestable', 'published', 'openid'];
 
 /**
  * Sorts rows by kind, rule and time, and merges identical rows with adjacent periods, such as those split by an

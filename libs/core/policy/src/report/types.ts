@@ -102,11 +102,11 @@ export interface RowTarget {
  * of the row's, the user's and the target's periods. That intersection is never empty.
  */
 export interface ReportRow {
-  readonly kind: 'standing' | 'temporary' | 'requestable' | 'published';
+  readonly kind: 'standing' | 'temporary' | 'requestable' | 'published' | 'openid';
   readonly period: Period;
   readonly rule: Rule;
   readonly request?: ApprovedRule['request'] | undefined;
-  /** Set if the users reach only this app on the port. */
+  /** Set if the users reach only this app on the port. For `openid`, the app that receives their identity. */
   readonly app?: string;
   /** For `published`, the public port or host name. The row's user is the publisher. */
   readonly publishedAt?: string;
