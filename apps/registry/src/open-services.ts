@@ -20,6 +20,7 @@ import type { UsersAndPolicy } from './open-users-and-policy.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
 import { AcmeRenewer } from './certificates/web/acme/renewer.ts';
+import { SUPPLIED_CERTIFICATES_PREFIX, SuppliedCertificates } from './certificates/web/supplied.ts';
 import { encodeAcmeStatus, observeAcme } from './certificates/web/acme/status.ts';
 import { BrowserKeys } from './certificates/ca/browser-keys.ts';
 import { watchRootExpiry } from './certificates/ca/expired-root.ts';
@@ -99,6 +100,7 @@ type LaterService =
   | 'observer'
   | 'apps'
   | 'webCertificate'
+  | 'supplied'
   | 'selfSigned'
   | 'addresses'
   | 'resources'
@@ -158,7 +160,8 @@ export async function openServices(
   const core = { store, caService, signer, verifier, replica, revoked, callers, inventory, ...access.services };
   const areas = await openAreas(context, core);
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
-  const acme = startAcme(context, core);
+  const supplied = new SuppliedCertificates(store, () => areas.roster.list({ sinceMs: Date.now() }));
+  const acme = startAcme(context, core, supplied);
   const resources = openResources(context, core);
   const accessReports = openAccessReports(context, store, hasExternalCa);
   const openId = openOpenIdProvider(areas, tls);
@@ -171,7 +174,8 @@ export async function openServices(
       resources,
       accessReports,
       selfSigned: await openSelfSigned(context, core, addresses),
-      apps: new AppService({ ...core, ...openId, settings: context.settings, acme }),
+      apps: new AppService({ ...core, ...openId, settings: context.settings, acme, supplied }),
+      supplied,
       webCertificate: () => acme && encodeAcmeStatus(acme),
     },
     tls,
@@ -364,11 +368,13 @@ async function openSelfSigned(
 function startAcme(
   { settings, telemetry: { log, metrics }, closers }: Context,
   { caService, replica, activePolicy }: CoreServices,
+  supplied: SuppliedCertificates,
 ): AcmeRenewer | undefined {
   const { acme } = settings;
   if (acme === undefined) return undefined;
   const certificates = new AcmeRenewer({
     ...acme,
+    supplied,
     names: getWebUiHostNames(settings),
     apps: () => listAppHosts(activePolicy),
     excludedNames: () => activePolicy.servedPublications.flatMap(({ at, passthrough }) => (passthrough ? at : [])),
@@ -383,6 +389,9 @@ function startAcme(
   closers.push(
     () => certificates.close(),
     activePolicy.onChange(() => certificates.checkNames()),
+    caService.store.mirror.onKeysChanged((keys) => {
+      if (keys?.some((key) => key.startsWith(SUPPLIED_CERTIFICATES_PREFIX)) !== false) certificates.checkNames();
+    }),
   );
   observeAcme(metrics, certificates);
   certificates.start();

@@ -96,9 +96,19 @@ const web = z
       .optional()
       .describe('PEM file with the web UI certificate and its chain; reloaded when it changes'),
     key: readableFile().optional().describe('PEM file with the private key of the web UI certificate'),
+    onlyCoveredNames: z
+      .boolean()
+      .optional()
+      .describe(
+        'serve web.cert only for the names that it covers, and leave the other names to ACME (default: serve it for every name)',
+      ),
   })
   .refine(({ cert, key }) => (cert === undefined) === (key === undefined), {
     error: 'requires both cert and key; set both or neither',
+  })
+  .refine(({ cert, onlyCoveredNames }) => cert !== undefined || onlyCoveredNames !== true, {
+    path: ['onlyCoveredNames'],
+    error: 'requires a certificate; set web.cert and web.key, or remove this key',
   })
   .describe('web UI settings');
 

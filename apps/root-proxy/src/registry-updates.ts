@@ -16,6 +16,7 @@ import { formatRevocationMessage } from './auth/revocation-checker.ts';
 import { LabelUpdateAssembler } from './auth/label-updates.ts';
 import { EVERY_LEAF, isListedInLeafPolicies, LeafPolicyTracker } from './auth/leaf-policy-changes.ts';
 import type { ProxyAuthState } from './auth/auth-state.ts';
+import { WebCertificateReporter } from './auth/web-certificate-reporter.ts';
 import type { TunnelServer } from './tunnels/tunnel-server.ts';
 import { answerApiCall } from './registry/api-calls.ts';
 import type { UserMethods } from './registry/api-calls.ts';
@@ -59,9 +60,11 @@ export class RegistryUpdateHandler implements SessionHost {
   #applied: Pick<wire.Security, 'revision' | 'checkpoint'> = { revision: 0n };
   readonly #leafPolicyChanges = new LeafPolicyTracker();
   readonly #labelUpdates = new LabelUpdateAssembler();
+  readonly #webCertificate: WebCertificateReporter;
 
   constructor(deps: RegistryUpdateHandlerDeps) {
     this.#deps = deps;
+    this.#webCertificate = new WebCertificateReporter(deps.link, deps.security.certificate);
   }
 
   /** Removes this proxy's records. Resolves within the deadline to whether the registry confirmed the removal. */
@@ -83,6 +86,7 @@ export class RegistryUpdateHandler implements SessionHost {
     recorder.registryConnected(incarnation, link.status().registry ?? '');
     tunnelServer.leafPolicies.fill();
     security.sessions.fill();
+    this.#webCertificate.report();
     void tunnelServer.inventory
       .describe(INVENTORY_TIMEOUT_MS)
       .then(({ agents }) => dials.rememberLeaves(agents.map(({ leaf }) => leaf)));

@@ -21,6 +21,7 @@ type Services = Pick<
   | 'roster'
   | 'settings'
   | 'store'
+  | 'supplied'
   | 'webCertificate'
 >;
 
@@ -45,6 +46,14 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
     maxValues: 250_000,
     handle: async ({ agents }, { inventory, callerName }) => {
       await inventory.report(callerName, agents.slice(0, MAX_REPORTED));
+      return {};
+    },
+  }),
+  operation(RegistryService.reportWebCertificate, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: async (request, { supplied, callerName }) => {
+      await supplied.report(callerName, request);
       return {};
     },
   }),

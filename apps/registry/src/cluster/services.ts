@@ -5,6 +5,7 @@ import type { RegistrySettings } from '../config.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { RegistryMaintenance } from './health/maintenance.ts';
 import type { CaService } from '../certificates/ca/ca-service.ts';
+import type { SuppliedCertificates } from '../certificates/web/supplied.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
 import type { RegistryInventory } from '../machines/inventory/inventory.ts';
 import type { PublicAddresses } from './addresses/public-addresses.ts';
@@ -25,8 +26,9 @@ export interface ClusterServices {
   readonly store: RegistryStore;
   readonly maintenance: RegistryMaintenance;
   readonly caService: CaService;
-  /** Returns the state of the ACME certificate, or undefined if ACME is not configured. */
+  /** Returns the state of the ACME certificate, or undefined if no name needs one. */
   readonly webCertificate: () => access.WebCertificateStatus | undefined;
+  readonly supplied: SuppliedCertificates;
   readonly replica: RegistryRunner;
   readonly observer: ReplicaObserver;
   readonly inventory: RegistryInventory;

@@ -45,9 +45,10 @@ export class ProxyAuthState {
       authorizer: this.authorizer,
     });
     this.browsers = new BrowserSessions(proxy);
-    const { cert, key } = web;
+    const { cert, key, onlyCoveredNames } = web;
     this.certificate = new WebCertificateSource({
       files: cert === undefined || key === undefined ? undefined : { cert, key },
+      onlyCoveredNames,
       domain,
       onProblem: (detail) => log.error(EVENT.pageCertificateFailed, { detail }),
     });

@@ -14,8 +14,13 @@ const certificates = [
   { names: ['root.test'], cert: ui },
 ];
 
-function open(more = {}, files?: { cert: string; key: string }): WebCertificateSource {
-  const source = new WebCertificateSource({ files, domain: 'xylem.internal', onProblem: assert.ifError });
+function open(more = {}, files?: { cert: string; key: string }, onlyCoveredNames = false): WebCertificateSource {
+  const source = new WebCertificateSource({
+    files,
+    onlyCoveredNames,
+    domain: 'xylem.internal',
+    onProblem: assert.ifError,
+  });
   source.update({ selfSigned: { key, certificates }, browserKeys: { page: 'root.test:7200' }, ...more });
   return source;
 }
@@ -63,4 +68,26 @@ test('web.cert is preferred for every name, and for a browser at an IP address t
   assert.equal(source.forAddress(true)?.cert, address);
   assert.equal(source.for('wiki.test'), source.forAddress(true).context);
   assert.equal(source.forAddress(false), undefined);
+});
+
+test('with web.onlyCoveredNames, each name gets a valid certificate that covers it, and web.cert comes first', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-web-certificate-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const files = { cert: join(directory, 'cert'), key: join(directory, 'key') };
+  writeFileSync(files.key, key, { mode: 0o600 });
+  const pageCertificate = { chain: await issue(['root.test', 'both.apps.test']), key };
+  const names = ['new.apps.test', 'BOTH.apps.test.', 'root.test', 'wiki.test', 'unknown.test'];
+  for (const [issuedAtMs, expected] of [
+    [Date.now(), ['supplied', 'supplied', 'acme', 'self-signed', 'supplied']],
+    [Date.UTC(2020), ['supplied', 'acme', 'acme', 'self-signed', 'supplied']],
+  ] as const) {
+    writeFileSync(files.cert, await issue(['*.apps.test'], issuedAtMs));
+    const source = open({ pageCertificate }, files, true);
+    source.close();
+    const describe = (name: string): string =>
+      source.isSelfSigned(name) ? 'self-signed' : source.for(name) === source.for('a.apps.test') ? 'supplied' : 'acme';
+    assert.deepEqual(names.map(describe), expected);
+    assert.deepEqual(source.describeFiles()?.coveredNames, ['*.apps.test']);
+    assert.equal(source.for('xylem.internal'), undefined);
+  }
 });

@@ -4,16 +4,25 @@ import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { foldHostName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
-import { fileTlsSource } from '@xylem/pki';
+import { coversHost, fileTlsSource, readDnsNames } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface WebCertificateSourceOptions {
   /** Paths of the PEM files. If undefined, a registry may provide the certificate. */
   readonly files: { readonly cert: string; readonly key: string } | undefined;
+  /** Whether the files leave the names that they do not cover to the registry's certificates. */
+  readonly onlyCoveredNames?: boolean | undefined;
   /** The cluster's internal domain. Names under it are always served with a certificate from the cluster CA. */
   readonly domain: string;
   readonly onProblem: (detail: string) => void;
+}
+
+export interface FileCertificateStatus {
+  readonly notBeforeMs: number;
+  readonly notAfterMs: number;
+  /** Undefined if the certificate is served for every name. */
+  readonly coveredNames: readonly string[] | undefined;
 }
 
 /** A certificate chain and its private key, as PEM. */
@@ -22,6 +31,7 @@ export class WebCertificate {
   readonly key: string;
   #leaf: X509Certificate | undefined;
   #context: SecureContext | undefined;
+  #names: readonly string[] | undefined;
 
   constructor({ cert, key }: { readonly cert: string; readonly key: string }) {
     this.cert = cert;
@@ -36,6 +46,14 @@ export class WebCertificate {
     return (this.#context ??= createSecureContext({ cert: this.cert, key: this.key }));
   }
 
+  get names(): readonly string[] {
+    return (this.#names ??= readDnsNames(this.leaf));
+  }
+
+  get isExpired(): boolean {
+    return this.leaf.validToDate.getTime() <= Date.now();
+  }
+
   get coversAddress(): boolean {
     return this.leaf.subjectAltName?.includes('IP Address:') === true;
   }
@@ -46,6 +64,7 @@ export class WebCertificateSource {
   /** The responses to the pending ACME http-01 challenges, as received from a registry. */
   keyAuthorizations: readonly string[] = [];
   readonly #domain: string;
+  readonly #onlyCoveredNames: boolean;
   readonly #files: FileTlsSource | undefined;
   #fromFiles: WebCertificate | undefined;
   #acme: WebCertificate | undefined;
@@ -55,7 +74,8 @@ export class WebCertificateSource {
   #mainHost = '';
 
   /** Throws a KeyFileError when the files cannot be used. */
-  constructor({ files, domain, onProblem }: WebCertificateSourceOptions) {
+  constructor({ files, onlyCoveredNames = false, domain, onProblem }: WebCertificateSourceOptions) {
+    this.#onlyCoveredNames = onlyCoveredNames;
     this.#domain = domain;
     if (files === undefined) return;
     const ownFiles = fileTlsSource({ ...files, ca: files.cert }, { onProblem: ({ message }) => onProblem(message) });
@@ -67,7 +87,7 @@ export class WebCertificateSource {
   /** Installs the certificates from a registry. It keeps those that an older registry does not send. */
   update(security: Pick<wire.Security, 'pageCertificate' | 'selfSigned' | 'browserKeys'>): void {
     const { pageCertificate: acme, selfSigned, browserKeys } = security;
-    if (this.#files === undefined && acme !== undefined && acme.chain !== this.#acme?.cert)
+    if ((this.#files === undefined || this.#onlyCoveredNames) && acme !== undefined && acme.chain !== this.#acme?.cert)
       this.#acme = load({ cert: acme.chain, key: acme.key });
     if (selfSigned === undefined) return;
     this.#mainHost = parseHostPort(browserKeys?.page ?? '')?.host.toLowerCase() ?? '';
@@ -105,10 +125,17 @@ export class WebCertificateSource {
     return this.#selfSigned.get(address ?? this.#mainHost);
   }
 
-  /** Returns the validity period of the certificate in the local files, or undefined if none are configured. */
-  fileValidity(): { readonly notBeforeMs: number; readonly notAfterMs: number } | undefined {
-    const leaf = this.#fromFiles?.leaf;
-    return leaf && { notBeforeMs: leaf.validFromDate.getTime(), notAfterMs: leaf.validToDate.getTime() };
+  /** Describes the certificate in the local files. Returns undefined if none are configured. */
+  describeFiles(): FileCertificateStatus | undefined {
+    if (this.#fromFiles === undefined) return undefined;
+    const { validFromDate, validToDate } = this.#fromFiles.leaf;
+    const coveredNames = this.#onlyCoveredNames ? this.#fromFiles.names : undefined;
+    return { notBeforeMs: validFromDate.getTime(), notAfterMs: validToDate.getTime(), coveredNames };
+  }
+
+  /** Calls the listener after renewed files have been loaded. */
+  onFilesChanged(listener: () => void): void {
+    this.#files?.onChange(listener);
   }
 
   close(): void {
@@ -118,15 +145,23 @@ export class WebCertificateSource {
   #select(serverName: string): WebCertificate | undefined {
     const name = foldHostName(serverName);
     if (`.${name}`.endsWith(`.${this.#domain}`)) return undefined;
-    if (this.#fromFiles !== undefined) return this.#fromFiles;
+    const supplied = this.#fromFiles;
+    if (supplied !== undefined && !this.#onlyCoveredNames) return supplied;
     const [acme, own] = [this.#validAcme(), this.#selfSigned.get(name)];
+    if (supplied !== undefined) {
+      const isCovered = coversHost(supplied.names, name);
+      if (isCovered && !supplied.isExpired) return supplied;
+      if (acme !== undefined && coversHost(acme.names, name)) return acme;
+      // An unknown name does not get the ACME certificate, which would tell the visitor the other names.
+      return isCovered ? supplied : (own ?? supplied);
+    }
     if (acme !== undefined && (own === undefined || acme.leaf.checkHost(name) !== undefined)) return acme;
     return own ?? this.#selfSigned.get(this.#mainHost) ?? this.#acme;
   }
 
   /** The last ACME certificate stays in the store after ACME is turned off. */
   #validAcme(): WebCertificate | undefined {
-    return (this.#acme?.leaf.validToDate.getTime() ?? 0) > Date.now() ? this.#acme : undefined;
+    return this.#acme?.isExpired === false ? this.#acme : undefined;
   }
 }
 

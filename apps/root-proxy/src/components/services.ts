@@ -85,8 +85,8 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
 function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {
   const { proxy, config, telemetry, storage } = context;
   const { link, peers, roster, dials, security } = core;
-  const webValidity = () => security.certificate.fileValidity();
-  observeWebCertificate(telemetry.metrics, webValidity);
+  const describeWebFiles = () => security.certificate.describeFiles();
+  observeWebCertificate(telemetry.metrics, describeWebFiles);
   const retention = {
     hasAuditFile: config.audit.file !== undefined,
     hasBucket: storage !== undefined,
@@ -95,7 +95,7 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
   const overview = new DeploymentOverview({
     ...context,
     ...core,
-    webValidity,
+    describeWebFiles,
     retention,
     features,
     isDrill: config.drill,

@@ -20,6 +20,7 @@ import { now } from '@xylem/proxy/clock';
 import type { DialRouter } from '../routing/router.ts';
 import { describeSilentPeers } from '../peers/peers.ts';
 import type { PeerPool } from '../peers/peers.ts';
+import type { FileCertificateStatus } from '../auth/web-certificate.ts';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
@@ -59,8 +60,8 @@ export interface DeploymentOverviewDeps {
   readonly features: readonly ProxyFeature[];
   readonly isDrill?: boolean | undefined;
   readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs' | 'current'>;
-  /** Returns the validity period of the certificate in `web.cert`, if there is one. */
-  readonly webValidity: () => { readonly notBeforeMs: number; readonly notAfterMs: number } | undefined;
+  /** Describes the certificate in `web.cert`, if there is one. */
+  readonly describeWebFiles: () => FileCertificateStatus | undefined;
 }
 
 /** Collects the status of this root proxy and its peers, for the matrix of agents and proxies. */
@@ -85,7 +86,7 @@ export class DeploymentOverview {
   /** @param leaf The leaf cluster whose tunnels are listed, or empty for all. */
   #own(leaf: string): access.ProxyStatus {
     const { tunnelServer, dials, link } = this.#deps;
-    const web = this.#deps.webValidity();
+    const web = this.#deps.describeWebFiles();
     const tunnels = tunnelServer
       .status()
       .tunnels.flatMap((status) => (leaf === '' || status.leaf === leaf ? this.#tunnelStatus(status) : []));
@@ -105,7 +106,12 @@ export class DeploymentOverview {
       problems: this.#problems(),
       warnings: this.#warnings(),
       retention: this.#deps.retention,
-      webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
+      webCertificate: web && {
+        notBeforeMs: BigInt(web.notBeforeMs),
+        notAfterMs: BigInt(web.notAfterMs),
+        failures: [],
+        coveredNames: web.coveredNames?.join(' '),
+      },
     };
   }
 

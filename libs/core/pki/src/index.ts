@@ -105,6 +105,7 @@ export {
 } from './certificates/keys.ts';
 export { csrKeyFingerprint } from './certificates/csr-fingerprint.ts';
 export type { KeyWithCsr } from './certificates/keys.ts';
+export { coversHost, readDnsNames } from './certificates/dns-names.ts';
 export { createLoopbackCertificate } from './certificates/loopback.ts';
 export { createSelfSignedWebCertificate } from './certificates/self-signed-web.ts';
 export { pemToDer, derToPem } from './certificates/pem.ts';

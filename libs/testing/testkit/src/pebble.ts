@@ -33,6 +33,8 @@ export interface Pebble {
   readonly directory: string;
   /** Origin of the management API. */
   readonly management: string;
+  /** The host:port of the DNS server that Pebble asks, and the origin of the API that sets its records. */
+  readonly dns: { readonly address: string; readonly management: string };
   /** Path of the PEM file that ACME clients must trust. */
   readonly ca: string;
   /** Root certificate of the issuing CA, in PEM format. */
@@ -66,11 +68,18 @@ export async function startPebble(options: PebbleOptions): Promise<Pebble> {
   };
   writeFileSync(path('config.json'), JSON.stringify({ pebble }));
   const names = ['-dns01', dns, '-defaultIPv6', '', '-http01', '', '-https01', '', '-tlsalpn01', ''];
-  run(programPath('pebble-challtestsrv', PACKAGE), [...names, '-management', await freeAddress()], directory);
+  const dnsApi = await freeAddress();
+  run(programPath('pebble-challtestsrv', PACKAGE), [...names, '-management', dnsApi], directory);
   run(program, ['-config', path('config.json'), '-dnsserver', dns], directory);
   const at = (address: string): string => `https://localhost:${address.split(':')[1]}`;
   const root = await fetchWithRetry(`${at(managementListenAddress)}/roots/0`, tls.cert);
-  return { directory: `${at(listenAddress)}/dir`, ca: path('cert.pem'), root, management: at(managementListenAddress) };
+  return {
+    directory: `${at(listenAddress)}/dir`,
+    ca: path('cert.pem'),
+    root,
+    management: at(managementListenAddress),
+    dns: { address: dns, management: `http://${dnsApi}` },
+  };
 }
 
 function run(program: string, args: readonly string[], directory: string): void {

@@ -114,6 +114,12 @@ async function checkCertificate(
   const inFront = `if Caddy or nginx is in front of the server, add ${host} to its names`;
   if (socket === undefined) return warn(`${root} ends the TLS handshake for this name; ${inFront}`);
   socket.destroy();
+  if (certificateState === 'supplied')
+    return socket.authorized
+      ? { state: 'ok', text: 'covered by web.cert, and trusted by this machine' }
+      : warn(
+          `covered by web.cert, but not trusted by this machine (${String(socket.authorizationError)}); use a certificate of a CA that browsers trust, with its whole chain`,
+        );
   if (socket.authorized) return { state: 'ok', text: 'trusted by this machine' };
   return warn(
     `not trusted, so browsers will warn about it; on the server, run xylem server --acme EMAIL --port 443, or add the name to web.cert; ${inFront}`,

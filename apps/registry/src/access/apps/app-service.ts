@@ -9,6 +9,7 @@ import type { admin } from '@xylem/wire/admin';
 import type { RegistryRunner } from '@xylem/discovery';
 import type { AcmeRenewer } from '../../certificates/web/acme/renewer.ts';
 import { ORDER_FAILURE_NAME, isRetryingEarly } from '../../certificates/web/acme/schedule.ts';
+import type { SuppliedCertificates } from '../../certificates/web/supplied.ts';
 import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventory/inventory.ts';
@@ -40,6 +41,7 @@ interface AppServiceDeps {
   readonly openIdClients: OpenIdClients;
   readonly replica: RegistryRunner;
   readonly acme: AcmeRenewer | undefined;
+  readonly supplied: SuppliedCertificates;
 }
 
 const MAX_LISTED_USERS = 100;
@@ -177,7 +179,7 @@ export class AppService {
     rulesProblem = '',
     users: readonly string[] = [],
   ): admin.App {
-    const { settings, acme, publications, openIdClients } = this.#deps;
+    const { settings, publications, openIdClients } = this.#deps;
     return {
       host,
       url: formatAppUrl(host, settings.root ?? ''),
@@ -194,7 +196,7 @@ export class AppService {
       ...findUpstreamProblem(app, agents),
       rulesProblem,
       openidClient: openIdClients.describe(host, users),
-      ...describeCertificate(host, acme),
+      ...describeCertificate(host, this.#deps),
     };
   }
 }
@@ -218,8 +220,9 @@ function warnOfPortRule(apps: ReadonlyMap<string, WebApp>, host: string): readon
 
 function describeCertificate(
   host: string,
-  acme: AcmeRenewer | undefined,
+  { acme, supplied }: Pick<AppServiceDeps, 'acme' | 'supplied'>,
 ): Pick<admin.App, 'certificateState' | 'certificateProblem'> {
+  if (supplied.selectCovered([host]).length > 0) return { certificateState: 'supplied', certificateProblem: '' };
   if (acme === undefined) return { certificateState: 'off', certificateProblem: '' };
   const { certificate, failures } = acme.status();
   if (certificate?.names.includes(host) === true && certificate.notAfterMs > Date.now())
@@ -229,7 +232,7 @@ function describeCertificate(
   if (failure === undefined && wanted.includes(host)) return { certificateState: 'pending', certificateProblem: '' };
   const certificateProblem =
     failure === undefined
-      ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate`
+      ? `the certificate already has its maximum of ${wanted.length} names; remove an app, or set web.cert to a wildcard certificate, with web.onlyCoveredNames`
       : `the last attempt failed: ${failure.detail}; ${acme.remedyFor(failure)}; next attempt in ${Math.max(1, Math.ceil((failure.retryAtMs - Date.now()) / 60_000))} min`;
   return { certificateState: 'failed', certificateProblem };
 }

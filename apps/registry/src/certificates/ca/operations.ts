@@ -13,7 +13,7 @@ import type { CaRotation } from './rotation.ts';
 interface Services {
   readonly domain: string;
   readonly store: RegistryStore;
-  /** Returns the state of the ACME certificate, or undefined if ACME is not configured. */
+  /** Returns the state of the ACME certificate, or undefined if no name needs one. */
   readonly webCertificate: () => access.WebCertificateStatus | undefined;
   readonly selfSigned: SelfSignedCertificates;
   readonly rotation: CaRotation;

@@ -1,3 +1,4 @@
+import { listFirst } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { formatApproximateDuration } from '../format.ts';
 import { found, passed } from './finding.ts';
@@ -10,6 +11,7 @@ const DAY_MS = 86_400_000;
  */
 export const EXPIRY_WARNING_MS = 14 * DAY_MS;
 const WARNING_FRACTION = 1 / 6;
+const MAX_NAMED = 10;
 
 /** Returns how long before its expiry a certificate is reported. */
 export function findWarningMs(lifetimeMs: number): number {
@@ -39,17 +41,22 @@ export function checkWebCertificate(
 }
 
 function checkExpiry(status: access.WebCertificateStatus, now: number, what: string, remedy?: string): Finding {
+  const scope = status.coveredNames === undefined ? '' : `; it serves only ${describeNames(status.coveredNames)}`;
   const [from, to] = [Number(status.notBeforeMs), Number(status.notAfterMs)];
   if (to === 0) return found('web-certificate-due', { what, cause: 'not issued yet, so browsers show a warning' });
   const leftMs = to - now;
   if (leftMs <= 0)
     return found('web-certificate-expired', {
       what,
-      cause: `expired ${formatApproximateDuration(-leftMs)} ago`,
+      cause: `expired ${formatApproximateDuration(-leftMs)} ago${scope}`,
       remedy,
     });
   const left = leftMs < 2 * DAY_MS ? formatApproximateDuration(leftMs) : `${Math.floor(leftMs / DAY_MS)} days`;
-  const text = `${left} left, until ${new Date(to).toISOString()}`;
+  const text = `${left} left, until ${new Date(to).toISOString()}${scope}`;
   const isExpiring = leftMs < findWarningMs(to - from);
   return isExpiring ? found('web-certificate-due', { what, cause: text, remedy }) : passed(what, text);
+}
+
+function describeNames(names: string): string {
+  return names === '' ? 'its DNS names, and has none' : listFirst(names.split(' '), MAX_NAMED);
 }

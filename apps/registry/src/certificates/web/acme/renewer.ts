@@ -8,6 +8,7 @@ import type { TransactionStep } from '@xylem/pki';
 import type { AcmeSettings } from '../../../config.ts';
 import type { RegistryStore } from '../../../store/registry-store.ts';
 import { isLegacyAcmeRateLimit } from '../../../store/legacy-reasons.ts';
+import type { SuppliedCertificates } from '../supplied.ts';
 import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './issuer.ts';
 import {
@@ -43,6 +44,7 @@ export interface AcmeRenewerOptions {
   readonly externalAccount?: AcmeSettings['externalAccount'];
   /** Returns the host names whose TLS terminates at a node. The certificate must not cover them. */
   readonly excludedNames?: () => readonly string[];
+  readonly supplied?: Pick<SuppliedCertificates, 'selectCovered'>;
   /** Host names of the web UI, starting with its main name. */
   readonly names: readonly string[];
   /** Returns the host names of the policy's apps, followed by published host names, oldest first. */
@@ -225,14 +227,19 @@ export class AcmeRenewer {
   wantedNames(): readonly string[] {
     const { names, apps, profile = toIdentifier(names[0] ?? '').type === 'ip' ? 'shortlived' : '' } = this.#options;
     const limit = ['shortlived', 'tlsserver'].includes(profile) ? MAX_PROFILE_NAMES : MAX_NAMES;
-    return [...new Set([...names, ...apps()])].slice(0, limit);
+    const all = [...new Set([...names, ...apps()])];
+    const covered = new Set(this.#options.supplied?.selectCovered(all));
+    return all.filter((name) => !covered.has(name)).slice(0, limit);
   }
 
   async #readState(wanted = this.wantedNames()): Promise<AcmeState> {
-    const { store } = this.#options;
+    const { store, names, supplied, excludedNames } = this.#options;
     const { record: certificate } = await store.read(ACME_KEYS.certificate, decodeAcmeCertificate);
     const { record: failures = [] } = await store.read(ACME_KEYS.backoff, decodeAcmeFailures);
-    return { wanted, certificate, failures, excluded: this.#options.excludedNames?.() ?? [] };
+    // Stopped root proxies count too. Otherwise each restart of one that needs a name would cause two orders.
+    const covered = supplied?.selectCovered(certificate?.names ?? [], 'joined') ?? [];
+    const excluded = [...(excludedNames?.() ?? []), ...covered];
+    return { wanted, isMainSupplied: wanted[0] !== names[0], certificate, failures, excluded };
   }
 
   /**

@@ -99,3 +99,9 @@ test('a retry requested every minute causes at most five failed validations in a
     attempts.join(),
   );
 });
+
+test('if a supplied certificate covers the main name, the first app does not take its place', () => {
+  const state = { wanted, certificate, failures: [failure('root.test', 61 * HOUR_MS, 85 * HOUR_MS)] };
+  assert.deepEqual(planAcmeOrder(state, 61 * HOUR_MS), []);
+  assert.deepEqual(planAcmeOrder({ ...state, isMainSupplied: true }, 61 * HOUR_MS), ['wiki.test']);
+});

@@ -3,11 +3,13 @@ import { backoffMs } from '@xylem/base';
 import type { AcmeCertificate, AcmeFailure } from './records.ts';
 
 export interface AcmeState {
-  /** The names that the certificate should cover. The first is the web UI's main name. */
+  /** The names that the certificate should cover. The first is the web UI's main name, unless `isMainSupplied`. */
   readonly wanted: readonly string[];
+  /** Whether a supplied certificate covers the main name, so that no wanted name takes precedence. */
+  readonly isMainSupplied?: boolean;
   /**
    * Names that the certificate must not cover, because browsers would send requests for them over another name's
-   * connection.
+   * connection, or because a supplied certificate covers them.
    */
   readonly excluded?: readonly string[];
   readonly certificate: AcmeCertificate | undefined;
@@ -47,10 +49,8 @@ const MAX_FAILURES = 300;
 const MAX_DETAIL_LENGTH = 400;
 
 /** Returns the names to order now, or an empty list if no order is needed or allowed. */
-export function planAcmeOrder(
-  { wanted, excluded = [], certificate, failures }: AcmeState,
-  now: number,
-): readonly string[] {
+export function planAcmeOrder(state: AcmeState, now: number): readonly string[] {
+  const { wanted, excluded = [], certificate, failures } = state;
   const failureFor = (name: string): AcmeFailure | undefined => failures.find((failure) => failure.name === name);
   const isWaiting = (name: string): boolean => (failureFor(name)?.retryAtMs ?? 0) > now;
   const isCovered = (name: string): boolean => certificate?.names.includes(name) === true;
@@ -65,9 +65,13 @@ export function planAcmeOrder(
   // before it is omitted from the new certificate.
   const deservesRetry = (name: string): boolean =>
     isCovered(name) && (failureFor(name)?.failedAtMs ?? 0) + FIRST_RETRY_MS <= now;
-  const [main = ''] = wanted;
-  if (isWaiting(main) && isCovered(main) && !isPast(certificate, LAST_RESORT_FRACTION, now)) return [];
+  const isMainFailing = listMainName(state).some((main) => isWaiting(main) && isCovered(main));
+  if (isMainFailing && !isPast(certificate, LAST_RESORT_FRACTION, now)) return [];
   return wanted.filter((name) => !isWaiting(name) || deservesRetry(name));
+}
+
+function listMainName({ wanted, isMainSupplied }: AcmeState): readonly string[] {
+  return isMainSupplied === true ? [] : wanted.slice(0, 1);
 }
 
 function isRenewalDue(certificate: AcmeCertificate | undefined, now: number): boolean {
@@ -96,7 +100,7 @@ export function weeklyLimitDelayMs(certificate: AcmeCertificate | undefined, now
 
 /** Returns the record of a new failure. The delay doubles with each consecutive failure and respects Retry-After. */
 export function nextAcmeFailure(
-  { wanted, failures }: AcmeState,
+  state: AcmeState,
   {
     name,
     detail,
@@ -105,9 +109,10 @@ export function nextAcmeFailure(
   }: Pick<AcmeFailure, 'name' | 'detail' | 'isRateLimited'> & { readonly retryAfterMs: number },
   now: number,
 ): AcmeFailure {
-  const previous = failures.find((failure) => failure.name === name);
+  const previous = state.failures.find((failure) => failure.name === name);
   const count = (previous?.count ?? 0) + 1;
-  const maxMs = name === ORDER_FAILURE_NAME || name === wanted[0] ? MAX_BLOCKING_RETRY_MS : MAX_RETRY_MS;
+  const maxMs =
+    name === ORDER_FAILURE_NAME || listMainName(state).includes(name) ? MAX_BLOCKING_RETRY_MS : MAX_RETRY_MS;
   const delayMs = Math.max(backoffMs(count - 1, { minMs: FIRST_RETRY_MS, maxMs }), Math.min(retryAfterMs, WEEK_MS));
   return {
     name,
@@ -125,12 +130,9 @@ export function nextAcmeFailure(
  * Returns the failures with those made due that keep `host` from working, or undefined if none may be. An early attempt
  * replaces the failed one in the count, so that it does not lengthen the next delay.
  */
-export function planEarlyRetry(
-  { wanted, certificate, failures }: AcmeState,
-  host: string,
-  now: number,
-): readonly AcmeFailure[] | undefined {
-  const missing = [host, wanted[0]].filter((name) => certificate?.names.includes(name ?? '') !== true);
+export function planEarlyRetry(state: AcmeState, host: string, now: number): readonly AcmeFailure[] | undefined {
+  const { certificate, failures } = state;
+  const missing = [host, ...listMainName(state)].filter((name) => certificate?.names.includes(name) !== true);
   const waiting = failures.filter(
     ({ name, retryAtMs }) => retryAtMs > now && (name === ORDER_FAILURE_NAME || missing.includes(name)),
   );

@@ -383,6 +383,8 @@ export interface WebCertificateStatus {
   notBeforeMs: bigint;
   notAfterMs: bigint;
   failures: WebCertificateFailure[];
+  /** With `web.onlyCoveredNames`, the DNS names of the certificate, separated by spaces. */
+  coveredNames?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4005,7 +4007,7 @@ export const HealthProblem: MessageFns<HealthProblem> = {
 };
 
 function createBaseWebCertificateStatus(): WebCertificateStatus {
-  return { notBeforeMs: 0n, notAfterMs: 0n, failures: [], _unknownFields: {} };
+  return { notBeforeMs: 0n, notAfterMs: 0n, failures: [], coveredNames: undefined, _unknownFields: {} };
 }
 
 export const WebCertificateStatus: MessageFns<WebCertificateStatus> = {
@@ -4024,6 +4026,9 @@ export const WebCertificateStatus: MessageFns<WebCertificateStatus> = {
     }
     for (const v of message.failures) {
       WebCertificateFailure.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.coveredNames !== undefined) {
+      writer.uint32(34).string(message.coveredNames);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4073,6 +4078,14 @@ export const WebCertificateStatus: MessageFns<WebCertificateStatus> = {
             message.failures.push(WebCertificateFailure.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.coveredNames = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4105,6 +4118,7 @@ export const WebCertificateStatus: MessageFns<WebCertificateStatus> = {
       ? BigInt(object.notAfterMs)
       : 0n;
     message.failures = object.failures?.map((e) => WebCertificateFailure.fromPartial(e)) || [];
+    message.coveredNames = object.coveredNames ?? undefined;
     return message;
   },
 };

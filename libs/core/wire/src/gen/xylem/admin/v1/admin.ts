@@ -769,7 +769,10 @@ export interface App {
   keys: AppKey[];
   /** Why the upstream cannot be reached, as far as a registry knows, and the remedy. Empty if it knows of no problem. */
   upstreamProblem: string;
-  /** The state of the ACME certificate for this host: `issued`, `pending`, `failed`, or `off` without ACME. */
+  /**
+   * The state of the ACME certificate for this host: `issued`, `pending`, `failed`, or `off` without ACME. It is `supplied`
+   * if the root proxies serve the host with `web.cert` and `web.onlyCoveredNames`, so that it is not ordered.
+   */
   certificateState: string;
   /** The cause and the remedy, if the state is `failed`. */
   certificateProblem: string;
@@ -1163,7 +1166,10 @@ export interface AccessReportNotice {
  * period, that holds while the `since` and `until` of the row, the user and the target all do; an empty one sets no limit.
  */
 export interface AccessReportRow {
-  /** `standing`, `temporary`, `requestable`, or `published` for a service that its user has published. */
+  /**
+   * `standing`, `temporary`, `requestable`, or `published` for a service that its user has published. A report on one
+   * user also has `openid`, for an app that receives the user's identity when the user signs in to it.
+   */
   kind: string;
   /** For an approved request, the rule under which it was made. */
   rule: string;

@@ -116,7 +116,7 @@ export interface ResourceProblem {
 export interface ResourceChange {
   /** `create`, `update` or `remove`; `adopt` or `release` if only the owner changes. */
   action: string;
-  /** `Policy`, `User`, `ServiceAccount`, `WorkloadRule`, `Labels` or `Publication`. */
+  /** `Policy`, `User`, `ServiceAccount`, `WorkloadRule`, `Labels`, `Publication` or `OpenIdClient`. */
   kind: string;
   name: string;
   /** The difference, as lines that start with `+`, `-` or a space. */

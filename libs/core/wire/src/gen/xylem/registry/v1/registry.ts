@@ -468,6 +468,18 @@ export interface AppPin {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface ReportWebCertificateRequest {
+  /** The DNS names of `web.cert`, such as `*.apps.example`. Empty without `web.onlyCoveredNames`. */
+  names: string[];
+  /** The certificate's expiry in Unix milliseconds. */
+  notAfterMs: bigint;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ReportWebCertificateResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** The fields are those of AppPin. */
 export interface GetUserIdRequest {
   user: string;
@@ -4530,6 +4542,153 @@ export const AppPin: MessageFns<AppPin> = {
     message.host = object.host ?? "";
     message.target = object.target ?? "";
     message.fingerprint = object.fingerprint ?? "";
+    return message;
+  },
+};
+
+function createBaseReportWebCertificateRequest(): ReportWebCertificateRequest {
+  return { names: [], notAfterMs: 0n, _unknownFields: {} };
+}
+
+export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest> = {
+  encode(message: ReportWebCertificateRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.notAfterMs !== 0n) {
+      if (BigInt.asUintN(64, message.notAfterMs) !== message.notAfterMs) {
+        throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.notAfterMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportWebCertificateRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportWebCertificateRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.notAfterMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ReportWebCertificateRequest>, I>>(base?: I): ReportWebCertificateRequest {
+    return ReportWebCertificateRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ReportWebCertificateRequest>, I>>(object: I): ReportWebCertificateRequest {
+    const message = createBaseReportWebCertificateRequest();
+    message.names = object.names?.map((e) => e) || [];
+    message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
+      ? BigInt(object.notAfterMs)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseReportWebCertificateResponse(): ReportWebCertificateResponse {
+  return { _unknownFields: {} };
+}
+
+export const ReportWebCertificateResponse: MessageFns<ReportWebCertificateResponse> = {
+  encode(message: ReportWebCertificateResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportWebCertificateResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportWebCertificateResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ReportWebCertificateResponse>, I>>(base?: I): ReportWebCertificateResponse {
+    return ReportWebCertificateResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ReportWebCertificateResponse>, I>>(_: I): ReportWebCertificateResponse {
+    const message = createBaseReportWebCertificateResponse();
     return message;
   },
 };
@@ -9437,6 +9596,18 @@ export const RegistryServiceService = {
       Buffer.from(ReportAgentsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReportAgentsResponse => ReportAgentsResponse.decode(value),
   },
+  /** Records the names that the calling root proxy serves with its own certificate, so that ACME need not order them. */
+  reportWebCertificate: {
+    path: "/xylem.registry.v1.RegistryService/ReportWebCertificate" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReportWebCertificateRequest): Buffer =>
+      Buffer.from(ReportWebCertificateRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReportWebCertificateRequest => ReportWebCertificateRequest.decode(value),
+    responseSerialize: (value: ReportWebCertificateResponse): Buffer =>
+      Buffer.from(ReportWebCertificateResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReportWebCertificateResponse => ReportWebCertificateResponse.decode(value),
+  },
   /** Returns the health of the registry and its store, and the known agents. */
   describe: {
     path: "/xylem.registry.v1.RegistryService/Describe" as const,
@@ -9630,6 +9801,8 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   getSession: handleUnaryCall<GetSessionRequest, GetSessionResponse>;
   /** Records the agents that connected to or left the calling root proxy, so that offline agents stay listed. */
   reportAgents: handleUnaryCall<ReportAgentsRequest, ReportAgentsResponse>;
+  /** Records the names that the calling root proxy serves with its own certificate, so that ACME need not order them. */
+  reportWebCertificate: handleUnaryCall<ReportWebCertificateRequest, ReportWebCertificateResponse>;
   /** Returns the health of the registry and its store, and the known agents. */
   describe: handleUnaryCall<DescribeRequest, DescribeResponse>;
   /** Returns the registries and root proxies that exist, whether or not they are connected. */

@@ -1,0 +1,45 @@
+import { WEB_CERTIFICATE_PREFIX, coversHost } from '@xylem/pki';
+import type { registry as wire } from '@xylem/wire/registry';
+import * as z from 'zod';
+import { Collection, jsonDecoder } from '../../store/collection.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+
+export const SUPPLIED_CERTIFICATES_PREFIX = `${WEB_CERTIFICATE_PREFIX}supplied/`;
+
+const reportSchema = z.object({ proxy: z.string(), names: z.array(z.string()), notAfterMs: z.number() });
+
+type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'>;
+
+/**
+ * The certificates that root proxies serve with `web.onlyCoveredNames`. Their names are in the store, so that all
+ * registries order the same other names. Their keys stay on the root proxies.
+ */
+export class SuppliedCertificates {
+  readonly #reports: Collection<z.output<typeof reportSchema>>;
+  readonly #listProxies: ListProxies;
+
+  constructor(store: RegistryStore, listProxies: ListProxies) {
+    this.#reports = new Collection(store, SUPPLIED_CERTIFICATES_PREFIX, jsonDecoder(reportSchema));
+    this.#listProxies = listProxies;
+  }
+
+  /** Rejects with a StoreDownError. */
+  async report(proxy: string, { names, notAfterMs }: wire.ReportWebCertificateRequest): Promise<void> {
+    if (names.length > 0) await this.#reports.put(proxy, { proxy, names: [...names], notAfterMs: Number(notAfterMs) });
+    else if (this.#reports.peek(proxy) !== undefined) await this.#reports.delete(proxy);
+  }
+
+  /**
+   * Returns the hosts that every root proxy covers with an unexpired certificate.
+   *
+   * @param scope With `running`, stopped root proxies count only while none is running.
+   */
+  selectCovered(hosts: readonly string[], scope: 'running' | 'joined' = 'running'): readonly string[] {
+    const reports = this.#reports.mirrored.filter(({ notAfterMs }) => notAfterMs > Date.now());
+    if (reports.length === 0) return [];
+    const { runningProxies: running, stoppedProxies: stopped } = this.#listProxies();
+    const proxies = scope === 'running' && running.length > 0 ? running : [...running, ...stopped];
+    const lists = proxies.map((name) => reports.find(({ proxy }) => proxy === name)?.names ?? []);
+    return lists.length === 0 ? [] : hosts.filter((host) => lists.every((names) => coversHost(names, host)));
+  }
+}
