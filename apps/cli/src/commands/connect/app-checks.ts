@@ -36,14 +36,14 @@ export async function checkApp(
   root: string,
   login: ClientConfig | undefined,
 ): Promise<readonly Finding[]> {
-  const emailWarnings = app.openidClient?.warnings ?? [];
+  const clientWarnings = app.openidClient?.warnings ?? [];
   const checks = {
     dns: checkDns(app.host, root),
     certificate: checkCertificate(app, root),
     upstream: checkUpstream(app, login),
     ...(app.rulesProblem && { rules: Promise.resolve(warn(app.rulesProblem)) }),
     ...(app.openidClient && { openid: checkIssuer(app.openidClient.issuer) }),
-    ...(emailWarnings.length > 0 && { email: Promise.resolve(warn(emailWarnings.join('; '))) }),
+    ...(clientWarnings.length > 0 && { client: Promise.resolve(warn(clientWarnings.join('; '))) }),
   };
   return Promise.all(
     Object.entries(checks).map(async ([what, check]) => {

@@ -59,6 +59,8 @@ export class OpenIdClients {
       users.flatMap((name) => activePolicy.user(name) ?? []),
       activePolicy.users,
     );
+    if (client.secretHash === '')
+      warnings.push(`the client has no secret yet; create one with: xylem apps openid set ${host} --new-secret`);
     return { issuer: this.issuer, clientId: host, redirectUris: client.redirectUris, warnings };
   }
 
