@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { TRUST_KEY, WEB_CERTIFICATE_PREFIX, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
 import { RETIRED_ROOTS_PREFIX } from '../certificates/ca/retired-roots.ts';
 import { REGISTRY_CONFIG } from '../config.ts';
+import { OPENID_KEYS_PREFIX } from '../store/records/openid-records.ts';
 import { ADDRESSES_KEY } from '../store/records/public-address-record.ts';
 import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../store/records/receiver-record.ts';
 import { isolateForDrill } from './drill.ts';
@@ -13,7 +14,14 @@ const [root, other] = [await createRootCa(domain), await createRootCa(domain)];
 const trustRecord = (ca: typeof root) => ({ key: TRUST_KEY, value: JSON.stringify(createInitialTrust(ca)) });
 
 test("a drill keeps the users, but nothing with which it could act in the original's name", async () => {
-  const prefixes = [RETIRED_ROOTS_PREFIX, WEB_CERTIFICATE_PREFIX, RECEIVERS_PREFIX, ANNOUNCED_PREFIX, OUTBOX_PREFIX];
+  const prefixes = [
+    RETIRED_ROOTS_PREFIX,
+    WEB_CERTIFICATE_PREFIX,
+    OPENID_KEYS_PREFIX,
+    RECEIVERS_PREFIX,
+    ANNOUNCED_PREFIX,
+    OUTBOX_PREFIX,
+  ];
   const keys = [userKey('bob'), ADDRESSES_KEY, ORIGINAL_KEY, HOLD_KEY, ...prefixes.map((prefix) => `${prefix}x`)];
   const given = [trustRecord(root), ...keys.map((key) => ({ key, value: '{}' }))];
   const { records } = await isolateForDrill({ domain, records: given });

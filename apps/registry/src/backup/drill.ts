@@ -13,6 +13,7 @@ import {
 } from '@xylem/pki';
 import type { TrustRoot } from '@xylem/pki';
 import { RETIRED_ROOTS_PREFIX } from '../certificates/ca/retired-roots.ts';
+import { OPENID_KEYS_PREFIX } from '../store/records/openid-records.ts';
 import { ADDRESSES_KEY } from '../store/records/public-address-record.ts';
 import { ANNOUNCED_PREFIX, OUTBOX_PREFIX, RECEIVERS_PREFIX } from '../store/records/receiver-record.ts';
 import { BackupError } from './archive.ts';
@@ -24,6 +25,7 @@ const OMITTED_PREFIXES = [
   TRUST_KEY,
   RETIRED_ROOTS_PREFIX,
   WEB_CERTIFICATE_PREFIX,
+  OPENID_KEYS_PREFIX,
   ADDRESSES_KEY,
   ORIGINAL_KEY,
   HOLD_KEY,

@@ -8,6 +8,7 @@ import { decodeFleetDevice, decodeFleetToken } from '../machines/fleet/records.t
 import { decodeLabelRecord } from '../store/records/label-record.ts';
 import { NO_ADDRESSES, decodeAddresses } from '../store/records/public-address-record.ts';
 import { decodeFactors } from '../accounts/mfa/factor-record.ts';
+import { decodeOpenIdClient } from '../store/records/openid-records.ts';
 import { decodeReceiver } from '../store/records/receiver-record.ts';
 import { decodePolicyRecord } from '../store/records/policy-record.ts';
 import { decodeScimGroup, decodeScimToken, decodeScimUser } from '../accounts/scim/records.ts';
@@ -65,6 +66,7 @@ export const RECORDS: Readonly<Record<string, readonly [decode: (text: string) =
   'labels/': [decodeLabelRecord, 'leaf', { labels: [], nodes: [] }],
   'workload-rules/': [decodeWorkloadRule, 'name', { ...WORKLOAD_RULE, createdAtMs }],
   'api-keys/': [decodeApiKey, 'id', { ...created, hash, account: 'ci', accountId: '', expiresAtMs, lastUsedAtMs: 0 }],
+  'openid-clients/': [decodeOpenIdClient, 'host', { createdAtMs }],
   'scim/tokens/': [decodeScimToken, 'name', { ...created, hash, lastUsedAtMs: 0 }],
   'scim/users/': [decodeScimUser, 'id', { ...changed, formerUsers: [] }],
   'scim/groups/': [decodeScimGroup, 'id', { ...changed, formerNames: [] }],

@@ -5,7 +5,7 @@ import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { admin } from '@xylem/wire/admin';
 import { Collection } from '../../store/collection.ts';
 import { hashSecret, issueSecret } from '../../store/hashed-secrets.ts';
-import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../../store/records/openid-records.ts';
+import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient, fingerprintSecret } from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
@@ -95,8 +95,10 @@ export class OpenIdClients {
           redirectUris: uris ?? known?.redirectUris ?? [],
           createdAtMs: known?.createdAtMs ?? Date.now(),
         };
-        const details = { isNew: known === undefined, hasNewSecret: secret !== '' };
-        const change = { redirectUris: record.redirectUris };
+        // The replay of a restore relies on the event naming only what was set.
+        const fingerprint = secret !== '' && { fingerprint: fingerprintSecret(record) };
+        const details = { isNew: known === undefined, hasNewSecret: secret !== '', ...fingerprint };
+        const change = uris === undefined ? {} : { redirectUris: uris };
         return { result: record, record, entry: { kind: 'openid-client.put', actor, subject: host, details, change } };
       },
       audit,

@@ -58,9 +58,8 @@ const TOPICS = {
   'receiver.added': ['deployment'],
   'receiver.removed': ['deployment'],
   'app.pinned': ['deployment'],
-  'openid-client.put': [],
-  'openid-client.removed': [],
-  'openid.authorized': [],
+  'openid-client.put': ['openid'],
+  'openid-client.removed': ['openid'],
   'http2.set': ['deployment'],
   'authority.rotated': ['deployment'],
   'authority.distrusted': ['deployment'],
@@ -78,6 +77,7 @@ const TOPICS = {
   'token.added': ['context'],
   'access.requested': ['context'],
   'access.approved': ['context'],
+  'openid.authorized': ['context'],
   'upgrade.signed': ['context'],
   'backup.restored': ['context'],
 
@@ -142,6 +142,7 @@ type Topic =
   | 'workloads'
   | 'scim'
   | 'grants'
+  | 'openid'
   | 'policy'
   | 'deployment'
   | 'context'

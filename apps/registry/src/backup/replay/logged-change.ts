@@ -15,6 +15,7 @@ const FLAGS = [
   'endsLogins',
   'followsHandovers',
   'isLasting',
+  'isNew',
   'isSiteRemoved',
   'keepsPublications',
   'keysOnly',

@@ -22,10 +22,10 @@ import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 import { UserReplay } from './user-replay.ts';
 
-const CAUSE = 'because it may have been obtained with a withdrawn credential';
+export const MISUSE_CAUSE = 'because it may have been obtained with a withdrawn credential';
 const MAX_LISTED_CHANGES = 20;
 
-/** Call this after the replay. `replayMachines` ends the certificates of machines, and all join tokens are removed. */
+/** Call this after the replay, which deals with the certificates of machines, OpenID clients and join tokens. */
 export function reverseMisuses(store: RestoredStore, misuses: Misuses, policy: Policy): void {
   const { events, users, doubtfulMachines } = misuses;
   const bySubject = Map.groupBy(events, ({ subject }) => subject);
@@ -50,7 +50,7 @@ export function reverseMisuses(store: RestoredStore, misuses: Misuses, policy: P
 function reverse(store: RestoredStore, event: LoggedChange): boolean {
   const { kind, actor, subject, values } = event;
   const remove = (key: string, name: string): true => {
-    if (store.delete(key)) store.withdrawn.add(`${name}: removed, ${CAUSE}`);
+    if (store.delete(key)) store.withdrawn.add(`${name}: removed, ${MISUSE_CAUSE}`);
     return true;
   };
   switch (kind) {
@@ -71,7 +71,7 @@ function reverse(store: RestoredStore, event: LoggedChange): boolean {
       const device = store.get(fleetDeviceKey(subject), decodeFleetDevice);
       if (device?.state !== 'approved') return true;
       store.put(fleetDeviceKey(subject), JSON.stringify({ ...device, state: 'pending', replacementBy: '' }));
-      store.withdrawn.add(`device ${subject}: cancelled the approval, ${CAUSE}`);
+      store.withdrawn.add(`device ${subject}: cancelled the approval, ${MISUSE_CAUSE}`);
       return true;
     }
     case 'access.requested':
@@ -80,7 +80,7 @@ function reverse(store: RestoredStore, event: LoggedChange): boolean {
       const request = store.get(key, decodeAccessRequest);
       if (request?.status !== 'approved' && request?.status !== 'pending') return true;
       store.put(key, JSON.stringify({ ...request, status: 'revoked', revokedBy: 'restore' }));
-      store.withdrawn.add(`access request ${request.id} of ${request.user}: revoked, ${CAUSE}`);
+      store.withdrawn.add(`access request ${request.id} of ${request.user}: revoked, ${MISUSE_CAUSE}`);
       return true;
     }
     case 'backup.created':
@@ -99,7 +99,11 @@ function reverse(store: RestoredStore, event: LoggedChange): boolean {
     case 'user.credentials':
       return values.action !== 'remove-totp';
     case 'user.invitation':
+    case 'openid-client.put':
       return true;
+    case 'openid.authorized':
+      // The app may keep a session of its own.
+      return false;
     case 'user.published':
       return event.textLists.revokedKeys === undefined;
     default:
@@ -125,7 +129,7 @@ function removePublications(store: RestoredStore, bySubject: ReadonlyMap<string,
       return [{ ...one, keys: one.keys && old }];
     });
     if (ended.length > 0) store.put(key, encodeUser({ ...user, published }));
-    for (const what of ended) store.withdrawn.add(`user/${user.name}: removed ${what}, ${CAUSE}`);
+    for (const what of ended) store.withdrawn.add(`user/${user.name}: removed ${what}, ${MISUSE_CAUSE}`);
   }
 }
 

@@ -78,7 +78,7 @@ function findEarliestService(store: RestoredStore, { lost, isFromRootProxy, dete
 
 /** Whether an event only issues a login or a certificate, as opposed to changing a setting or a credential. */
 export function isAuthentication({ kind }: LoggedChange): boolean {
-  return /^(?:user\.(?:login|logout|signed-on|mfa|mfa-challenged)|identity\.(?:joined|renewed)|device\.requested)$/.test(
+  return /^(?:user\.(?:login|logout|signed-on|mfa|mfa-challenged)|identity\.(?:joined|renewed)|device\.requested|openid\.authorized)$/.test(
     kind,
   );
 }

@@ -24,6 +24,7 @@ import { markKeysUnverified, replayMachines } from './machines.ts';
 import { reverseMisuses } from './misuse-reversal.ts';
 import { findMisuses, isAuthentication } from './misuse.ts';
 import type { Misuses } from './misuse.ts';
+import { replayOpenIdClients } from './openid-clients.ts';
 import { nameUsers } from './policy-effect.ts';
 import { PolicyReplay } from './policy.ts';
 import type { PolicyFile } from './policy.ts';
@@ -77,6 +78,7 @@ export async function prepareBackup(
     rollback === undefined
       ? { history: logged, misuses: undefined }
       : splitAtRollback(store, logged, rollback, given.createdAtMs);
+  const misused = new Set(misuses?.events);
   const trust = store.get(TRUST_KEY, decodeTrust);
   if (trust === undefined) throw new BackupError('the backup contains no valid CA; use another backup');
 
@@ -92,7 +94,8 @@ export async function prepareBackup(
   replayFleet(store, selectEvents(history, 'fleet'));
   replaySiteRemovals(store, selectEvents(logged, 'machines'));
   // These include the certificates issued since a rollback, because the replay needs each machine's latest key.
-  replayMachines(store, selectEvents(logged, 'machines'), trust, new Set(misuses?.events));
+  replayMachines(store, selectEvents(logged, 'machines'), trust, misused);
+  replayOpenIdClients(store, selectEvents(logged, 'openid'), misused);
   replayReturns(store, selectEvents(history, 'returns'));
   replayLabels(store, selectEvents(history, 'labels'), policy);
   if (misuses !== undefined) reverseMisuses(store, misuses, policy);

@@ -2,6 +2,7 @@
 import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/pki';
 import { isTokenUsable } from '../../machines/joining/join-tokens.ts';
 import { decodeFactors, factorKey } from '../../accounts/mfa/factor-record.ts';
+import { OPENID_TOKENS_PREFIX } from '../../store/records/openid-records.ts';
 import { OUTBOX_PREFIX } from '../../store/records/receiver-record.ts';
 import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import { describeRecovery } from './recovery.ts';
@@ -13,7 +14,8 @@ const PENDING = ['device-logins/', 'mfa-challenges/', 'pending-passkeys/'].map((
 export function invalidateSingleUseSecrets(store: RestoredStore): void {
   for (const token of store.list(TOKENS_PREFIX, decodeToken).values())
     if (isTokenUsable(token, store.nowMs)) store.withdrawn.add(`join token ${token.hash.slice(0, 8)}: removed`);
-  for (const prefix of [TOKENS_PREFIX, OUTBOX_PREFIX, ...PENDING])
+  // OpenID codes and tokens are only in a backup that an older registry took.
+  for (const prefix of [TOKENS_PREFIX, OPENID_TOKENS_PREFIX, OUTBOX_PREFIX, ...PENDING])
     for (const key of store.list(prefix, String).keys()) store.delete(key);
   for (const [key, { invitation, ...user }] of store.list(USERS_PREFIX, decodeUser)) {
     if (invitation === undefined) continue;

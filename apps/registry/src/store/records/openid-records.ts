@@ -19,3 +19,8 @@ const clientRecord = z.object({
 export type OpenIdClientRecord = z.output<typeof clientRecord>;
 
 export const decodeOpenIdClient = jsonDecoder(clientRecord);
+
+/** Identifies a client's secret in the audit log, so that a restore can tell whether its backup has the latest one. */
+export function fingerprintSecret({ secretHash }: OpenIdClientRecord): string {
+  return secretHash.slice(0, 16);
+}
