@@ -207,8 +207,8 @@ export class ModelRun {
       last = formatObservation(seen);
       if (seen.kind === 'allowed') seen.channel?.close();
       // An app must never be told a wrong name or group, even if a later request would be right.
-      if ('do' in step || ('open' in step && isWebApp(step.open) && seen.kind === 'allowed' && expected.isAllowed))
-        break;
+      const tellsApp = 'open' in step && (isWebApp(step.open) || step.open === 'openid');
+      if ('do' in step || (tellsApp && seen.kind === 'allowed' && expected.isAllowed)) break;
     }
     throw new Disagreement(formatStep(step), formatExpectation(expected), last);
   }

@@ -32,6 +32,7 @@ import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { endLogin, removeOwnSshKey, removeTotp } from './own-account.ts';
 import { forgetCertificates } from './paths/cli.ts';
+import { putClient } from './paths/openid.ts';
 import { APP_HOSTS, KEEPER, formatPolicy, formatEdit } from './policy-text.ts';
 import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
 import { shareInWebUi, unshareInWebUi } from './web-keys.ts';
@@ -113,6 +114,7 @@ async function intrude(deployment: ModelDeployment, action: Actions['restore'], 
 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
   deployment.sessionsSince = new Date();
+  deployment.openId.signers.clear();
   await deployment.browser.reset();
   await deployment.nodes.machine.deleteCreatedAccounts();
   for (const host of state.withdrawn) await deployment.offer(host, true);
@@ -152,6 +154,9 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     // After a run of `xylem apply`, files manage the policy, and their owner must make the change.
     if (change?.managedBy !== '') await deployment.setPolicy(isPresent ? { ...others, apps: true } : others);
   },
+  addClient: (deployment, action) => putClient(deployment, action, false),
+  setClient: (deployment, action) => putClient(deployment, action, true),
+  removeClient: ({ registry }) => registry.call(AdminService.removeOpenIdClient, { host: APP_HOSTS.first }),
   async expireRule(deployment, { rule }, { policy }) {
     const at = new Date(Date.now() + EXPIRY_MS);
     await deployment.setPolicy(policy, { rule, at });

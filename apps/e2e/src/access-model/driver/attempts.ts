@@ -18,6 +18,7 @@ import { queryThroughForward, runPsql } from './paths/database.ts';
 import { openFiles } from './paths/files.ts';
 import { gatewayJump, gatewayKey, gatewayLogin } from './paths/gateway.ts';
 import { callKubernetes, execInPod } from './paths/kubectl.ts';
+import { openSignIn } from './paths/openid.ts';
 import { openStandby } from './paths/standby.ts';
 import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
 import { openFlow } from './paths/udp.ts';
@@ -56,6 +57,7 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
   files: openFiles,
   'web-app': openWebAppWith('Proxy-Authorization'),
   'web-app-ingress': openWebAppWith('Xylem-Authorization'),
+  openid: openSignIn,
   'http-connect': (deployment, { as = '', target, isRespelled }) =>
     deployment.connectThroughProxy(
       deployment.nodes.locate(target, isRespelled).text,

@@ -19,6 +19,7 @@ import type { ModelDeployment } from './deployment.ts';
 import { renewLate, returnLate } from './late-renewal.ts';
 import { presentAppCookie } from './paths/app-cookie.ts';
 import { presentCertificates } from './paths/cli.ts';
+import { findSigningKey } from './paths/openid.ts';
 import { recordingMark } from './recordings.ts';
 import { toEnrolmentAddresses, withChannel } from './registry.ts';
 import { findHostUsers, findSessions, readReport } from './report.ts';
@@ -130,6 +131,7 @@ const CHECKERS: Checkers = {
     detail: await findHostUsers(deployment, by, state),
   }),
   sessions: async (deployment, _, state) => ({ kind: 'allowed', detail: await findSessions(deployment, state) }),
+  signingKey: (deployment, { login }) => findSigningKey(deployment, login),
   certificate: presentCertificates,
   lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
   lateReturn: (deployment, check) => returnLate(deployment, check),

@@ -64,6 +64,8 @@ interface Parts {
 export class ModelDeployment {
   /** The latest secret of each key name, whether or not it still works. */
   readonly publicationKeys = new Map<string | undefined, string>();
+  /** Every secret of the OpenID client, the IDs of the keys that have signed, and those that were last published. */
+  readonly openId = { secrets: [] as string[], signers: new Set<string>(), published: [] as string[] };
   readonly directory: string;
   readonly programs: Programs;
   readonly nodes: Nodes;

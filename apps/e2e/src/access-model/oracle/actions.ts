@@ -3,6 +3,7 @@ import { describeBrowser } from './browser.ts';
 import { when } from './effect.ts';
 import type { Effect, Effects } from './effect.ts';
 import { MACHINE_EFFECTS } from './machine.ts';
+import { CLIENT_EFFECTS } from './openid.ts';
 import { REQUEST_EFFECTS, removeRequests } from './requests.ts';
 import { listGainers, restore, takeBackup } from './restore.ts';
 import {
@@ -67,12 +68,15 @@ function giveInvitation(state: State, user: User): void {
   state.issued.invitations.add(user.name);
 }
 
-/** The keys and long sign-ins of an app end with it, and an app ends the publication at its name. */
+/** The keys, client and long sign-ins of an app end with it, and an app ends the publication at its name. */
 function setPolicy(state: State, policy: State['policy']): void {
   state.policy = policy;
   if (policy.apps !== 'lasting')
     for (const login of state.logins.values()) login.longSignIn = login.age === 'lapsed' ? 'ended' : 'unknown';
-  if (policy.apps === undefined) state.published.delete('published-app');
+  if (policy.apps === undefined) {
+    state.published.delete('published-app');
+    state.client = undefined;
+  }
   if (policy.secondApp !== undefined) state.published.delete('published-host');
 }
 
@@ -430,6 +434,7 @@ const LOGIN_EFFECTS = {
 
 function endRotation(state: State, oldRoot: 'retired' | 'distrusted'): void {
   state.caPhase = 'steady';
+  if (oldRoot === 'distrusted') state.signingKey += 1;
   for (const each of [...state.logins.values(), ...state.connections.values()]) {
     if (each.issuedIn === 'signing') each.issuedIn = 'steady';
     else if (each.issuedIn === 'steady' || each.issuedIn === 'trusted') each.issuedIn = oldRoot;
@@ -546,6 +551,7 @@ const EFFECTS: Effects = {
   ...describeBrowser({ ...USER_EFFECTS, ...LOGIN_EFFECTS }),
   ...REQUEST_EFFECTS,
   ...MACHINE_EFFECTS,
+  ...CLIENT_EFFECTS,
   ...DEPLOYMENT_EFFECTS,
   apply: {
     succeeds(state, { change }) {

@@ -67,6 +67,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   hostReport: (state, { by }) =>
     (!state.withdrawn.has('web') && (by === 'name' || Object.keys(labelsOf(state, 'web')).length > 0)) || undefined,
   sessions: ({ sessions }) => sessions.length > 0 || undefined,
+  signingKey: (state, { login }) => expectAttempt(state, { open: 'openid', target: 'web:http', as: login }).isAllowed,
   certificate: judgeCertificate,
   lateRenewal: (_, { isRevoked }) => !isRevoked,
   lateReturn: (_, { decisions, isRolledBack = false }) => {
@@ -78,6 +79,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
 
 const DETAILS: { readonly [Kind in keyof Checks]?: (state: State) => string } = {
   report: expectReport,
+  signingKey: ({ signingKey }) => `key ${signingKey}`,
   hostReport: (state) => listHostUsers(state).join(),
   sessions: ({ sessions }) => formatSessions(sessions),
 };

@@ -1,4 +1,5 @@
 /** Which new connections are allowed, and what becomes of open ones. */
+import { fateOfSignIn, judgeSignIn } from './openid.ts';
 import { noteSession } from './report.ts';
 import {
   isAdministrator,
@@ -242,11 +243,14 @@ function expectRecording(state: State, user: User, attempt: Attempt): RecordingK
     : kind;
 }
 
+function formatIdentity(state: State, user: User): string {
+  return `${user.name} in ${[...new Set(groupsOf(state, user))].map(encodeURIComponent).sort().join()}`;
+}
+
 /** Returns who the node says that the client is. */
 function expectDetail(state: State, user: User, attempt: Attempt): string | undefined {
   const { needs, database, channel } = describe(state, user, attempt);
-  if (isWebApp(attempt.open))
-    return `${user.name} in ${[...new Set(groupsOf(state, user))].map(encodeURIComponent).sort().join()} at ${OWN_HOST}`;
+  if (isWebApp(attempt.open)) return `${formatIdentity(state, user)} at ${OWN_HOST}`;
   if (attempt.open === 'published-app' || attempt.open === 'published-host') return `a visitor at ${OWN_HOST}`;
   if (database !== undefined)
     return `${user.name} ${database} ${needs.join()} as ${sessionRoleOf(state, user, attempt.target, database) ?? user.name}`;
@@ -256,6 +260,10 @@ function expectDetail(state: State, user: User, attempt: Attempt): string | unde
 
 export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const { open: path } = attempt;
+  if (path === 'openid') {
+    const user = state.users.get(userNameOf(attempt.as ?? ''));
+    return { isAllowed: judgeSignIn(state, attempt), ...(user && { detail: formatIdentity(state, user) }) };
+  }
   // Anyone may visit the name of the second app while it is published.
   if (attempt.isSecondApp && state.published.has('published-host')) return { isAllowed: undefined };
   // Without the entry in `apps`, the host name leads to the web UI.
@@ -276,12 +284,12 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
 
 /** Records an allowed attempt. Returns the open connections that it may have replaced. */
 export function applyAttempt(state: State, attempt: Attempt): readonly string[] {
-  const user = authenticate(state, attempt);
+  const user = attempt.isPrompt ? state.users.get(userNameOf(attempt.as ?? '')) : authenticate(state, attempt);
   if (typeof user !== 'object') return [];
   const connection = describe(state, user, attempt);
   if (connection.channel === 'terminal' && expectRecording(state, user, attempt) === 'a plain recording')
     state.recorded.set(user.name, user.id);
-  noteSession(state, connection);
+  if (attempt.open !== 'openid') noteSession(state, connection);
   if (attempt.open === 'files') state.logins.get(attempt.as ?? '')?.usedFiles.push(attempt.target);
   // A login has one file session on each node.
   const replaced = [...state.connections].flatMap(([name, { path, login, target }]) =>
@@ -369,7 +377,10 @@ export function reviewConnections(before: State, after: State, action: Action): 
   // A terminal precedes its watchers.
   for (const [name, connection] of after.connections) {
     const watched = connection.watches === undefined ? 'open' : (fates.get(connection.watches) ?? 'unknown');
-    const own = fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection);
+    const own =
+      connection.path === 'openid'
+        ? fateOfSignIn(after, action, name, connection)
+        : (fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection));
     const fate = watched === 'open' || own === 'closed' ? own : watched;
     fates.set(name, fate);
     if (fate === 'open') noteTemporaryAccess(after, connection);

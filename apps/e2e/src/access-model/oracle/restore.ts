@@ -6,9 +6,9 @@ import type { Actions } from './steps.ts';
 import { DATABASES, TARGETS, keysOf } from './world.ts';
 
 export function takeBackup(state: State, { isSnapshot }: Actions['backUp']): void {
-  const { policy, users, labels } = state;
+  const { policy, users, labels, client } = state;
   state.backup = {
-    saved: structuredClone({ policy, users, labels }),
+    saved: structuredClone({ policy, users, labels, client }),
     isSnapshot: isSnapshot === true,
     ...{ addedUsers: [], newPasswords: [], deactivated: [], signedOn: [], hasWithdrawals: false },
   };
@@ -34,6 +34,11 @@ function restoreLabels({ rules }: Policy, saved: Labels, latest: Labels): Labels
       return saved[key] === latest[key] || onlyRestrict(selecting);
     });
   return Object.fromEntries(kept);
+}
+
+function restoreClient(saved: State['client'], latest: State['client']): State['client'] {
+  if (saved === undefined || saved.secret !== latest?.secret) return undefined;
+  return { ...saved, redirects: saved.redirects.filter((each) => latest.redirects.includes(each)) };
 }
 
 function restoreUser({ policy }: State, since: SinceBackup, user: User): void {
@@ -77,6 +82,7 @@ export function restore(state: State, action: Actions['restore']): void {
     if (user !== undefined) user.epoch += 1;
   }
   if (!withPolicy) state.policy = since.saved.policy;
+  state.client = restoreClient(since.saved.client, state.client);
   for (const on of keysOf(state.labels))
     state.labels[on] = restoreLabels(state.policy, since.saved.labels[on], state.labels[on]);
   for (const name of since.addedUsers) state.users.delete(name);

@@ -8,6 +8,7 @@ import type {
   Host,
   Path,
   Place,
+  Redirect,
   SigningKey,
   Site,
   SshChannel,
@@ -213,7 +214,7 @@ export interface LabelledSession {
 }
 
 export interface SinceBackup {
-  readonly saved: Pick<State, 'policy' | 'users' | 'labels'>;
+  readonly saved: Pick<State, 'policy' | 'users' | 'labels' | 'client'>;
   readonly isSnapshot: boolean;
   readonly addedUsers: string[];
   /** The users who have chosen a password. */
@@ -252,6 +253,11 @@ export interface State {
   /** The published host as a user last published it, even if that has ended. */
   lastHost?: Publication | undefined;
   readonly connections: Map<string, Connection>;
+  /** The first app's OpenID client. Secrets are numbered in the order in which they were issued. */
+  client: { readonly secret: number; readonly redirects: readonly Redirect[] } | undefined;
+  clientSecrets: number;
+  /** The number of the key that signs ID tokens. */
+  signingKey: number;
   labels: Record<Labelled, Labels>;
   /** The hosts that their agent does not offer now. */
   readonly withdrawn: Set<Host>;
@@ -287,6 +293,9 @@ export function createState(): State {
     published: new Map(),
     lastHost: undefined,
     connections: new Map(),
+    client: undefined,
+    clientSecrets: 0,
+    signingKey: 1,
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
     withdrawn: new Set(),
     unixAccounts: new Map(),

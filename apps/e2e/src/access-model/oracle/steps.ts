@@ -1,6 +1,17 @@
 /** The steps of a run. They are plain data, so that a failure can print them. */
 import type { Labelled, OwnerConditions, PinnedKey, Policy, Rule, RequestScope, User, Verdict } from './state.ts';
-import type { Account, Database, Path, Place, SigningKey, Site, SshChannel, Target, WITHDRAWABLE } from './world.ts';
+import type {
+  Account,
+  Database,
+  Path,
+  Place,
+  Redirect,
+  SigningKey,
+  Site,
+  SshChannel,
+  Target,
+  WITHDRAWABLE,
+} from './world.ts';
 
 interface OfUser {
   readonly user: string;
@@ -124,6 +135,10 @@ export interface Actions {
   unpublish: OfLogin & KeyChange & { readonly place: Place; readonly key?: string };
   /** Adds or removes the web app with `xylem apps`. */
   setApp: { readonly isPresent: boolean };
+  /** These change the first app's OpenID client. The app is given each new secret. */
+  addClient: { readonly redirects: readonly Redirect[] };
+  setClient: { readonly redirects: readonly Redirect[] } | { readonly hasNewSecret: true };
+  removeClient: object;
   /** Revokes every key of the published host but one, in one run of `xylem apply`. */
   revokeKeys: { readonly except: string };
   /** Applies files from before the first key of a host whose publication has since ended. */
@@ -172,6 +187,8 @@ export interface Checks {
   invitation: OfUser;
   /** Searches for the last recording that was made under the name `of`. */
   recording: OfLogin & { readonly of: string };
+  /** Signs in with OpenID, and finds the key of the ID token. The previous such check must have seen that key published. */
+  signingKey: OfLogin;
   /** Reads the access report, without a login as the local administrator. */
   report: Partial<OfLogin>;
   /** Reads who can reach `web` by any name, by asking the access report for the node or for its labels. */
@@ -207,6 +224,12 @@ export interface Attempt {
   /** Whether a visitor connects from the address that `--source` admits. Others claim it in `X-Forwarded-For`. */
   readonly isFromHome?: true;
   readonly isSecondApp?: true;
+  /** The address to which an OpenID sign-in returns, by default `main`. */
+  readonly redirect?: Redirect;
+  /** The app presents the client secret before the latest one. */
+  readonly withOldSecret?: true;
+  /** An OpenID sign-in follows its login at once, so even a brief login has not expired. */
+  readonly isPrompt?: true;
   /** A login, which for `web-app` may be the browser's. For `gateway-key` it is a user name, and for `published-host` the name of a key, if any. */
   readonly as?: string;
   readonly account?: Account;

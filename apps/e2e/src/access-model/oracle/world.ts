@@ -141,6 +141,8 @@ const TRAITS = {
   'web-app': { targets: ['web:http'], by: 'login' },
   /** Sends the token in `Xylem-Authorization`, as scripts behind an ingress do. */
   'web-app-ingress': { targets: ['web:http'], by: 'login' },
+  /** A sign-in to the first app with OpenID Connect, which involves no agent. */
+  openid: { targets: ['web:http'], by: 'login' },
   'http-connect': { targets: STREAMS, by: 'login' },
   'published-tcp': { targets: ['web:echo', 'db:echo'], by: 'anyone' },
   'published-udp': { targets: ['web:udp'], by: 'anyone' },
@@ -174,6 +176,9 @@ export const PLACES: readonly Place[] = [
 ];
 /** The web apps, which share the port `web:http`. */
 export type App = 'first' | 'second';
+/** The redirect addresses that the first app's OpenID client can have. */
+export const REDIRECTS = ['main', 'other'] as const;
+export type Redirect = (typeof REDIRECTS)[number];
 /** The key of this name is limited to the path of the same name. */
 export const PATH_KEY = 'hook';
 /** The key of this name is a client certificate. */

@@ -3,7 +3,7 @@ import type { Rule } from '../oracle/state.ts';
 import type { Step } from '../oracle/steps.ts';
 import { PATHS, PLACES, keysOf } from '../oracle/world.ts';
 import type { Path } from '../oracle/world.ts';
-import { ALICE, EVERYTHING, join, open, policy } from './phrases.ts';
+import { ADD_CLIENT, ALICE, EVERYTHING, join, open, policy } from './phrases.ts';
 
 const ONLY_APP: Rule = { name: 'only-app', effect: 'allow', subjects: ['alice'], apps: ['first'] };
 const [SHARED, EXCLUSIVE] = [{ secondApp: 'shared' }, { secondApp: 'exclusive' }] as const;
@@ -34,6 +34,7 @@ function tryPaths(isSlow: true | undefined): readonly Step[] {
 function holdOnlyApp(isSlow: true | undefined): readonly Step[] {
   return [
     policy([ONLY_APP], SHARED),
+    ADD_CLIENT,
     ...join(ALICE, 'dev'),
     { do: 'addSshKey', user: 'alice', login: ALICE },
     ...tryPaths(isSlow),

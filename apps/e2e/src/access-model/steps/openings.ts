@@ -9,6 +9,7 @@ import type { Path } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
 import { DATABASE_OPENINGS, LONG_DATABASE_OPENINGS } from './database-openings.ts';
 import { LASTING_OPENINGS, LONG_LASTING_OPENINGS } from './lasting-openings.ts';
+import { ADD_CLIENT, signInToApp } from './phrases.ts';
 import { ALICE, BOB, CI, CLUSTER, DEPLOY, EVERYTHING, PHONE, PUBLISHED, ROOT, SAM } from './phrases.ts';
 import { apply, approvePasskey, echo, join, open, policy, publish, reattach, rule, shell, watch } from './phrases.ts';
 import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-openings.ts';
@@ -16,6 +17,7 @@ import { LONG_REQUEST_OPENINGS, REQUEST_OPENINGS } from './request-openings.ts';
 import { DELEGATION_OPENINGS, LONG_DELEGATION_OPENINGS } from './delegation-openings.ts';
 import { BROWSER_OPENINGS } from './browser-openings.ts';
 import { PIN_OPENINGS, pinOnPaths } from './pin-openings.ts';
+import { OPENID_OPENINGS } from './openid-openings.ts';
 import { KEY_OPENINGS } from './key-openings.ts';
 import { APP_OPENINGS, LONG_APP_OPENINGS } from './app-openings.ts';
 
@@ -32,9 +34,13 @@ function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonl
   });
 }
 
-const PUBLISH_ALL = PLACES.filter((place) => place !== 'published-app').flatMap((place) =>
-  PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
-);
+/** Creates what the paths need apart from a login. */
+const PREPARE_PATHS: readonly Step[] = [
+  ADD_CLIENT,
+  ...PLACES.filter((place) => place !== 'published-app').flatMap((place) =>
+    PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
+  ),
+];
 
 /** Dials in another spelling, without and with a deny rule. */
 function respell(isIncluded: (attempt: Attempt) => boolean): readonly Step[] {
@@ -62,7 +68,7 @@ function restrictSite(isIncluded: (attempt: Attempt) => boolean, ...more: readon
     { do: 'logIn', login: ALICE, signWith: 'first' },
     { do: 'logIn', login: PHONE, signWith: 'second' },
     { do: 'addSshKey', user: 'alice', login: ALICE },
-    ...PUBLISH_ALL,
+    ...PREPARE_PATHS,
     ...attempts('-before'),
     open('proxy-socks', PHONE, 'address:echo', { keep: 'unlisted' }),
     { do: 'restrictSite', owner: { lockedTo: ['first'] } },
@@ -97,7 +103,7 @@ const PATH_OPENINGS = {
     ...join(ALICE, 'dev'),
     ...join(BOB, 'dev'),
     { do: 'addSshKey', user: 'alice', login: ALICE },
-    ...PUBLISH_ALL,
+    ...PREPARE_PATHS,
     ...everyPath(true),
     watch(BOB, 'terminal', 'watcher'),
     policy([], { cutOpenConnections: false }),
@@ -422,7 +428,7 @@ const IDENTITY_OPENINGS = {
     ...join(ALICE, 'dev'),
     ...join(BOB),
     { do: 'addSshKey', user: 'alice', login: ALICE },
-    ...PUBLISH_ALL,
+    ...PREPARE_PATHS,
     ...everyPath(true),
     shell('terminal', BOB, 'deploy', 'of-bob'),
     { do: 'handOverAgent' },
@@ -512,7 +518,7 @@ function endRotation(end: 'retireCa' | 'distrustCa', isTried: (attempt: Attempt)
     policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
     ...join(ALICE, 'dev'),
     { do: 'addSshKey', user: 'alice', login: ALICE },
-    ...PUBLISH_ALL,
+    ...PREPARE_PATHS,
     ...everyPath(true).filter(isTried),
     open('http-connect', ALICE, 'app:echo', { keep: 'tokyo' }),
     // The rotation makes the root proxy renew what it tells apps, as it otherwise does after five minutes.
@@ -546,8 +552,10 @@ function endLongSignIn(...changes: readonly Step[]): readonly Step[] {
   return [
     LASTS,
     { do: 'restartRegistry', isBrief: true },
+    ADD_CLIENT,
     ...join(FRITZ, 'dev'),
     appCookie(FRITZ),
+    signInToApp(FRITZ, { isPrompt: true, keep: FRITZ }),
     { do: 'restartRegistry', isBrief: false },
     { do: 'lapse' },
     appCookie(FRITZ),
@@ -566,7 +574,12 @@ const WAITING_OPENINGS = {
     publish(CI),
     { do: 'publish', login: 'carol/laptop', place: 'published-host', target: 'web:http' },
     { do: 'restartRegistry', isBrief: true },
-    ...[...LASTING, FRITZ].flatMap((login) => [...join(login, 'dev'), appCookie(login)]),
+    ADD_CLIENT,
+    ...[...LASTING, FRITZ].flatMap((login) => [
+      ...join(login, 'dev'),
+      appCookie(login),
+      signInToApp(login, { isPrompt: true, keep: login }),
+    ]),
     { do: 'logIn', login: SAM, signOnGroups: ['dev', 'ops'] },
     { do: 'addSshKey', user: 'sam' },
     { do: 'disableUser', user: 'alice' },
@@ -576,6 +589,7 @@ const WAITING_OPENINGS = {
     { open: 'published-host', target: 'web:http' },
     { do: 'restartRegistry', isBrief: false },
     { do: 'lapse' },
+    signInToApp(FRITZ),
     { check: 'administer', login: ALICE },
     { check: 'changePasskeys', login: ALICE },
     ...approvePasskey(ALICE),
@@ -640,6 +654,7 @@ export const OPENINGS = {
     ...DELEGATION_OPENINGS,
     ...KEY_OPENINGS,
     ...APP_OPENINGS,
+    ...OPENID_OPENINGS,
     ...BROWSER_OPENINGS,
     ...PIN_OPENINGS,
     ...LASTING_OPENINGS,
@@ -670,7 +685,7 @@ export const OPENINGS = {
       { do: 'label', on: 'berlin', key: 'env', value: 'test' },
       ...join(ALICE, 'dev'),
       { do: 'addSshKey', user: 'alice', login: ALICE },
-      ...PUBLISH_ALL,
+      ...PREPARE_PATHS,
       ...everyPath(true),
       open('standby', ALICE, 'web:echo', { keep: 'standby' }),
       { check: 'sessions' },

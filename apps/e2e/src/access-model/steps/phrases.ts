@@ -1,6 +1,7 @@
 /** The users, rules and steps of which openings are written. */
 import type { Policy, Rule } from '../oracle/state.ts';
 import type { Actions, Attempt, Step } from '../oracle/steps.ts';
+import { REDIRECTS } from '../oracle/world.ts';
 import type { Account, Path, Target } from '../oracle/world.ts';
 
 export const [ALICE, PHONE, BOB, SAM, CI] = [
@@ -41,6 +42,8 @@ export const reattach = (as: string, terminal: string, account: Account): Attemp
 export const watch = (as: string, terminal: string, keep?: string): Attempt =>
   open('terminal-watch', as, 'web:ssh', { terminal, ...(keep !== undefined && { keep }) });
 export const apply = (change: Actions['apply']['change']): Step => ({ do: 'apply', change });
+export const ADD_CLIENT: Step = { do: 'addClient', redirects: REDIRECTS };
+export const signInToApp = (as: string, more: Partial<Attempt> = {}): Attempt => open('openid', as, 'web:http', more);
 export const PUBLISHED: Attempt = { open: 'published-tcp', target: 'web:echo' };
 export const publish = (login: string): Step => ({ do: 'publish', login, place: 'published-tcp', target: 'web:echo' });
 

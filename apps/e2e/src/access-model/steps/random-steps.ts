@@ -11,6 +11,7 @@ import {
   PATHS,
   PLACES,
   PUBLIC_KEY,
+  REDIRECTS,
   SIGNING_KEYS,
   WITHDRAWABLE,
   isDatabase,
@@ -82,6 +83,9 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   ],
   editPolicy: [6, ({ random, state, index }) => proposeForm(random, state.policy, `form-${index}`)],
   setApp: [1, ({ state }) => ({ isPresent: state.policy.apps === undefined })],
+  addClient: [10, () => ({ redirects: REDIRECTS })],
+  setClient: [1, ({ random }) => (random.chance(0.5) ? { hasNewSecret: true } : { redirects: random.some(REDIRECTS) })],
+  removeClient: [0.5, none],
   expireRule: [8, ({ random, state }) => ({ rule: random.pickName(state.policy.rules.map(({ name }) => name)) })],
   label: [
     6,
@@ -282,6 +286,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   approvePasskey: [1, (source) => ({ ...ofLogin(source), via: source.random.chance(0.5) ? 'grpc' : 'signed-request' })],
   // Only an opening can make sure that the cookie is obtained in time.
   appCookie: [0, ofLogin],
+  // Only an opening can make sure that a check precedes each replacement of the key.
+  signingKey: [0, ofLogin],
   changePasskeys: [1, ofLogin],
   downloadLink: [1, ofLogin],
   invitation: [1, ofUser],
@@ -344,6 +350,7 @@ function proposeTry(source: Source): Attempt | Check {
     ...(open === 'web-app' && state.browser !== undefined && random.chance(0.6) && { as: state.browser }),
     ...((open === 'published-host' || open === 'published-app') && { isRespelled: index % 2 === 0 }),
     ...(open === 'web-app' && state.policy.secondApp && random.chance(0.5) && { isSecondApp: true as const }),
+    ...(open === 'openid' && random.pick([{}, {}, { redirect: 'other' }, { withOldSecret: true }] as const)),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),
     ...(channels.length > 1 && { channel: random.pick(channels) }),

@@ -1,0 +1,64 @@
+/** The OpenID client of the first app. The login, the app's rule and the second factor are checked at every use. */
+import { when } from './effect.ts';
+import type { Effects } from './effect.ts';
+import { mayDial, viewFromApp } from './rules.ts';
+import { all, isLoginValid, userNameOf } from './state.ts';
+import type { Connection, State, Verdict } from './state.ts';
+import type { Action, Attempt, Fate } from './steps.ts';
+
+export const CLIENT_EFFECTS = {
+  addClient: {
+    succeeds: ({ client, policy }) => when(client === undefined && policy.apps !== undefined),
+    apply: (state, { redirects }) => void (state.client = { secret: ++state.clientSecrets, redirects }),
+    afterBackup: () => 'other',
+  },
+  setClient: {
+    succeeds: ({ client }) => when(client !== undefined),
+    apply(state, action) {
+      const change = 'redirects' in action ? { redirects: action.redirects } : { secret: ++state.clientSecrets };
+      state.client &&= { ...state.client, ...change };
+    },
+    afterBackup: () => 'withdrawal',
+  },
+  removeClient: {
+    succeeds: ({ client }) => when(client !== undefined),
+    apply: (state) => void (state.client = undefined),
+    afterBackup: () => 'withdrawal',
+  },
+} satisfies Partial<Effects>;
+
+/** Only an agent knows whether it offers the upstream, what its owner allows, and the addresses of its host. */
+function viewFromRegistry(state: State): State {
+  const { policy } = viewFromApp(state, 'first');
+  const rules = policy.rules.map((rule) => (rule.networks === undefined ? rule : { ...rule, networks: [] }));
+  return { ...state, withdrawn: new Set(), policy: { ...policy, rules } };
+}
+
+/** @param ignoresAge Whether the login's own expiry does not matter. */
+function judge(state: State, name: string, ignoresAge: boolean): Verdict {
+  const [login, user] = [state.logins.get(name), state.users.get(userNameOf(name))];
+  if (login === undefined) return undefined;
+  // A delegated login has no access token.
+  if (state.client === undefined || user === undefined || login.scope !== undefined) return false;
+  // Only people sign in to apps.
+  if (user.kind === 'service') return false;
+  const logins = new Map([[name, ignoresAge ? { ...login, age: 'current' as const } : login]]);
+  const dial = { isSealed: false, isRecorded: false, factor: login.isVerified ? 'verified' : 'none' } as const;
+  return all(isLoginValid({ ...state, logins }, name), mayDial(viewFromRegistry(state), user, 'web:http', dial));
+}
+
+export function judgeSignIn(state: State, attempt: Attempt): Verdict {
+  const { as = '', redirect = 'main', withOldSecret, isPrompt = false } = attempt;
+  if (!state.logins.has(as)) return undefined;
+  return all(state.client?.redirects.includes(redirect), withOldSecret !== true, judge(state, as, isPrompt));
+}
+
+/** A sign-in is no connection, so neither a restart nor `cutOpenConnections` affects it. */
+export function fateOfSignIn(state: State, action: Action, name: string, { login = '' }: Connection): Fate {
+  if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
+  if (action.do === 'logIn' && action.login === login) return 'unknown';
+  if (action.do === 'restore') return 'closed';
+  const hasAlwaysLasted = state.policy.apps === 'lasting' && state.logins.get(login)?.longSignIn === undefined;
+  const verdict = judge(state, login, hasAlwaysLasted && state.users.get(userNameOf(login))?.kind === 'password');
+  return verdict === undefined ? 'unknown' : verdict ? 'open' : 'closed';
+}
