@@ -1,16 +1,26 @@
 /** The OpenID provider with openid-client, on two registries and two root proxies that share a real etcd. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { gunzipSync } from 'node:zlib';
+import { DOMAIN } from '@xylem/harness';
+import { sshString } from '@xylem/pki';
+import { etcdctl } from '@xylem/testkit';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
+import { RegistryService } from '@xylem/wire/registry';
 import * as openid from 'openid-client';
+import { withChannel } from '../access-model/driver/registry.ts';
 import { startAppSite } from '../web/app-site.ts';
 import { authorize, discover, fetchThrough } from './relying-party.ts';
 
 const HOST = 'wiki.localhost';
 const PHONE = 'app.immich:///oauth-callback';
 const BARE_ORIGIN = 'https://pve.localhost:8006';
-let site, first, second, client, config, ada;
+const CODE_LIFETIME_MS = 60_000;
+let site, first, second, client, config, ada, aging;
 
 const parameters = (more = {}) => ({
   client_id: HOST,
@@ -42,6 +52,9 @@ const userinfo = async (tokens) =>
       headers: { authorization: `Bearer ${tokens.access_token}` },
     })
   ).status;
+const readAudit = () =>
+  ['r1', 'r2'].map((id) => readFileSync(join(site.deployment.directory, `${id}.audit`), 'utf8')).join('');
+const readStore = async (prefix) => (await etcdctl(site.deployment.storeEndpoint, ['get', '--prefix', prefix])).stdout;
 
 before(async () => {
   site = await startAppSite(9);
@@ -53,6 +66,14 @@ before(async () => {
   ada = await site.addUser('ada', '--group', 'family', '--email', 'ada@example.com');
   client = await addClient(HOST, `--redirect /callback --redirect ${PHONE} --redirect ${BARE_ORIGIN}`);
   config = await discover(second, client);
+  // This code expires while the other tests run. They replace the first client, so it has a client of its own.
+  await site.xylem('apps add aging.localhost app.berlin:80 --open-to group:family');
+  const { clientId: client_id, clientSecret } = await addClient(
+    'aging.localhost',
+    `--redirect ${client.redirectUris[0]}`,
+  );
+  const code = await obtainCode(ada, { client_id });
+  aging = { code, expiresAtMs: Date.now() + CODE_LIFETIME_MS, fields: { client_id, client_secret: clientSecret } };
 });
 after(() => site.deployment.close());
 
@@ -103,7 +124,7 @@ test("a phone app's scheme and a bare origin are redirect addresses", async () =
     assert.equal((await redeem(await obtainCode(ada, { redirect_uri: uri }), { redirect_uri: uri })).summary, '200 ok');
 });
 
-test('an authorization request goes back only to a registered address', async () => {
+test('A277: an authorization request goes back only to a registered address', async () => {
   const outsider = await site.addUser('otto');
   const registered = client.redirectUris[0];
   for (const [token, more, expected, isFresh] of [
@@ -137,7 +158,7 @@ test('an authorization request goes back only to a registered address', async ()
   assert.equal(posted.headers.get('location'), `/openid/authorize?${body.toString()}`);
 });
 
-test('a wrong secret, client, address or verifier is refused, and a reused code ends its tokens', async () => {
+test('A278: a wrong secret, client, address or verifier is refused, and a reused code ends its tokens', async () => {
   await site.xylem('apps add other.localhost app.berlin:80');
   const other = await addClient('other.localhost', `--redirect ${client.redirectUris[0]}`);
   const verifier = openid.randomPKCECodeVerifier();
@@ -176,7 +197,7 @@ test('a wrong secret, client, address or verifier is refused, and a reused code 
   assert.deepEqual([await userinfo(tokens), (await refresh(tokens)).summary], [401, '400 invalid_grant']);
 });
 
-test('a code that is presented to two registries at once is redeemed once, and a flood of sign-ins is limited', async () => {
+test('A279: a code that is presented to two registries at once is redeemed once, and a flood of sign-ins is limited', async () => {
   const token = await site.addUser('racer', '--group', 'family');
   for (let round = 0; round < 100; round += 1) {
     const code = await obtainCode(token);
@@ -193,7 +214,66 @@ test('a code that is presented to two registries at once is redeemed once, and a
   assert.equal((await authorize(first, ada, parameters())).outcome, 'redirect', 'other users are not affected');
 });
 
-test('an email address that two users share is withheld', async () => {
+test('A280: a flood without a login stores nothing, and is not audited', async () => {
+  const listKeys = async () => new Set((await readStore('/xylem/openid/')).match(/^\/xylem\/.*/gm));
+  const [keys, events] = [await listKeys(), readAudit().match(/openid/g).length];
+  for (let round = 0; round < 20; round += 1) {
+    assert.equal((await authorize(first, '', parameters({ state: `s${round}` }))).outcome, 'needs-login');
+    assert.equal((await redeem(`guess${round}`)).summary, '400 invalid_grant');
+    assert.equal((await redeem('x', { client_secret: `guess${round}` })).summary, '401 invalid_client');
+    assert.equal(await userinfo({ access_token: `guess${round}` }), 401);
+  }
+  assert.deepEqual([(await listKeys()).difference(keys), readAudit().match(/openid/g).length], [new Set(), events]);
+});
+
+test("A281: the token of an SSH key's login, which a root proxy can obtain by itself, gets no code", async () => {
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  const raw = publicKey.export({ type: 'spki', format: 'der' }).subarray(-32);
+  const key = Buffer.concat([sshString('ssh-ed25519'), sshString(raw)]);
+  const { directory, registryAddress: address } = site.deployment;
+  const file = join(directory, 'sid.pub');
+  writeFileSync(file, `ssh-ed25519 ${key.toString('base64')}\n`);
+  const byPassword = await site.addUser('sid', '--group', 'family', '--ssh-key', file);
+  await withChannel({ directory: join(directory, 'p1'), address, serverName: `registry.${DOMAIN}` }, async (proxy) => {
+    const proof = { key, signed: key, signature: sign(null, key, privateKey), address: '127.0.0.1' };
+    const { accessToken: byKey } = await proxy.unary(RegistryService.logInBySsh, proof, WAIT_MS);
+    assert.notEqual(byKey, '');
+    const request = { query: new URLSearchParams(parameters()).toString(), isFresh: true, address: '127.0.0.1' };
+    const ask = async (accessToken) =>
+      (await proxy.unary(RegistryService.authorizeOpenId, { ...request, accessToken }, WAIT_MS)).outcome;
+    assert.deepEqual([await ask(byKey), await ask(byPassword)], ['needs-login', 'redirect']);
+  });
+});
+
+test("A282: an app's tokens are no login, a login is no token of an app, and another origin gets no code", async () => {
+  const tokens = await signIn();
+  for (const token of [tokens.id_token, tokens.access_token, tokens.refresh_token])
+    assert.equal((await authorize(first, token, parameters())).status, 401);
+  for (const token of [ada, tokens.id_token, await obtainCode()]) {
+    assert.equal(await userinfo({ access_token: token }), 401);
+    assert.equal((await refresh({ refresh_token: token })).summary, '400 invalid_grant');
+  }
+  const response = await fetchThrough(first, `https://${first}/api/openid/authorize`, {
+    method: 'POST',
+    headers: { origin: `https://${HOST}:${site.port}`, authorization: `Bearer ${ada}` },
+    body: JSON.stringify({ query: new URLSearchParams(parameters()).toString(), isFresh: false }),
+  });
+  assert.equal(response.status, 403);
+});
+
+test('A283: the store, the audit log and a backup hold no secret, code or token', async () => {
+  const code = await obtainCode();
+  const tokens = await redeem(code);
+  const file = join(site.deployment.directory, 'openid.backup');
+  await site.deployment.administer('backup', file);
+  const backup = String(gunzipSync(readFileSync(file)));
+  const all = backup + readAudit() + (await readStore('/xylem/'));
+  for (const secret of [client.clientSecret, code, tokens.access_token, tokens.refresh_token, ada])
+    assert.ok(!all.includes(secret));
+  assert.deepEqual(new Set(backup.match(/(?<=\/xylem\/openid\/v1\/)\w+/g)), new Set(['keys']));
+});
+
+test('A284: an email address that two users share is withheld', async () => {
   await site.xylem('users set otto --email ADA@example.com');
   assert.equal((await signIn()).claims().email, undefined);
   assert.match(await site.xylem(`apps show ${HOST}`), /no email address for ada, because another user has the same/);
@@ -215,8 +295,8 @@ for (const [name, withdraw] of [
       client = await addClient(HOST, '--redirect /callback');
     },
   ],
-])
-  test(`${name} ends codes, refresh and userinfo`, async () => {
+] as const)
+  test(`A285: ${name} ends codes, refresh and userinfo`, async () => {
     const user = name.replaceAll(' ', '-');
     const token = await site.addUser(user, '--group', 'family');
     const [tokens, code] = [await signIn(token), await obtainCode(token)];
@@ -228,7 +308,7 @@ for (const [name, withdraw] of [
     );
   });
 
-test('a new secret keeps the tokens, and a removed app takes its client along', async () => {
+test('A285: a new secret keeps the tokens, and a removed app takes its client along', async () => {
   const tokens = await redeem(await obtainCode());
   const { out } = await site.deployment.administer(...`apps openid set ${HOST} --new-secret --json`.split(' '));
   assert.equal((await refresh(tokens)).summary, '401 invalid_client');
@@ -237,4 +317,14 @@ test('a new secret keeps the tokens, and a removed app takes its client along', 
   assert.match(await site.xylem(`apps rm ${HOST}`), /the OpenID client of wiki.localhost was removed/);
   await site.xylem(`apps add ${HOST} app.berlin:80 --open-to group:family`);
   assert.deepEqual([(await refresh(tokens)).summary, await userinfo(tokens)], ['401 invalid_client', 401]);
+});
+
+test('A278: an expired code is refused', async () => {
+  const { code, expiresAtMs, fields } = aging;
+  await sleep(Math.max(0, expiresAtMs - Date.now()));
+  const fresh = await obtainCode(ada, { client_id: fields.client_id });
+  assert.deepEqual(
+    [(await redeem(code, fields)).summary, (await redeem(fresh, fields)).summary],
+    ['400 invalid_grant', '200 ok'],
+  );
 });

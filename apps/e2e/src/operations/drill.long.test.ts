@@ -8,11 +8,17 @@ import { test } from 'node:test';
 import { Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
 import { REPOSITORY } from '@xylem/harness';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { fetchThrough } from '../openid/relying-party.ts';
 
 const page = readFileSync(join(REPOSITORY, 'docs/operate/backup-and-restore.md'), 'utf8');
 const [restore, listUsers, getPolicy] = [.../## Test a backup.*?\n## /s.exec(page)[0].matchAll(/^xylem (.*)/gm)].map(
   ([, command]) => command.split(' '),
 );
+
+async function listOpenIdKeys(address: string): Promise<string[]> {
+  const response = await fetchThrough(address, `https://${address}/openid/keys`);
+  return (await response.json()).keys.map(({ n }) => n);
+}
 
 test('a drill shows what a backup holds, and cannot affect the original', async (t) => {
   let contacts = 0;
@@ -33,6 +39,9 @@ test('a drill shows what a backup holds, and cannot affect the original', async 
     new RegExp(`\\b${machine.nodePort}\\b`),
     LONG_WAIT,
   );
+  for (const words of [`add wiki.localhost web.berlin:${machine.nodePort}`, 'openid add wiki.localhost --redirect /cb'])
+    assert.match(await machine.run(['apps', ...words.split(' '), ...original]), /^0 /);
+  const originalKeys = await listOpenIdKeys(root);
   const addReceiver = (admin: string[]) =>
     machine.run(['notifications', 'add', 'pager', '--only', 'requests', ...admin], { input: url });
   await addReceiver(original);
@@ -77,6 +86,9 @@ test('a drill shows what a backup holds, and cannot affect the original', async 
   assert.match(await machine.run(['ls', '--profile', 'drill', '--root', root]), /^69 /);
   assert.match(await machine.run(['ls', '--profile', 'default', '--root', address]), /^69 /);
   assert.match(await addReceiver(copy), /a drill sends no notifications/);
+  await t.test('A286: the drill signs ID tokens with a key of its own', async () => {
+    assert.equal(new Set([...originalKeys, ...(await listOpenIdKeys(address))]).size, 2);
+  });
   await second.stop();
   assert.equal(contacts, 0);
 
