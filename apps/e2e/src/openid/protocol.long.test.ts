@@ -82,7 +82,7 @@ test('the command prints the settings, and names the users without an email addr
   assert.deepEqual(client.redirectUris, [`https://${HOST}:${site.port}/callback`, PHONE, BARE_ORIGIN]);
   const shown = await site.xylem(`apps show ${HOST}`);
   assert.match(shown, /^warn +openid: the certificate of the issuer .* is not trusted/m);
-  assert.match(shown, /^warn +email: the app gets no email address for tester, because none is set/m);
+  assert.match(shown, /^warn +client: the app gets no email address for tester, because none is set/m);
   assert.match(await site.xylem(`apps openid add ${HOST} --redirect /x`, 1), /already has an OpenID client/);
 });
 

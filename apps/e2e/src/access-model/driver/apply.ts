@@ -87,7 +87,9 @@ function edit(
     documents.map((each) => (matches(each) ? { ...each, ...fields } : each));
   switch (change.do) {
     case 'setPolicy':
-      return set(({ kind }) => kind === 'Policy', { text: formatPolicy(change.policy, deployment) });
+      return set(({ kind }) => kind === 'Policy', { text: formatPolicy(change.policy, deployment) }).filter(
+        ({ kind }) => kind !== 'OpenIdClient' || change.policy.apps !== undefined,
+      );
     case 'replaceUser':
       return set(isUser, 'groups' in change ? { groups: change.groups } : { logins: change.logins });
     case 'disableUser':

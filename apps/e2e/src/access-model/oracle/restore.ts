@@ -38,7 +38,8 @@ function restoreLabels({ rules }: Policy, saved: Labels, latest: Labels): Labels
 
 function restoreClient(saved: State['client'], latest: State['client']): State['client'] {
   if (saved === undefined || saved.secret !== latest?.secret) return undefined;
-  return { ...saved, redirects: saved.redirects.filter((each) => latest.redirects.includes(each)) };
+  const redirects = saved.redirects.filter((each) => latest.redirects.includes(each));
+  return redirects.length === 0 ? undefined : { ...saved, redirects };
 }
 
 function restoreUser({ policy }: State, since: SinceBackup, user: User): void {

@@ -31,6 +31,22 @@ saved openid-clients/wiki {secretHash: s1, redirectUris: [/a, /b]}
 > withdrawn: OpenID client of wiki: removed, because its secret was replaced
 > lost: the OpenID client of wiki got a new secret; ... => xylem apps openid add wiki --redirect /c
 
+# a client that files created again has lost its secret, unless the backup has that client
+saved openid-clients/git {secretHash: '', redirectUris: [/a]}
+80s openid-client.removed git
+90s openid-client.put git {isNew: true, ${sets('/a')}}
+110s openid-client.removed wiki
+120s openid-client.put wiki {isNew: true, ${sets('/a')}}
+> - openid-clients/wiki
+> withdrawn: OpenID client of wiki: removed, because its secret was replaced
+> lost: ... => xylem apps openid add wiki --redirect /a
+
+# a client without any of its addresses is removed
+110s openid-client.put wiki {${sets('/c')}}
+> - openid-clients/wiki
+> withdrawn: OpenID client of wiki: removed, because all its redirect addresses were replaced
+> lost: the OpenID client of wiki got new redirect addresses; ... => xylem apps openid add wiki --redirect /c
+
 # a removed redirect address does not return
 110s openid-client.put wiki {${sets('/b')}}
 > ~ openid-clients/wiki redirectUris=[/b]

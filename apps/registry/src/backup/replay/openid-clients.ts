@@ -29,7 +29,8 @@ export function replayOpenIdClients(
     const misuse = all.find((event) => misused.has(event) && event.kind === 'openid-client.put');
     const uris = rightful.flatMap(({ change }) => redirectChange.safeParse(change).data ?? []).at(-1)?.redirectUris;
     const ending = rightful.findLast(
-      ({ kind, values }) => kind === 'openid-client.removed' || values.fingerprint !== undefined,
+      ({ kind, values }) =>
+        kind === 'openid-client.removed' || values.isNew === true || values.fingerprint !== undefined,
     );
     const remove = (cause: string): void => {
       if (store.delete(key)) store.withdrawn.add(`OpenID client of ${host}: removed${cause}`);
@@ -44,9 +45,13 @@ export function replayOpenIdClients(
       if (rightful.length > 0 || misuse.values.isNew !== true) reportLost('can no longer be trusted', uris);
     } else if (client === undefined) {
       if (rightful.length > 0) reportLost('was added', uris);
-    } else if (ending !== undefined && ending.values.fingerprint !== fingerprintSecret(client)) {
+    } else if (ending !== undefined && (ending.values.fingerprint ?? '') !== fingerprintSecret(client)) {
+      // A client that a file has created has neither a secret nor a fingerprint.
       remove(', because its secret was replaced');
       reportLost('got a new secret', uris ?? client.redirectUris);
+    } else if (uris?.some((uri) => client.redirectUris.includes(uri)) === false) {
+      remove(', because all its redirect addresses were replaced');
+      reportLost('got new redirect addresses', uris);
     } else if (uris !== undefined) limitRedirects(store, client, uris);
   }
 }
