@@ -15,6 +15,7 @@ const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
   'apps/cli/src/admin/json-api.ts': 'uses an open connection within the deployment',
   'apps/cli/src/commands/connect/app-checks.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
+  'apps/registry/src/access/openid/in-process-http.ts': 'calls a handler in its own process, without a socket',
   'libs/features/service-discovery/src/agent/api-client.ts':
     "trusts only the cluster's CA, and keeps undici out of an agent's memory",
   'libs/features/service-discovery/src/agent/docker-containers.ts': 'uses a local socket',

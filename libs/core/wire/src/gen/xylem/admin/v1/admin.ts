@@ -879,7 +879,7 @@ export interface OpenIdClient {
   /** The app's host name. */
   clientId: string;
   redirectUris: string[];
-  /** The users who may open the app, but for whom it receives no email address. Set by GetApp and PutOpenIdClient. */
+  /** What would keep sign-ins from working: a missing secret or, in GetApp and PutOpenIdClient, users without an email address. */
   warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
