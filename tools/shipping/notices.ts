@@ -7,6 +7,8 @@ const SHIPPED_WORKSPACE = 'apps/cli';
 const LICENCE_FILE = /^(licen[cs]e|copying|notice)\b/i;
 /** Packages without a licence file, and their source files that begin with the notices. */
 const NOTICES_IN_SOURCE = new Map([['@bufbuild/protobuf', ['dist/esm/index.js', 'dist/esm/wire/varint.js']]]);
+/** Packages under the MIT licence that ship no notice at all, and the copyright in their repository. */
+const MIT_COPYRIGHTS = new Map([['koa-compose', 'Copyright (c) 2013 TJ Holowaychuk']]);
 
 interface LockEntry {
   readonly version?: string;
@@ -33,6 +35,13 @@ export function thirdPartyNotices(root: string, node?: string): string {
     const texts = files.map((file) => readFileSync(join(directory, file), 'utf8').trim());
     for (const file of NOTICES_IN_SOURCE.get(name) ?? [])
       texts.push(...(/^(?:\/\/.*\n)+/.exec(readFileSync(join(directory, file), 'utf8')) ?? []));
+    const copyright = MIT_COPYRIGHTS.get(name);
+    if (copyright !== undefined)
+      texts.push(
+        readFileSync(join(root, 'node_modules/koa/LICENSE'), 'utf8')
+          .replace(/^Copyright.*/m, copyright)
+          .trim(),
+      );
     return [`${name} ${version} (${license})`, ...texts].join('\n\n');
   });
   if (node !== undefined) sections.push(readFileSync(join(dirname(node), '..', 'LICENSE'), 'utf8').trim());
