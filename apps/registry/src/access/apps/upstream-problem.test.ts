@@ -17,7 +17,7 @@ const many = (length, make) => Array.from({ length }, (_, index) => make(index))
 
 for (const [name, agents, expected, node = 'wiki'] of [
   ['healthy', [agent()], /^$/],
-  ['no machine', [], /^down no machine has joined/],
+  ['no machine', [], /^no machine has joined/],
   ['offline, whatever it last reported', [agent({ absentMs: 1n, ...failing('refused') })], /^site home is offline/],
   ['closed', [agent({ nodes: [{ ...wiki, restriction: 'closed' }], ...failing('refused') })], /^the owner has closed/],
   ['locked', [agent({ nodes: [{ ...wiki, restriction: 'locked' }] })], /^the owner has locked/],

@@ -20,7 +20,9 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
   const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
   const [offer] = offers.filter(({ ports }) => ports.includes(port));
   if (atSite.length === 0)
-    return down(`no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`);
+    return {
+      upstreamProblem: `no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`,
+    };
   if (online.length === 0) return { upstreamProblem: `site ${leaf} is offline; start its agent` };
   if (offer?.restriction === 'locked')
     return {
