@@ -185,7 +185,7 @@ test('A278: a wrong secret, client, address or verifier is refused, and a reused
     );
   assert.equal(
     (await redeem(await obtainCode(), { code_verifier: verifier })).summary,
-    '400 invalid_grant',
+    '400 invalid_request',
     'a downgrade',
   );
   const tokens = await redeem(code, { code_verifier: verifier });
