@@ -143,16 +143,36 @@ test('prompt=login asks a signed-in user for the password each time', async () =
   await page.goto(start('strict'));
   await dialog.getByRole('button', { name: 'Close' }).click();
   await assertRefused(page, 'strict.localhost', /needs a new sign-in/);
+  await Promise.all([
+    page.waitForRequest(/\/oauth2\/callback\?error=login_required&state=/),
+    page.getByRole('link', { name: 'Back to strict.localhost' }).click(),
+  ]);
 });
 
-test('single sign-on returns to the authorization request, and the app gets its address and groups', async () => {
+test('single sign-on returns to the authorization request, and asks again if the app demands it', async () => {
   const page = await open(start('public'));
-  await page.getByRole('button', { name: /^Continue with/ }).click();
-  await page.locator('[name=login]').fill('dora');
-  await page.locator('[name=password]').fill('any');
-  await press(page, 'Sign-in');
+  const leave = () => page.getByRole('button', { name: /^Continue with/ }).click();
+  const enterPassword = async (where) => {
+    await where.locator('[name=login]').fill('dora');
+    await where.locator('[name=password]').fill('any');
+    await press(where, 'Sign-in');
+  };
+  await leave();
+  await enterPassword(page);
   await press(page, 'Continue');
   assert.deepEqual(await readOauth2Proxy(page), { ...account('dora'), user: 'dora@example.com' });
+
+  // From here on the provider has a session, and would answer without a question.
+  await page.goto(`${authorizationUrl('public')}&prompt=login`);
+  const [popup] = await Promise.all([page.waitForEvent('popup'), leave()]);
+  await Promise.all([page.waitForRequest(/\/oauth2\/callback\?code=/), enterPassword(popup)]);
+
+  const signedOut = await page.context().newPage();
+  await signedOut.goto(apps.origin());
+  await signedOut.evaluate('localStorage.clear()');
+  await signedOut.goto(`${authorizationUrl('public')}&max_age=1`);
+  await signedOut.getByRole('button', { name: /^Continue with/ }).click();
+  await Promise.all([signedOut.waitForRequest(/\/oauth2\/callback\?code=/), enterPassword(signedOut)]);
 });
 
 test('under an mfa rule, the authorization page asks for the second factor, once', async () => {

@@ -115,7 +115,7 @@ for (const authenticate of [openid.ClientSecretBasic, openid.ClientSecretPost])
       assert.match(sub, /^[0-9a-f]{32}$/);
       assert.partialDeepStrictEqual(tokens.claims(), expected);
       const renewed = await openid.refreshTokenGrant(own, tokens.refresh_token);
-      assert.partialDeepStrictEqual(renewed.claims(), expected);
+      assert.partialDeepStrictEqual(renewed.claims(), { ...expected, auth_time: tokens.claims().auth_time });
       assert.deepEqual(await openid.fetchUserInfo(own, renewed.access_token, sub), expected);
     });
 
@@ -150,12 +150,106 @@ test('A277: an authorization request goes back only to a registered address', as
     [outsider, { prompt: 'none' }, /^redirect .*error=access_denied/],
   ]) {
     const { outcome, location, detail } = await authorize(first, token, parameters(more), isFresh);
-    assert.match(`${outcome} ${location}${detail}`, expected, JSON.stringify(more).slice(0, 100));
+    assert.match(`${outcome} ${detail}${location}`, expected, JSON.stringify(more).slice(0, 100));
     assert.ok(location === '' || location.startsWith(registered), location);
   }
   const body = new URLSearchParams(parameters());
   const posted = await fetchThrough(first, `${client.issuer}/authorize`, { method: 'POST', body });
   assert.equal(posted.headers.get('location'), `/openid/authorize?${body.toString()}`);
+});
+
+test('a failed request has an error response, to which a signed-out browser is sent only after prompt=none', async () => {
+  const stranger = await site.addUser('stan');
+  const { id_token: id_token_hint } = await signIn(await site.addUser('hilda', '--group', 'family'));
+  const rows = [
+    [ada, { prompt: 'login' }, 'needs-login login_required'],
+    [ada, { id_token_hint }, 'needs-login login_required'],
+    [ada, { id_token_hint }, 'refused login_required', true],
+    [ada, { id_token_hint, prompt: 'none' }, 'redirect login_required'],
+    [ada, { id_token_hint: `${id_token_hint}x` }, 'redirect invalid_request'],
+    [ada, { max_age: '0', prompt: 'none' }, 'redirect login_required'],
+    [ada, { prompt: 'none login' }, 'redirect invalid_request'],
+    [ada, { scope: '' }, 'redirect invalid_scope'],
+    [ada, { scope: 'email' }, 'redirect invalid_scope'],
+    [ada, { request: 'x' }, 'redirect request_not_supported'],
+    [ada, { response_mode: 'unknown' }, 'refused nowhere'],
+    [ada, { display: 'popup', ui_locales: 'fr', claims_locales: 'fr', acr_values: '1', max_age: '' }, 'redirect ok'],
+    [stranger, {}, 'refused access_denied'],
+    [stranger, { response_mode: 'fragment' }, 'refused access_denied'],
+    ['', { code_challenge: 'x' }, 'refused invalid_request'],
+    ['', { code_challenge: 'x', prompt: 'none' }, 'redirect invalid_request'],
+  ];
+  const state = 'a +&=%/é';
+  const seen = [];
+  for (const [token, more, , isFresh] of rows) {
+    const { outcome, location } = await authorize(first, token, parameters({ ...more, state }), isFresh);
+    const [address, sent] = location.split(more.response_mode === 'fragment' ? '#' : '?');
+    const answer = new URLSearchParams(sent);
+    seen.push(`${outcome} ${location === '' ? 'nowhere' : (answer.get('error') ?? 'ok')}`);
+    if (location !== '')
+      assert.deepEqual(
+        [address, answer.get('state'), answer.get('iss')],
+        [client.redirectUris[0], state, client.issuer],
+      );
+  }
+  assert.deepEqual(
+    seen,
+    rows.map(([, , expected]) => expected),
+  );
+});
+
+test('the endpoints answer with the statuses and headers that the standards require', async () => {
+  const call = async (path, method, headers = {}, fields?) => {
+    const body = fields && new URLSearchParams(fields);
+    const response = await fetchThrough(second, client.issuer + path, { method, headers, body });
+    const [type, cache, pragma, challenge] = ['content-type', 'cache-control', 'pragma', 'www-authenticate'].map(
+      (name) => response.headers.get(name),
+    );
+    const { error = 'ok' } = await response.json();
+    assert.deepEqual([type, cache], ['application/json', 'no-store']);
+    return `${response.status} ${error} ${pragma} ${challenge?.split(' ')[0] ?? '-'}`;
+  };
+  const basic = (secret) => ({ authorization: `Basic ${btoa(`${HOST}:${secret}`)}` });
+  const token = (fields, secret = client.clientSecret) => call('/token', 'POST', basic(secret), fields);
+  const scope = 'openid offline_access unknown';
+  const { access_token, refresh_token } = await redeem(await obtainCode(ada, { scope }));
+  const renewal = { grant_type: 'refresh_token', refresh_token };
+  const code_verifier = openid.randomPKCECodeVerifier();
+  const code_challenge = await openid.calculatePKCECodeChallenge(code_verifier);
+  const code = await obtainCode(ada, { code_challenge, code_challenge_method: 'S256' });
+  assert.deepEqual(
+    {
+      renewal: await token(renewal),
+      sameScope: await token({ ...renewal, scope }),
+      wrongSecret: await token(renewal, 'wrong'),
+      twoSecrets: await token({ ...renewal, client_secret: client.clientSecret }),
+      noAddress: await token({ grant_type: 'authorization_code', code, code_verifier }),
+      tokenByGet: await call('/token', 'GET'),
+      discoveryByPost: await call('/.well-known/openid-configuration', 'POST'),
+      inHeader: await call('/userinfo', 'POST', { authorization: `Bearer ${access_token}` }),
+      inBody: await call('/userinfo', 'POST', {}, { access_token }),
+      inQuery: await call(`/userinfo?access_token=${access_token}`, 'GET'),
+      wrongToken: await call('/userinfo', 'GET', { authorization: 'Bearer wrong' }),
+    },
+    {
+      renewal: '200 ok no-cache -',
+      sameScope: '200 ok no-cache -',
+      wrongSecret: '401 invalid_client no-cache Basic',
+      twoSecrets: '400 invalid_request no-cache -',
+      noAddress: '400 invalid_request no-cache -',
+      tokenByGet: '400 invalid_request no-cache -',
+      discoveryByPost: '400 invalid_request no-cache -',
+      inHeader: '200 ok no-cache -',
+      inBody: '200 ok no-cache -',
+      inQuery: '401 invalid_token no-cache Bearer',
+      wrongToken: '401 invalid_token no-cache Bearer',
+    },
+  );
+  assert.equal((await post({ ...renewal, scope: 'openid email' })).scope, 'openid', 'a refresh adds no scope');
+  const { keys } = await (await fetchThrough(second, config.serverMetadata().jwks_uri)).json();
+  assert.deepEqual(Object.keys(keys[0]).sort(), ['alg', 'e', 'kid', 'kty', 'n', 'use']);
+  const page = await fetchThrough(second, config.serverMetadata().authorization_endpoint);
+  assert.match(page.headers.get('content-security-policy'), /frame-ancestors 'none'/);
 });
 
 test('A278: a wrong secret, client, address or verifier is refused, and a reused code ends its tokens', async () => {

@@ -69,6 +69,8 @@ export class OpenIdForwarder {
   /** Serves a request from an app's own server. */
   async serve({ request, response, source, path }: WebCall): Promise<void> {
     const { method = '', headers } = request;
+    // RFC 6749, 5.1 requires this beside `Cache-Control`.
+    response.setHeader('Pragma', 'no-cache');
     try {
       enforceRateLimit(this.#networks, source);
       const { authorization = '', 'content-type': contentType = '' } = headers;

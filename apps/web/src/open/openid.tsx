@@ -29,7 +29,7 @@ export function OpenIdScreen() {
       .then((result) => (answer.value = result));
   }, [isSignedIn]);
   const { outcome, location = '', detail = '' } = answer.value ?? {};
-  if (outcome === 'needs-login') return <SignInScreen />;
+  if (outcome === 'needs-login') return <SignInScreen reauthenticate={demandsAuthentication()} />;
   const name = appName.value || 'the app';
   return (
     <main class="sign-in">
@@ -40,20 +40,31 @@ export function OpenIdScreen() {
           {reword(detail)}
         </p>
         {outcome !== undefined && (
-          <p>
+          <div class="ways">
             {/* A phone may open another app only after a tap. */}
-            <a class="button" href={location || '/apps'}>
+            <a class="button" href={outcome === 'refused' ? '/apps' : location}>
               {outcome === 'refused' ? 'Your apps' : 'Continue'}
             </a>
-          </p>
+            {outcome === 'refused' && location !== '' && (
+              <a class="button" href={location}>
+                Back to {name}
+              </a>
+            )}
+          </div>
         )}
       </section>
     </main>
   );
 }
 
-function refuse(detail: string): Answer {
-  return { outcome: 'refused', location: '', detail, app: '' };
+function refuse(detail: string, location = ''): Answer {
+  return { outcome: 'refused', location, detail, app: '' };
+}
+
+/** Whether a session at the single sign-on provider, which may be of any age, is not enough for the app. */
+function demandsAuthentication(): boolean {
+  const params = new URLSearchParams(location.search);
+  return Boolean(params.get('max_age')) || params.get('prompt')?.split(' ').includes('login') === true;
 }
 
 async function authorize(isSignedIn: boolean): Promise<Answer> {
@@ -66,10 +77,9 @@ async function authorize(isSignedIn: boolean): Promise<Answer> {
     location.replace(answer.location);
   }
   if (answer.outcome !== 'needs-login') return answer;
-  if (isSignedIn) {
-    if (isFresh) return refuse('The app expects another user. Sign out, and open the app again.');
-    if (!(await askForFreshSignIn('The app asks you to sign in again.'))) return refuse('The app needs a new sign-in.');
-  }
+  const options = { reauthenticate: demandsAuthentication() };
+  if (isSignedIn && !(await askForFreshSignIn('The app asks you to sign in again.', options)))
+    return refuse('The app needs a new sign-in.', answer.location);
   sessionStorage.setItem(ASKED, query);
   return isSignedIn ? authorize(true) : answer;
 }

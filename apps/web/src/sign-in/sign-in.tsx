@@ -9,7 +9,12 @@ import { Logo } from '../ui/logo.tsx';
 import { Field } from '../ui/field.tsx';
 import { reword } from '../ui/reword.ts';
 
-export function SignInScreen() {
+export interface SignInOptions {
+  /** Makes the single sign-on provider authenticate the user, even if it has a session. */
+  readonly reauthenticate?: boolean;
+}
+
+export function SignInScreen(options: SignInOptions) {
   const isBusy = useSignal(false);
   useEffect(() => void loadAppName(), []);
   const submit = async (event: SubmitEvent): Promise<void> => {
@@ -43,7 +48,7 @@ export function SignInScreen() {
         <button class="main" type="submit" aria-disabled={isBusy.value}>
           {isBusy.value ? 'Signing in…' : 'Sign in'}
         </button>
-        <OtherWays onProblem={(text) => (signInError.value = text)} />
+        <OtherWays {...options} onProblem={(text) => (signInError.value = text)} />
       </form>
     </main>
   );
@@ -52,7 +57,7 @@ export function SignInScreen() {
 const signInMethods = signal<SignInMethods>({});
 
 /** Buttons for passkeys and single sign-on. `onProblem` receives an error message, or '' when a new attempt starts. */
-function OtherWays({ onProblem }: { readonly onProblem: (problem: string) => void }) {
+function OtherWays({ onProblem, ...options }: SignInOptions & { readonly onProblem: (problem: string) => void }) {
   const isBusy = useSignal(false);
   useEffect(() => {
     fetchSignInMethods()
@@ -75,7 +80,7 @@ function OtherWays({ onProblem }: { readonly onProblem: (problem: string) => voi
         </button>
       )}
       {oidc !== undefined && (
-        <button type="button" onClick={() => start(startSingleSignOn)} aria-disabled={isBusy.value}>
+        <button type="button" onClick={() => start(() => startSingleSignOn(options))} aria-disabled={isBusy.value}>
           Continue with {new URL(oidc.issuer).host}
         </button>
       )}

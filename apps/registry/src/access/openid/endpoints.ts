@@ -4,6 +4,12 @@ import type { RateLimits } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { ActivePolicy } from '../policy/active-policy.ts';
+import {
+  RESPONSE_MODES,
+  dropReauthentication,
+  formatErrorResponse,
+  readErrorDescription,
+} from './authorization-request.ts';
 import type { OpenIdClients } from './clients.ts';
 import { OpenIdExchange } from './exchange.ts';
 import type { ExchangeDeps } from './exchange.ts';
@@ -27,11 +33,12 @@ const SIGN_IN_LIMITS: RateLimits = { perSecond: 1 / 60, burst: 120 };
 const ACCESS_TOKEN_LIMITS: RateLimits = { perSecond: 0.5, burst: 300 };
 const MAX_LIMITED = 10_000;
 const MAX_QUERY_LENGTH = 8_192;
-const APP_PATHS: readonly string[] = [
-  OPENID_PATHS.discovery,
-  OPENID_PATHS.keys,
-  OPENID_PATHS.token,
-  OPENID_PATHS.userinfo,
+const APP_ROUTES = [
+  `GET ${OPENID_PATHS.discovery}`,
+  `GET ${OPENID_PATHS.keys}`,
+  `POST ${OPENID_PATHS.token}`,
+  `GET ${OPENID_PATHS.userinfo}`,
+  `POST ${OPENID_PATHS.userinfo}`,
 ];
 const NO_CLIENTS = 'no app uses this server as its OpenID provider; an administrator can run: xylem apps openid add';
 
@@ -48,7 +55,7 @@ export class OpenIdEndpoints {
 
   async answer({ method, path, authorization, contentType, body }: wire.OpenIdRequest): Promise<wire.OpenIdResponse> {
     const headers = { ...(authorization && { authorization }), ...(contentType && { 'content-type': contentType }) };
-    if (!APP_PATHS.includes(path) || !/^(?:GET|POST)$/.test(method) || /[^ -~]/.test(authorization + contentType))
+    if (!APP_ROUTES.includes(`${method} ${path}`) || /[^ -~]/.test(authorization + contentType))
       return refuse(400, 'invalid method, path or header');
     if (!(await this.#hasClients())) return refuse(404, NO_CLIENTS);
     // The library serves the discovery document at the top level.
@@ -78,9 +85,10 @@ export class OpenIdEndpoints {
     const login = await readLogin(this.#deps, accessToken);
     const exchange = new OpenIdExchange(this.#deps, login, address);
     if (!hasClients) return result('refused', NO_CLIENTS);
-    if (params.getAll('response_mode').includes('form_post'))
-      return result('refused', 'the app asks for response_mode form_post; configure it to use query');
-    if (isFresh) dropReauthentication(params);
+    const mode = params.getAll('response_mode').find((each) => each !== '' && !RESPONSE_MODES.includes(each));
+    if (mode !== undefined)
+      return result('refused', `the app asks for response_mode ${quote(mode)}; configure it to use query`);
+    const hasSignedInAgain = isFresh && dropReauthentication(params, login);
     const search = params.toString();
     if (search.length > MAX_QUERY_LENGTH)
       return result('refused', `the app's request is longer than ${MAX_QUERY_LENGTH} bytes`);
@@ -90,11 +98,25 @@ export class OpenIdEndpoints {
     const { status, headers, body } = await this.#run(exchange, 'GET', `${OPENID_PATHS.authorization}?${search}`);
     const { prompt, verdict } = exchange;
     if (verdict?.kind === 'denied') await exchange.audit('denied');
-    if (prompt === undefined)
-      return status === 303 ? result('redirect', '', headers.location) : result('refused', explainError(body, params));
+    if (prompt === undefined) {
+      const { location = '' } = headers;
+      if (status !== 303) return result('refused', explainError(body, params));
+      // Without a login this is an error, and only `prompt=none` may redirect unasked (RFC 9700, 4.11.2).
+      if (login !== undefined || params.get('prompt') === 'none') return result('redirect', '', location);
+      return result('refused', `the app's request is invalid: ${readErrorDescription(location)}`, location);
+    }
+    const back = (error: string): string => formatErrorResponse(params, this.#deps.clients.issuer, error);
+    // Only `id_token_hint` can still ask for a login.
+    if (prompt === 'login' && hasSignedInAgain)
+      return result(
+        'refused',
+        'the app expects another user; sign out, and open the app again',
+        back('login_required'),
+      );
     if (prompt === 'login' || verdict === undefined || verdict.kind === 'allowed' || verdict.kind === 'ended')
-      return result('needs-login');
-    return result(verdict.kind === 'denied' ? 'refused' : verdict.kind, verdict.detail);
+      return result('needs-login', '', back('login_required'));
+    if (verdict.kind === 'denied') return result('refused', verdict.detail, back('access_denied'));
+    return result(verdict.kind, verdict.detail);
   }
 
   async #hasClients(): Promise<boolean> {
@@ -134,20 +156,16 @@ function refuse(status: number, description: string): wire.OpenIdResponse {
   return { status, body: JSON.stringify({ error: 'invalid_request', error_description: description }), challenge: '' };
 }
 
-/** Removes the demand for a new sign-in, once the user has met it. The app can check `auth_time` in the ID token. */
-function dropReauthentication(params: URLSearchParams): void {
-  params.delete('max_age');
-  const prompts = params.get('prompt')?.split(' ') ?? [];
-  if (prompts.includes('login')) params.set('prompt', prompts.filter((each) => each !== 'login').join(' '));
+function quote(parameter: string | null): string {
+  return JSON.stringify(parameter?.slice(0, 256) ?? '');
 }
 
 /** Explains an error that the library did not send to the app, because the request's return address cannot be trusted. */
 function explainError(body: string, params: URLSearchParams): string {
   const { error, error_description: description = '' } = JSON.parse(body) as Partial<Record<string, string>>;
-  const quote = (name: string): string => JSON.stringify(params.get(name)?.slice(0, 256) ?? '');
   if (error === 'invalid_client')
-    return `the app's client ID, ${quote('client_id')}, is unknown; an administrator must set it to the app's host name, and turn on OpenID sign-in for the app`;
+    return `the app's client ID, ${quote(params.get('client_id'))}, is unknown; an administrator must set it to the app's host name, and turn on OpenID sign-in for the app`;
   if (error === 'invalid_redirect_uri')
-    return `the app wants to return to ${quote('redirect_uri')}, which is not registered; if that is the app's own address, an administrator can add it to the app's OpenID settings`;
+    return `the app wants to return to ${quote(params.get('redirect_uri'))}, which is not registered; if that is the app's own address, an administrator can add it to the app's OpenID settings`;
   return `the app's request is invalid: ${description}`;
 }

@@ -11,6 +11,7 @@ import type { JWK } from 'jose';
 import { Provider, errors, interactionPolicy } from 'oidc-provider';
 import type { Adapter, AdapterPayload, Configuration, KoaContextWithOIDC } from 'oidc-provider';
 import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
+import { RESPONSE_MODES } from './authorization-request.ts';
 import { CLAIM_NAMES } from './claims.ts';
 import type { OpenIdExchange } from './exchange.ts';
 
@@ -43,7 +44,7 @@ export function createProvider(issuer: string, keys: JWK[]): (exchange: OpenIdEx
   provider.use(async (context, next) => {
     await next();
     if (context.path === '/.well-known/openid-configuration')
-      Object.assign(context.body as object, { response_modes_supported: ['query', 'fragment'] });
+      Object.assign(context.body as object, { response_modes_supported: RESPONSE_MODES });
   });
   const handle = provider.callback();
   return (exchange) => (request, response) => {
@@ -72,10 +73,16 @@ function createTokenAdapter(kind: string): Adapter {
     },
     async find(token) {
       const record = await current().findToken(kind, token);
+      // A refresh keeps the granted scope (RFC 6749, 3.3). The library would refuse an app that repeats its first
+      // request's scope, if that had a value which was ignored, such as `offline_access`.
+      if (kind === 'refresh') delete Provider.ctx?.oidc.params?.['scope'];
       return record && { ...record.payload, jti: token, consumed: record.redemption !== undefined };
     },
-    // The library has checked that the code is unused, but another registry may have done the same.
     async consume() {
+      // The library lets a request with PKCE omit the address, which RFC 6749, 4.1.3 does not.
+      if (Provider.ctx?.oidc.params?.['redirect_uri'] === undefined)
+        throw new errors.InvalidRequest("missing required parameter 'redirect_uri'");
+      // The library has checked that the code is unused, but another registry may have done the same.
       if (!(await current().redeemCode())) throw new errors.InvalidGrant('authorization code already consumed');
     },
   };
@@ -93,7 +100,6 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
         client_secret: 'unused',
         redirect_uris: ['https://unused.invalid/'],
         grant_types: ['authorization_code', 'refresh_token'],
-        require_auth_time: true,
       },
   },
   Session: {
@@ -163,8 +169,14 @@ const CONFIGURATION: Configuration = {
   responseTypes: ['code'],
   scopes: SCOPES,
   // Few apps ask for the scope `groups`, so `openid` alone releases every claim, also in the ID token.
-  claims: { openid: CLAIM_NAMES, auth_time: null },
+  claims: { openid: [...CLAIM_NAMES, 'auth_time'] },
   conformIdTokenClaims: false,
+  extraParams: {
+    scope(_context, scope = '') {
+      if (!scope.split(' ').includes('openid'))
+        throw new errors.InvalidScope('the scope must include openid', 'openid');
+    },
+  },
   clientAuthMethods: ['client_secret_basic', 'client_secret_post'],
   enabledJWA: { idTokenSigningAlgValues: ['RS256'] },
   allowOmittingSingleRegisteredRedirectUri: false,

@@ -886,7 +886,10 @@ export interface AuthorizeOpenIdRequest {
 export interface AuthorizeOpenIdResponse {
   /** `redirect`, `needs-login`, `needs-second-factor` or `refused`. */
   outcome: string;
-  /** For `redirect`: a registered address of the app, with a code or an error. */
+  /**
+   * For `redirect`: a registered address of the app, with a code or an error. For `needs-login` and `refused`: such an
+   * address with an error, for a user who gives up. It is empty if the app cannot be answered.
+   */
   location: string;
   /** For `refused` and `needs-second-factor`: the cause, for the person at the browser. */
   detail: string;

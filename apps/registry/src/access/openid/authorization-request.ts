@@ -1,0 +1,35 @@
+/** The parts of an authorization request that are handled outside the library. */
+import { isRecentLogin } from '../../accounts/users/issue-times.ts';
+import type { Login } from './sign-ins.ts';
+
+/** `form_post` is missing because the web UI may not post a form to another origin. */
+export const RESPONSE_MODES = ['query', 'fragment'];
+
+/**
+ * Removes the demand for a new sign-in, which the web UI reports as met, and returns whether it did so. A tab that was
+ * left open reports this for as long as it lives, so the login must also be recent. The app can check `auth_time`.
+ */
+export function dropReauthentication(params: URLSearchParams, login: Pick<Login, 'issuedAtMs'> | undefined): boolean {
+  if (login === undefined || !isRecentLogin(login.issuedAtMs)) return false;
+  params.delete('max_age');
+  const prompts = params.get('prompt')?.split(' ') ?? [];
+  if (prompts.includes('login')) params.set('prompt', prompts.filter((each) => each !== 'login').join(' '));
+  return true;
+}
+
+/** Returns an error response (RFC 6749, 4.1.2.1). The library must have accepted the request's redirect address. */
+export function formatErrorResponse(params: URLSearchParams, issuer: string, error: string): string {
+  const url = new URL(params.get('redirect_uri') ?? '');
+  const state = params.get('state');
+  const fields = new URLSearchParams({ error, ...(state && { state }), iss: issuer });
+  if (params.get('response_mode') === 'fragment') url.hash = fields.toString();
+  else for (const [name, value] of fields) url.searchParams.set(name, value);
+  return url.href;
+}
+
+/** Returns the description in an error response of the library. */
+export function readErrorDescription(location: string): string {
+  const { hash, search } = new URL(location);
+  const fields = new URLSearchParams((hash || search).slice(1));
+  return fields.get('error_description') ?? fields.get('error') ?? '';
+}
