@@ -1,9 +1,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { access } from '@xylem/wire/access';
@@ -11,15 +9,14 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { Argument } from 'commander';
 import type { Command } from 'commander';
+import { createCommandAdder } from './app-command.ts';
 import { readHost } from './app-host.ts';
 
 export function addHttp2Command(apps: Command, terminal: Terminal): void {
-  const command = withAdminOptions(apps.command('http2'))
-    .description('show or set whether browsers get HTTP/2 for apps and published hosts')
+  const add = createCommandAdder(apps, terminal, 'the server is too old for xylem apps http2; upgrade it');
+  add('http2', 'show or set whether browsers get HTTP/2 for apps and published hosts', showOrSet)
     .addArgument(new Argument('[state]', "default removes a host's own setting").choices(['on', 'off', 'default']))
-    .argument('[host]', 'an app or published host (default: all that have no setting of their own)')
-    .option(...JSON_OPTION);
-  command.action(() => printFromRegistry(terminal, command, (registry) => showOrSet(registry, command)));
+    .argument('[host]', 'an app or published host (default: all that have no setting of their own)');
 }
 
 async function showOrSet({ channel, deadlineMs }: Registry, self: Command): Promise<string> {
@@ -30,10 +27,7 @@ async function showOrSet({ channel, deadlineMs }: Registry, self: Command): Prom
     state === undefined
       ? channel.unary(AdminService.getHttp2, {}, deadlineMs)
       : channel.unary(AdminService.setHttp2, { state, host }, deadlineMs);
-  const { setting } = await call.catch((error: unknown) => {
-    if (!isUnimplemented(error)) throw error;
-    throw new CommandError(STATUS.protocol, 'the server is too old for xylem apps http2; upgrade it');
-  });
+  const { setting } = await call;
   const { isEnabled = false, hosts = [] } = setting ?? {};
   if (self.opts<JsonFlag>().json === true) return formatJsonOutput({ isEnabled, hosts });
   const own = hosts.map((each) => `  ${escapeUnprintable(each.host)}: ${each.isEnabled ? 'on' : 'off'}\n`);

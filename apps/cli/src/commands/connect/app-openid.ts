@@ -1,15 +1,15 @@
 import { escapeUnprintable } from '@xylem/base';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { addCommandGroup, append } from '@xylem/client/options/common';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { warnIfManaged } from '../admin/preview.ts';
 import { checkIssuer } from './app-checks.ts';
+import { createCommandAdder } from './app-command.ts';
 import { readHost } from './app-host.ts';
 
 interface ClientFlags extends JsonFlag {
@@ -28,18 +28,11 @@ export function addOpenIdCommand(apps: Command, terminal: Terminal): void {
     'openid',
     "let an app sign its users in with Xylem's OpenID provider",
   ).addHelpText('after', EXAMPLE);
-  const add = (
-    usage: string,
-    description: string,
-    run: (registry: Registry, self: Command) => Promise<string>,
-  ): Command => {
-    const command = withAdminOptions(group.command(usage))
-      .description(description)
-      .option(...JSON_OPTION);
-    return command.action(() =>
-      printFromRegistry(terminal, command, (registry) => run(registry, command).catch(explainOldRegistry)),
-    );
-  };
+  const add = createCommandAdder(
+    group,
+    terminal,
+    'the server is no OpenID provider; it needs release 0.8 and the built-in CA',
+  );
   const put = (registry: Registry, self: Command): Promise<string> => putClient(registry, self, terminal);
   add('add <host>', 'create a client for an app, and print its issuer, ID and secret', put).requiredOption(
     REDIRECT,
@@ -59,11 +52,6 @@ export function addOpenIdCommand(apps: Command, terminal: Terminal): void {
       ? formatJsonOutput({ host, removed })
       : `removed the OpenID client of ${host}\n`;
   });
-}
-
-function explainOldRegistry(error: unknown): never {
-  if (!isUnimplemented(error)) throw error;
-  throw new CommandError(STATUS.protocol, 'the server is no OpenID provider; it needs release 0.8 and the built-in CA');
 }
 
 async function putClient(registry: Registry, self: Command, terminal: Terminal): Promise<string> {

@@ -7,15 +7,7 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { selectAdminDirectory } from '@xylem/client/admin/admin-route';
-import {
-  addClientCommand,
-  addCommandGroup,
-  adminFlags,
-  append,
-  connectionFlags,
-  printFromRegistry,
-  withAdminOptions,
-} from '@xylem/client/options/common';
+import { addClientCommand, addCommandGroup, adminFlags, append, connectionFlags } from '@xylem/client/options/common';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatFinding } from '@xylem/client/terminal/finding';
@@ -23,10 +15,10 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { withProgress } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { selectSharingClient } from '../../admin/local-admin.ts';
 import { awaitCertificate } from './app-certificate.ts';
 import { checkApp } from './app-checks.ts';
+import { createCommandAdder } from './app-command.ts';
 import { readHost } from './app-host.ts';
 import { addHttp2Command, suggestHttp2 } from './app-http2.ts';
 import { addOpenIdCommand } from './app-openid.ts';
@@ -82,18 +74,11 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     'after',
     EXAMPLES,
   );
-  const add = (
-    usage: string,
-    description: string,
-    run: (registry: Registry, self: Command) => Promise<string>,
-  ): Command => {
-    const command = withAdminOptions(group.command(usage))
-      .description(description)
-      .option(...JSON_OPTION);
-    return command.action(() =>
-      printFromRegistry(terminal, command, (registry) => run(registry, command).catch(explainOldRegistry)),
-    );
-  };
+  const add = createCommandAdder(
+    group,
+    terminal,
+    'the registry is too old for xylem apps; upgrade it, or edit apps in the policy with xylem policy get and set',
+  );
   const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
   withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
   add('ls', 'list all apps; to see only those that you may open, run xylem ls', listApps);
@@ -135,14 +120,6 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     .action(async (_: string, key: string, _flags: unknown, self: Command) =>
       terminal.out(await unpublish(selectSharingClient(connectionFlags(self)), readHost(self), key)),
     );
-}
-
-function explainOldRegistry(error: unknown): never {
-  if (!isUnimplemented(error)) throw error;
-  throw new CommandError(
-    STATUS.protocol,
-    'the registry is too old for xylem apps; upgrade it, or edit apps in the policy with xylem policy get and set',
-  );
 }
 
 function withAppOptions(command: Command): Command {
