@@ -59,10 +59,10 @@ async function repeatAsGet({ request, response }: WebCall): Promise<void> {
 }
 
 export class OpenIdForwarder {
-  readonly #link: Pick<RegistryChannel, 'unary'>;
+  readonly #link: Pick<RegistryChannel, 'unary' | 'repeatable'>;
   readonly #networks = new RateQuota(NETWORK_RATE, MAX_NETWORKS);
 
-  constructor(link: Pick<RegistryChannel, 'unary'>) {
+  constructor(link: Pick<RegistryChannel, 'unary' | 'repeatable'>) {
     this.#link = link;
   }
 
@@ -78,7 +78,9 @@ export class OpenIdForwarder {
         throw new HttpStatusError(431, 'A header is too long.');
       const body = String(await readRequestBody(request, MAX_BODY_BYTES));
       const forwarded = { method: method === 'HEAD' ? 'GET' : method, path, authorization, contentType, body };
-      const answer = await this.#link.unary(RegistryService.openId, forwarded, DEADLINE_MS).catch(explainFailure);
+      // A second use of a code would revoke the tokens of the first.
+      const send = new URLSearchParams(body).has('code') ? 'unary' : 'repeatable';
+      const answer = await this.#link[send](RegistryService.openId, forwarded, DEADLINE_MS).catch(explainFailure);
       const challenge = answer.challenge && { 'WWW-Authenticate': answer.challenge };
       sendResponse(response, answer.status, answer.body, { 'Content-Type': 'application/json', ...challenge });
     } catch (error) {
@@ -99,7 +101,7 @@ export class OpenIdForwarder {
     const { data } = authorizationRequest.safeParse(await readJsonBody(request));
     if (data === undefined) throw new HttpStatusError(400, "The app's request is malformed or too long.");
     const { outcome, location, detail, app } = await this.#link
-      .unary(RegistryService.authorizeOpenId, { ...data, accessToken, address: extractHost(source) }, DEADLINE_MS)
+      .repeatable(RegistryService.authorizeOpenId, { ...data, accessToken, address: extractHost(source) }, DEADLINE_MS)
       .catch(explainFailure);
     if (outcome === 'needs-second-factor') throw new SecondFactorRequiredError(detail);
     sendJsonResponse(response, { outcome, location, detail, app });
