@@ -87,6 +87,15 @@ for (const [name, before, files] of [
   });
 }
 
+test('checking a policy warns that a removed app takes its client along', async (t) => {
+  const bench = await open(t);
+  const check = async (yaml) =>
+    (await bench.call(AdminService.setPolicy, { yaml, expectedVersion: 0n, checkOnly: true })).warnings.join();
+  assert.match(await check(RULES), /removing the app wiki.example.com permanently removes its OpenID client/);
+  assert.doesNotMatch(await check(POLICY), /OpenID/);
+  assert.deepEqual(await bench.readHashes(), [bench.hash]);
+});
+
 test('a client that an older release left behind is not exported, and a new app does not inherit its secret', async (t) => {
   const bench = await open(t);
   const [value] = await listStoredValues(bench.store, OPENID_CLIENTS_PREFIX);

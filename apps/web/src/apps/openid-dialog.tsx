@@ -2,12 +2,14 @@ import { useSignal } from '@preact/signals';
 import { errorMessage } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
+import { useEffect } from 'preact/hooks';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { ManagedNotice, fetchOwners } from '../ui/managed.tsx';
 import type { Query } from '../ui/query.tsx';
 import { reword } from '../ui/reword.ts';
 import { State } from '../ui/state.tsx';
@@ -39,6 +41,7 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
       ) : (
         <ClientSettings client={client} secret={secret} />
       )}
+      <ClientOwner host={host} />
       <AccountForm
         verb={client === undefined ? 'Turn on' : 'Save'}
         onSubmit={(valueOf) => put(valueOf('redirects').split(/\s+/).filter(Boolean))}
@@ -82,6 +85,18 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
       )}
     </Dialog>
   );
+}
+
+function ClientOwner({ host }: { readonly host: string }) {
+  const owner = useSignal<string | undefined>(undefined);
+  useEffect(() => {
+    fetchOwners('OpenIdClient', host).then(
+      (owners) => (owner.value = owners.get(host)),
+      () => undefined,
+    );
+  }, [host]);
+  if (owner.value === undefined) return null;
+  return <ManagedNotice owner={owner.value}>To change the addresses or turn OpenID off for good,</ManagedNotice>;
 }
 
 function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClient; readonly secret: string }) {

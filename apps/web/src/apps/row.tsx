@@ -139,7 +139,11 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
   const keys = app.keys.flatMap(({ name, isValid, isPublic }) => (isValid && !isPublic ? name : [])).join(', ');
   const confirmation = {
     title: `Remove ${host}?`,
-    consequences: ['Nobody can open it under this name any more.', ...(keys ? [`Its keys are revoked: ${keys}.`] : [])],
+    consequences: [
+      'Nobody can open it under this name any more.',
+      ...(keys ? [`Its keys are revoked: ${keys}.`] : []),
+      ...(app.openidClient ? ['Its OpenID client is removed.'] : []),
+    ],
     verb: 'Remove',
   };
   return (

@@ -14,7 +14,10 @@ const NOTICE_STYLE = {
 export const READ_ONLY_STYLE = { background: 'var(--faint)', color: 'var(--dim)' };
 
 /** Maps the name of each resource that `xylem apply` manages to its owner. `User` includes service accounts. */
-export async function fetchOwners(kind: 'Policy' | 'User' | 'Labels', name = ''): Promise<ReadonlyMap<string, string>> {
+export async function fetchOwners(
+  kind: 'Policy' | 'User' | 'Labels' | 'OpenIdClient',
+  name = '',
+): Promise<ReadonlyMap<string, string>> {
   try {
     const pages = await fetchAllPages((page) => call(ResourceService.listResourceOwners, { ...page, kind, name }));
     return new Map(pages.flatMap(({ resources }) => resources.map((each) => [each.name, each.owner])));

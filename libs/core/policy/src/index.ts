@@ -16,7 +16,7 @@ export {
   formatSubject,
   formatTargetPattern,
 } from './file/grammar.ts';
-export { describeLosses, displacesPublication } from './diff/losses.ts';
+export { describeClientLosses, describeLosses, displacesPublication } from './diff/losses.ts';
 export type { AppsChange, PublicationSummary } from './diff/losses.ts';
 export {
   findBlankPolicyProblem,

@@ -9,7 +9,7 @@ import type { PolicyProblem } from './file/document.ts';
 import { locatePolicyWarnings } from './file/locate-warnings.ts';
 import { readNewPolicy, readPolicy, findBlankPolicyProblem } from './file/read-policy.ts';
 import type { Policy } from './rules/types.ts';
-import { describeLosses } from './diff/losses.ts';
+import { describeClientLosses, describeLosses } from './diff/losses.ts';
 import type { PublicationSummary } from './diff/losses.ts';
 
 export { diffAccess } from './diff/diff-state.ts';
@@ -32,6 +32,8 @@ export interface PolicyReviewContext {
   readonly identities: readonly { readonly identity: string; readonly state: string }[];
   /** The trusted labels. Absent if the registry predates labels. */
   readonly labels?: SiteLabelMap | undefined;
+  /** The host names of the apps that have an OpenID client. */
+  readonly openIdClients?: readonly string[];
 }
 
 export interface PolicyReview {
@@ -70,7 +72,11 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
   const publications = context.users.flatMap(
     ({ name: user, details }) => details?.publications.map((each) => ({ ...each, user })) ?? [],
   );
-  const losses = describeLosses([before.apps, outcome.policy.apps], publications);
+  const change = [before.apps, outcome.policy.apps] as const;
+  const losses = [
+    ...describeLosses(change, publications),
+    ...describeClientLosses(change, context.openIdClients ?? []),
+  ];
   const access = diffPolicyAccess([before, outcome.policy], users, Date.now());
   return { errors: [], warnings: [...losses.map((message) => ({ line: 0, column: 0, message })), ...warnings], access };
 }

@@ -26,17 +26,19 @@ export async function diffPolicy(
   file: { readonly text: string; readonly header: string },
   json: boolean,
 ): Promise<PolicyDiffOutput> {
-  const [{ version, yaml }, userPages, identityPages, labels] = await Promise.all([
+  const [{ version, yaml }, userPages, identityPages, labels, appPages] = await Promise.all([
     channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs),
     fetchAllPages((page) => channel.unary(AdminService.listUsers, { ...page, name: '' }, deadlineMs)),
     fetchAllPages((page) => channel.unary(AdminService.listIdentities, page, deadlineMs)),
-    // The labels are used only for warnings, and older registries do not have them.
+    // The labels and apps are used only for warnings, and older registries do not have them.
     fetchSiteLabels({ channel, deadlineMs }).catch(() => undefined),
+    fetchAllPages((page) => channel.unary(AdminService.listApps, page, deadlineMs)).catch(() => []),
   ]);
   const users = userPages.flatMap((page) => page.users);
   const identities = identityPages.flatMap((page) => page.identities);
+  const openIdClients = appPages.flatMap(({ apps }) => apps.flatMap((app) => (app.openidClient ? app.host : [])));
   // The header is a YAML comment. Keep it in the text so that reported line numbers match the file.
-  const review = reviewPolicyText(file.text, { users, identities, labels }, yaml);
+  const review = reviewPolicyText(file.text, { users, identities, labels, openIdClients }, yaml);
   const lines = lineDiff(yaml, file.text.slice(file.header.length));
   const differs = lines.length > 0;
   if (json) {

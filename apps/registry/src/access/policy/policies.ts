@@ -14,13 +14,14 @@ import {
   redactPolicyText,
   findApproverWarnings,
   readPolicy,
+  describeClientLosses,
   describeLosses,
   displacesPublication,
   findBlankPolicyProblem,
   findSharedAppHost,
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
-import { removeOpenIdClients } from './app-clients.ts';
+import { listOpenIdClients, removeOpenIdClients } from './app-clients.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { advanceSignInLimits } from './sign-in-limits.ts';
@@ -147,7 +148,10 @@ export class PolicyStore {
       ...outcome.warnings,
       ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),
     ];
-    if (checkOnly) return { kind: 'valid', warnings };
+    if (checkOnly) {
+      const clientLosses = describeClientLosses(change, await listOpenIdClients(this.#deps.store));
+      return { kind: 'valid', warnings: [...clientLosses, ...warnings] };
+    }
     if ((read.record?.version ?? 0) !== expected) throw policyConflictError(read.record?.version ?? 0, expected);
     // Remove each publication while an app hides it, so that a failure halfway neither exposes nor destroys a service.
     const displaced = publications.filter(({ at, isApp }) => !isApp && displacesPublication(change, at));

@@ -44,3 +44,10 @@ export function describeLosses(change: AppsChange, publications: readonly Public
     return `${app === undefined ? 'removing' : 'adding'} the app ${at} ${effect}${names && `, and its keys: ${names}`}`;
   });
 }
+
+/** @param clients The host names of the apps that have an OpenID client. */
+export function describeClientLosses([before, after]: AppsChange, clients: readonly string[]): string[] {
+  return clients
+    .filter((host) => before?.has(host) === true && after?.has(host) !== true)
+    .map((host) => `removing the app ${host} permanently removes its OpenID client`);
+}
