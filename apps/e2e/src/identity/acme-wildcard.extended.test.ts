@@ -139,3 +139,23 @@ test('with two registries, a name is ordered only while some root proxy does not
   for (const each of [address, second]) await awaitNames(pebble, each, 'root.localhost', OTHERS);
   assert.equal(deployment.recorder.events(EVENT.pageCertificateRenewed).length, 3);
 });
+
+test('without web.onlyCoveredNames, apps show judges web.cert, and not the unused ACME certificate', async (t) => {
+  const { pebble, address, keys } = await startCa();
+  const registry = { keys, env: { NODE_EXTRA_CA_CERTS: pebble.ca } };
+  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY, registry });
+  t.after(() => deployment.close());
+  const web = { cert: join(deployment.directory, 'web.crt'), key: join(deployment.directory, 'web.key') };
+  const { cert, key } = await CertificateForger.selfSigned({ uris: [], hosts: ['other.test'], usage: 'server' });
+  writeFileSync(web.cert, cert);
+  writeFileSync(web.key, key, { mode: 0o600 });
+  await deployment.startRegistry();
+  await deployment.startProxy('p1', address, web);
+  const resolver = join(deployment.directory, 'resolver.cjs');
+  writeFileSync(resolver, RESOLVER);
+  deployment.program = ['env', `NODE_OPTIONS=--require=${resolver}`, ...deployment.program];
+  const show = async () => JSON.parse((await deployment.administer('apps', 'show', 'shop.test', '--json')).out);
+  const { findings } = await eventually(show, ({ certificateState }) => certificateState === 'issued', LONG_WAIT);
+  const { state, text } = findings.find(({ what }) => what === 'certificate');
+  assert.match(`${state} ${text}`, /^warn web\.cert is served instead.*not trusted.*web\.onlyCoveredNames/);
+});

@@ -26,7 +26,7 @@ export class WebCertificateReporter {
     source.onFilesChanged(() => this.report());
   }
 
-  /** Call this for each new session. A root proxy without such names reports too, which withdraws its earlier report. */
+  /** Call this for each new session. A root proxy without `web.cert` reports too, which withdraws its earlier report. */
   report(): void {
     this.#isDue = true;
     if (!this.#isSending) void this.#send();
@@ -36,8 +36,10 @@ export class WebCertificateReporter {
     this.#isSending = true;
     while (this.#isDue) {
       this.#isDue = false;
-      const { coveredNames = [], notAfterMs = 0 } = this.#source.describeFiles() ?? {};
-      const request = { names: coveredNames.slice(0, MAX_NAMES), notAfterMs: BigInt(notAfterMs) };
+      const files = this.#source.describeFiles();
+      const { coveredNames = [], notAfterMs = 0 } = files ?? {};
+      const servesEveryName = files !== undefined && files.coveredNames === undefined;
+      const request = { names: coveredNames.slice(0, MAX_NAMES), notAfterMs: BigInt(notAfterMs), servesEveryName };
       await this.#link.unary(RegistryService.reportWebCertificate, request).catch(async (error: unknown) => {
         const isOldRegistry = error instanceof StatusError && error.code === Status.UNIMPLEMENTED;
         // The next session reports anyway.

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { listFindings } from './status.ts';
 
-const HEALTHY = { upstreamProblem: '', certificateState: 'issued', certificateProblem: '', rulesProblem: '' };
+const APP = { host: 'ha.test', upstream: 'ha.home:8123', options: [] };
+const HEALTHY = { ...APP, upstreamProblem: '', certificateState: 'issued', certificateProblem: '', rulesProblem: '' };
 const OK = { status: 302, outcome: '', text: '' };
 const failed = (outcome) => ({ status: 502, outcome, text: 'why' });
 
@@ -12,7 +13,7 @@ test('each finding names what has failed', () => {
     [{}, 'pending', 'none Checking…'],
     [{ upstreamProblem: 'dead' }, undefined, 'bad Does not answer dead'],
     [{}, OK, 'good Answers'],
-    [{}, { ...OK, status: 403 }, 'partly Answers with status 403'],
+    [{}, { ...OK, status: 401 }, 'partly Answers with status 401'],
     [{}, { ...OK, status: 500 }, 'bad Answers with status 500'],
     [{}, failed('refused'), 'bad Does not answer why'],
     [{}, failed('denied'), 'none Not checked why'],
@@ -26,6 +27,7 @@ test('each finding names what has failed', () => {
       'good Answers',
       'bad No certificate, so browsers warn DNS',
     ],
+    [{ certificateState: 'failed', isAcmeDisplaced: true }, OK, 'good Answers'],
     [{ rulesProblem: 'a1' }, OK, 'good Answers', 'partly Agents too old a1'],
   ]) {
     const findings = listFindings({ ...HEALTHY, ...app }, probe);
@@ -34,4 +36,9 @@ test('each finding names what has failed', () => {
       expected,
     );
   }
+});
+
+test("an app's refusal comes with its remedy", () => {
+  const [{ summary, detail }] = listFindings(HEALTHY, { status: 400, outcome: '', text: '400: Bad Request' });
+  assert.match(`${summary}: ${detail}`, /^Answers with status 400: .*Home Assistant.*trusted_proxies/);
 });

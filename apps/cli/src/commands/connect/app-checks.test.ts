@@ -1,33 +1,24 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:https';
 import { test } from 'node:test';
-import { describeAnswer } from './app-checks.ts';
+import { createLoopbackCertificate } from '@xylem/pki';
+import { checkIssuer } from './app-checks.ts';
 
-const APP = { host: 'sync.test', upstream: 'sync.home:8384', options: [] };
-const WITH_HEADER = { ...APP, options: [{ name: 'hostHeader', values: ['localhost'] }] };
-
-test('an app that may reject the Host header gets the advice to set one', () => {
-  for (const [app, status, body, state, isAdvised] of [
-    [APP, 200, 'host', 'ok', false],
-    [APP, 401, 'host', 'ok', false],
-    [APP, 403, 'Host check error', 'warn', true],
-    [APP, 400, 'Invalid Host header', 'warn', true],
-    [APP, 403, 'Forbidden', 'ok', true],
-    [WITH_HEADER, 403, 'Forbidden', 'ok', false],
-    [WITH_HEADER, 403, 'Host check error', 'warn', true],
-    [APP, 502, '', 'warn', false],
-  ] as const) {
-    const result = describeAnswer(app, status, body);
-    assert.deepEqual([result.state, result.text.includes('--host-header')], [state, isAdvised], `${status} ${body}`);
-  }
-});
-
-test('an app that may reject X-Forwarded-For gets the advice to trust the agent', () => {
+test('the check of an issuer reads its discovery document', async (t) => {
+  let answer;
+  const tls = await createLoopbackCertificate();
+  const server = createServer(tls, (_, response) => response.writeHead(answer.status).end(answer.body));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const issuer = `https://127.0.0.1:${server.address().port}/openid`;
   for (const [status, body, expected] of [
-    [400, '400: Bad Request', /^warn (?!.*--host-header).*use_x_forwarded_for.*trusted_proxies/],
-    [400, 'Bad Request', /^ok .*X-Forwarded-For/],
-    [403, '403: Forbidden', /^ok (?!.*X-Forwarded-For)/],
-  ] as const) {
-    const { state, text } = describeAnswer(APP, status, body);
-    assert.match(`${state} ${text}`, expected);
+    [200, JSON.stringify({ issuer }), /^the certificate .* is not trusted/],
+    [200, '<!doctype html>', /status 200, but not with its discovery document.*release 0\.8/],
+    [503, '{}', /status 503, but not with/],
+    [200, JSON.stringify({ issuer: 'https://other.test/openid' }), /but not with.*the same root/],
+  ]) {
+    answer = { status, body };
+    assert.match((await checkIssuer(issuer)).text, expected, body);
   }
 });

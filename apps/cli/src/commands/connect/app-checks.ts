@@ -3,14 +3,15 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, RequestOptions } from 'node:http';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
-import { ACCESS_TOKEN_FILE } from '@xylem/api';
+import { ACCESS_TOKEN_FILE, OPENID_PATHS } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { ConnectError, openTls, parseHostPort, readBody, trustedCas, withDeadline } from '@xylem/net';
+import { HOST_REFUSALS, MAX_REFUSAL_BYTES, describeAnswer } from '@xylem/status/app-answers';
 import type { admin } from '@xylem/wire/admin';
 import { identityFiles, proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import type { ClientConfig } from '@xylem/client/profiles/config';
@@ -19,11 +20,7 @@ import type { Finding } from '@xylem/client/terminal/finding';
 type Result = Omit<Finding, 'what'>;
 
 const TIMEOUT_MS = 15_000;
-const MAX_ERROR_BYTES = 4_096;
-/** The statuses with which apps reject a Host header that they do not know. */
-const HOST_REFUSALS: ReadonlySet<number> = new Set([400, 403, 421]);
-/** The whole body with which Home Assistant rejects X-Forwarded-For. It is the default of its web framework, aiohttp. */
-const HOME_ASSISTANT_REFUSAL = '400: Bad Request';
+const MAX_DISCOVERY_BYTES = 65_536;
 /** Failures of a handshake that do not show who has the port. */
 const NO_ANSWER: ReadonlySet<ConnectError['reason']> = new Set(['timeout', 'server-closed', 'not-tls']);
 
@@ -80,6 +77,15 @@ function connectToRoot(address: string, options: ConnectionOptions): Promise<TLS
   return openTls(route, (socket) => connect({ ...options, socket, ALPNProtocols: ['http/1.1'] }));
 }
 
+async function sendGet(socket: TLSSocket, options: RequestOptions): Promise<IncomingMessage> {
+  const request = get({ ...options, createConnection: () => socket, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const [response] = (await once(
+    request.on('error', () => undefined),
+    'response',
+  )) as [IncomingMessage];
+  return response;
+}
+
 /** Returns the deployment's address if a program other than a root proxy answers the TLS handshake there. */
 export async function findTlsTermination({
   root: [address = ''],
@@ -94,10 +100,9 @@ export async function findTlsTermination({
   }
 }
 
-async function checkCertificate(
-  { host, certificateState, certificateProblem }: admin.App,
-  root: string,
-): Promise<Result> {
+async function checkCertificate(app: admin.App, root: string): Promise<Result> {
+  const { host, certificateProblem } = app;
+  const certificateState = app.isAcmeDisplaced === true ? 'displaced' : app.certificateState;
   if (certificateState === 'issued') return { state: 'ok', text: 'issued through ACME' };
   if (certificateState === 'failed') return warn(certificateProblem);
   if (certificateState === 'pending') return warn(`not issued yet; check again with: xylem apps show ${host}`);
@@ -114,6 +119,13 @@ async function checkCertificate(
   const inFront = `if Caddy or nginx is in front of the server, add ${host} to its names`;
   if (socket === undefined) return warn(`${root} ends the TLS handshake for this name; ${inFront}`);
   socket.destroy();
+  const instead = 'web.cert is served instead of the ACME certificate';
+  if (certificateState === 'displaced')
+    return socket.authorized
+      ? { state: 'ok', text: `${instead}, and is trusted by this machine` }
+      : warn(
+          `${instead}, but is not trusted by this machine (${String(socket.authorizationError)}); on each root proxy, replace or remove web.cert, or set web.onlyCoveredNames if it lacks this name`,
+        );
   if (certificateState === 'supplied')
     return socket.authorized
       ? { state: 'ok', text: 'covered by web.cert, and trusted by this machine' }
@@ -138,7 +150,16 @@ export async function checkIssuer(issuer: string): Promise<Result> {
     rejectUnauthorized: false,
   };
   const socket = await connectToRoot(`${url.hostname}:${url.port || 443}`, options);
-  socket.destroy();
+  try {
+    // The request holds no secret, so the certificate need not be trusted.
+    const response = await sendGet(socket, { path: OPENID_PATHS.discovery, headers: { Host: url.host } });
+    if (!(await readBody(response, MAX_DISCOVERY_BYTES)).includes(JSON.stringify(issuer)))
+      return warn(
+        `the issuer ${issuer} answers with status ${response.statusCode}, but not with its discovery document; every root proxy and registry needs release 0.8, and all registries need the same root; ${test}`,
+      );
+  } finally {
+    socket.destroy();
+  }
   return socket.authorized
     ? { state: 'ok', text: `the issuer is ${issuer}; the app's own server or container must reach it; ${test}` }
     : warn(
@@ -166,14 +187,9 @@ async function checkUpstream(app: admin.App, login: ClientConfig | undefined): P
     return connectToRoot(address, { servername: host, ca: [...trustedCas()] });
   });
   try {
-    const headers = { Host: host, 'Xylem-Authorization': `Bearer ${token}` };
-    const request = get({ createConnection: () => socket, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
-    const [response] = (await once(
-      request.on('error', () => undefined),
-      'response',
-    )) as [IncomingMessage];
+    const response = await sendGet(socket, { headers: { Host: host, 'Xylem-Authorization': `Bearer ${token}` } });
     const readText = async (): Promise<string> =>
-      String(await readBody(response, MAX_ERROR_BYTES, () => new Error('the response is too long')));
+      String(await readBody(response, MAX_REFUSAL_BYTES, () => new Error('the response is too long')));
     if (response.headers['xylem-outcome'] !== undefined)
       return warn(upstreamProblem || (await readText()).trim().replaceAll('\n', ' '));
     const status = response.statusCode ?? 0;
@@ -181,25 +197,4 @@ async function checkUpstream(app: admin.App, login: ClientConfig | undefined): P
   } finally {
     socket.destroy();
   }
-}
-
-/** Judges the app's own response. A refusal is a warning only if it shows its cause, because it may ask for a login. */
-export function describeAnswer(
-  { host, upstream, options }: Pick<admin.App, 'host' | 'upstream' | 'options'>,
-  status: number,
-  body: string,
-): Result {
-  const text = `${upstream} answers with status ${status}`;
-  if (!HOST_REFUSALS.has(status)) return { state: status < 500 ? 'ok' : 'warn', text };
-  const remedy = `allow ${host} in the app's settings, or run: xylem apps set ${host} --host-header localhost`;
-  if (/\bhosts?\b/i.test(body)) return warn(`${text}, and seems to reject the Host header; ${remedy}`);
-  if (body.trim() === HOME_ASSISTANT_REFUSAL)
-    return warn(
-      `${text}, as Home Assistant does to a reverse proxy that it does not trust; in its http settings, turn on use_x_forwarded_for, and add the agent's address, which its log names, to trusted_proxies`,
-    );
-  const hints = [
-    ...(options.some(({ name }) => name === 'hostHeader') ? [] : [`if it rejects the Host header, ${remedy}`]),
-    ...(status === 400 ? ["if it rejects X-Forwarded-For, add the agent's address to the app's trusted proxies"] : []),
-  ];
-  return { state: 'ok', text: [text, ...hints].join('; ') };
 }

@@ -179,7 +179,7 @@ export class AppService {
     rulesProblem = '',
     users: readonly string[] = [],
   ): admin.App {
-    const { settings, publications, openIdClients } = this.#deps;
+    const { settings, publications, openIdClients, acme, supplied } = this.#deps;
     return {
       host,
       url: formatAppUrl(host, settings.root ?? ''),
@@ -197,6 +197,7 @@ export class AppService {
       rulesProblem,
       openidClient: openIdClients.describe(host, users),
       ...describeCertificate(host, this.#deps),
+      ...(acme !== undefined && supplied.displacesAcme && { isAcmeDisplaced: true }),
     };
   }
 }

@@ -40,4 +40,10 @@ test('a name is left to the supplied certificates only if every root proxy cover
   proxies = { runningProxies: ['all'], stoppedProxies: [] };
   await supplied.report('all', { names: [], notAfterMs: 0n });
   await eventually(() => supplied.selectCovered(HOSTS).length === 0);
+
+  await supplied.report('all', { names: [], notAfterMs, servesEveryName: true });
+  await eventually(() => supplied.displacesAcme);
+  assert.deepEqual(renewer.wantedNames(), HOSTS);
+  proxies = { runningProxies: ['apps'], stoppedProxies: ['all'] };
+  assert.equal(supplied.displacesAcme, false);
 });

@@ -6,13 +6,18 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 
 export const SUPPLIED_CERTIFICATES_PREFIX = `${WEB_CERTIFICATE_PREFIX}supplied/`;
 
-const reportSchema = z.object({ proxy: z.string(), names: z.array(z.string()), notAfterMs: z.number() });
+const reportSchema = z.object({
+  proxy: z.string(),
+  names: z.array(z.string()),
+  notAfterMs: z.number(),
+  servesEveryName: z.boolean().optional(),
+});
 
 type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'>;
 
 /**
- * The certificates that root proxies serve with `web.onlyCoveredNames`. Their names are in the store, so that all
- * registries order the same other names. Their keys stay on the root proxies.
+ * The certificates that root proxies serve from `web.cert`. With `web.onlyCoveredNames` their names are in the store, so
+ * that all registries order the same other names. Their keys stay on the root proxies.
  */
 export class SuppliedCertificates {
   readonly #reports: Collection<z.output<typeof reportSchema>>;
@@ -24,9 +29,17 @@ export class SuppliedCertificates {
   }
 
   /** Rejects with a StoreDownError. */
-  async report(proxy: string, { names, notAfterMs }: wire.ReportWebCertificateRequest): Promise<void> {
-    if (names.length > 0) await this.#reports.put(proxy, { proxy, names: [...names], notAfterMs: Number(notAfterMs) });
+  async report(proxy: string, { names, notAfterMs, servesEveryName }: wire.ReportWebCertificateRequest): Promise<void> {
+    if (names.length > 0 || servesEveryName === true)
+      await this.#reports.put(proxy, { proxy, names: [...names], notAfterMs: Number(notAfterMs), servesEveryName });
     else if (this.#reports.peek(proxy) !== undefined) await this.#reports.delete(proxy);
+  }
+
+  /** Whether a running root proxy serves `web.cert` for every name, and so never the ACME certificate. */
+  get displacesAcme(): boolean {
+    return this.#reports.mirrored.some(
+      ({ proxy, servesEveryName }) => servesEveryName === true && this.#listProxies().runningProxies.includes(proxy),
+    );
   }
 
   /**

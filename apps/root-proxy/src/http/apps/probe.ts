@@ -1,12 +1,14 @@
 import type { HttpExchange } from '@xylem/http-proxy';
+import { readBody } from '@xylem/net';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HOST_REFUSALS, MAX_REFUSAL_BYTES } from '@xylem/status/app-answers';
 import type { WebAppProxy } from './apps.ts';
 
 export interface ProbeResult {
   readonly status: number;
   /** The `Xylem-Outcome` of a request that failed. Empty if the app itself has answered. */
   readonly outcome: string;
-  /** The cause of the failure, and its remedy. */
+  /** The cause of the failure and its remedy, or the body with which the app itself has refused the request. */
   readonly text: string;
 }
 
@@ -25,10 +27,9 @@ export function probeApp(
 ): Promise<ProbeResult> {
   const { promise, resolve } = Promise.withResolvers<ProbeResult>();
   const cancel = new AbortController();
-  const timer = setTimeout(() => {
-    const text = `The app sent no response within ${timeoutMs / 1_000} s. Check the app's own log.`;
-    finish({ status: 504, outcome: 'response-timeout', text });
-  }, timeoutMs);
+  const silence = `The app sent no response within ${timeoutMs / 1_000} s. Check the app's own log.`;
+  let known: ProbeResult = { status: 504, outcome: 'response-timeout', text: silence };
+  const timer = setTimeout(() => finish(known), timeoutMs);
   const finish = (result: ProbeResult): void => {
     clearTimeout(timer);
     resolve(result);
@@ -48,10 +49,12 @@ export function probeApp(
     signal: cancel.signal,
     inform: () => undefined,
     discardBody: () => undefined,
-    respond: ({ status }) => {
-      finish({ status, outcome: '', text: '' });
+    respond: async ({ status }, body) => {
+      known = { status, outcome: '', text: '' };
+      const chunks = HOST_REFUSALS.has(status) ? (body?.chunks ?? null) : null;
+      finish({ ...known, text: await readBody(chunks, MAX_REFUSAL_BYTES).then(String, () => '') });
       // Act like a client that has disconnected, because the body may be endless.
-      return Promise.reject(new Error('the page is not needed'));
+      throw new Error('the page is not needed');
     },
     fail: ({ status, text, headers: fields }) => {
       const [, outcome = 'unavailable'] = fields.find(([name]) => name === 'Xylem-Outcome') ?? [];

@@ -783,7 +783,11 @@ export interface App {
     | boolean
     | undefined;
   /** Set if the app uses Xylem as its OpenID provider. */
-  openidClient?: OpenIdClient | undefined;
+  openidClient?:
+    | OpenIdClient
+    | undefined;
+  /** Whether ACME is on, but a running root proxy serves `web.cert` for every name instead. */
+  isAcmeDisplaced?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8168,6 +8172,7 @@ function createBaseApp(): App {
     rulesProblem: "",
     isDown: undefined,
     openidClient: undefined,
+    isAcmeDisplaced: undefined,
     _unknownFields: {},
   };
 }
@@ -8206,6 +8211,9 @@ export const App: MessageFns<App> = {
     }
     if (message.openidClient !== undefined) {
       OpenIdClient.encode(message.openidClient, writer.uint32(90).fork()).join();
+    }
+    if (message.isAcmeDisplaced !== undefined) {
+      writer.uint32(96).bool(message.isAcmeDisplaced);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8319,6 +8327,14 @@ export const App: MessageFns<App> = {
             message.openidClient = OpenIdClient.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.isAcmeDisplaced = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8357,6 +8373,7 @@ export const App: MessageFns<App> = {
     message.openidClient = (object.openidClient !== undefined && object.openidClient !== null)
       ? OpenIdClient.fromPartial(object.openidClient)
       : undefined;
+    message.isAcmeDisplaced = object.isAcmeDisplaced ?? undefined;
     return message;
   },
 };

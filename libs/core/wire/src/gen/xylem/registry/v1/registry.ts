@@ -473,6 +473,8 @@ export interface ReportWebCertificateRequest {
   names: string[];
   /** The certificate's expiry in Unix milliseconds. */
   notAfterMs: bigint;
+  /** Whether `web.cert` is set without `web.onlyCoveredNames`. */
+  servesEveryName?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4550,7 +4552,7 @@ export const AppPin: MessageFns<AppPin> = {
 };
 
 function createBaseReportWebCertificateRequest(): ReportWebCertificateRequest {
-  return { names: [], notAfterMs: 0n, _unknownFields: {} };
+  return { names: [], notAfterMs: 0n, servesEveryName: undefined, _unknownFields: {} };
 }
 
 export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest> = {
@@ -4563,6 +4565,9 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
         throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
       }
       writer.uint32(16).uint64(message.notAfterMs);
+    }
+    if (message.servesEveryName !== undefined) {
+      writer.uint32(24).bool(message.servesEveryName);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4604,6 +4609,14 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
             message.notAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.servesEveryName = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4633,6 +4646,7 @@ export const ReportWebCertificateRequest: MessageFns<ReportWebCertificateRequest
     message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
       ? BigInt(object.notAfterMs)
       : 0n;
+    message.servesEveryName = object.servesEveryName ?? undefined;
     return message;
   },
 };

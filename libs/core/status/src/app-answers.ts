@@ -1,0 +1,32 @@
+/** Explains an app's response to a request for its front page, for `xylem apps show` and the web UI. */
+import type { admin } from '@xylem/wire/admin';
+
+/** The statuses with which apps reject a Host header that they do not know. */
+export const HOST_REFUSALS: ReadonlySet<number> = new Set([400, 403, 421]);
+/** A longer body is ignored. */
+export const MAX_REFUSAL_BYTES = 4_096;
+/** The whole body with which Home Assistant rejects X-Forwarded-For. It is the default of its web framework, aiohttp. */
+const HOME_ASSISTANT_REFUSAL = '400: Bad Request';
+
+/** Judges the app's own response. A refusal is a warning only if it shows its cause, because it may ask for a login. */
+export function describeAnswer(
+  { host, upstream, options }: Pick<admin.App, 'host' | 'upstream' | 'options'>,
+  status: number,
+  body: string,
+): { readonly state: 'ok' | 'warn'; readonly text: string } {
+  const text = `${upstream} answers with status ${status}`;
+  if (!HOST_REFUSALS.has(status)) return { state: status < 500 ? 'ok' : 'warn', text };
+  const remedy = `allow ${host} in the app's settings, or run: xylem apps set ${host} --host-header localhost`;
+  if (/\bhosts?\b/i.test(body))
+    return { state: 'warn', text: `${text}, and seems to reject the Host header; ${remedy}` };
+  if (body.trim() === HOME_ASSISTANT_REFUSAL)
+    return {
+      state: 'warn',
+      text: `${text}, as Home Assistant does to a reverse proxy that it does not trust; in its http settings, turn on use_x_forwarded_for, and add the agent's address, which its log names, to trusted_proxies`,
+    };
+  const hints = [
+    ...(options.some(({ name }) => name === 'hostHeader') ? [] : [`if it rejects the Host header, ${remedy}`]),
+    ...(status === 400 ? ["if it rejects X-Forwarded-For, add the agent's address to the app's trusted proxies"] : []),
+  ];
+  return { state: 'ok', text: [text, ...hints].join('; ') };
+}
