@@ -229,7 +229,7 @@ describe('tokens, joining and identities', () => {
       [['tokens', 'add'], '', /add --site <name>/],
       [['tokens', 'add', '--role', 'proxy', '--name', 'join'], '', /--name "join" is reserved for the registries/],
       [['tokens', 'add', '--role', 'king'], '', /invalid role "king"; use agent or proxy/],
-      [['tokens', 'add', '--role', 'proxy', '--leaf', 'berlin'], '', /--site applies only to agent tokens/],
+      [['tokens', 'add', '--role', 'proxy', '--label', 'a=b'], '', /--label applies only to agent tokens/],
       [['tokens', 'add', '--leaf', 'berlin', '--ttl', 'soon'], '', /invalid lifetime "soon"/],
       [['identities', 'revoke', 'berlin'], '', /invalid identity "berlin"; write leaf\/berlin\/agent\/a1/],
     ] as const) {

@@ -71,6 +71,7 @@ import { OpenIdClients } from './access/openid/clients.ts';
 import { OpenIdEndpoints } from './access/openid/endpoints.ts';
 import { OpenIdSigningKeys } from './access/openid/signing-keys.ts';
 import { OpenIdTokens } from './access/openid/tokens.ts';
+import { SiteProxies } from './cluster/site-proxies.ts';
 
 export type Closer = () => Promise<void> | void;
 
@@ -98,6 +99,7 @@ export interface OpenedServices {
 /** The services that `openServices` adds to those of `openAreas`. */
 type LaterService =
   | 'observer'
+  | 'attestor'
   | 'apps'
   | 'webCertificate'
   | 'supplied'
@@ -170,6 +172,7 @@ export async function openServices(
       ...areas,
       ...openId,
       observer,
+      attestor,
       addresses,
       resources,
       accessReports,
@@ -286,6 +289,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
     joinTokens,
     sshSecrets: new SshSecrets(store),
     apiCalls: new RootProxyApiCalls(),
+    siteProxies: new SiteProxies(store.mirror),
     labels: new LabelStore(store, audit),
     deviceLogins: new DeviceLoginService({
       ...shared,

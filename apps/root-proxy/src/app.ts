@@ -8,7 +8,7 @@ import type { AuditDirectoryOwner } from '@xylem/audit';
 import { CloserStack, errorMessage, isProxyId } from '@xylem/base';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
-import { OperatingError, EVENT, serveOps } from '@xylem/service';
+import { OperatingError, EVENT, reachableHost, serveOps } from '@xylem/service';
 import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { setMemoryLimit } from '@xylem/connection';
 import { SOFTWARE } from './config.ts';
@@ -37,6 +37,7 @@ export interface RunningProxy extends RunningService {
   /** The ports that were actually bound. */
   readonly ports: {
     readonly public: number;
+    /** 0 for a site proxy, which has no peers. */
     readonly peer: number;
     readonly ops: number;
     /** Set only if `access.listen` is configured. */
@@ -132,6 +133,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
     ...core,
     ...listeners,
     calls: services.calls,
+    peerMethods: services.peerMethods,
     domain: context.config.domain,
   });
   return { ...core, ...services, ...listeners, registryUpdates, readiness: new ProxyReadiness(context, core) };
@@ -151,7 +153,7 @@ async function openListeners(
     server.reportReadiness(() => components.readiness.problems().length === 0);
   const { access, frontDoor, http } = config;
   const ports = {
-    peer: await components.ports.peer.listen(config.peer.listen),
+    peer: config.siteProxy ? 0 : await components.ports.peer.listen(config.peer.listen),
     public: await components.ports.public.listen(config.listen),
     ...(access && { access: await components.ports.public.listen(access.listen, 'access.listen') }),
     ...(frontDoor && { frontDoor: await components.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
@@ -197,6 +199,7 @@ function pushComponentClosers(components: ProxyComponents, closers: CloserStack)
   closers.push(() => components.registryMonitor.close());
   closers.push(() => components.enrolments.abortAll());
   closers.push(() => components.relays.abortAll());
+  closers.push(() => components.uplink?.close());
   closers.push(() => components.dials.abortAll('shutdown', 'the root proxy is shutting down'));
   closers.push(() => components.tunnelServer.stop());
   closers.push(() => components.published.close());
@@ -210,11 +213,16 @@ function pushComponentClosers(components: ProxyComponents, closers: CloserStack)
 }
 
 /** Builds the registration message, with addresses as seen by other root proxies. Peers dial only the peer port. */
-function buildIntroduction({ id, peer, zone }: ProxyConfig, ports: RunningProxy['ports']): ProxyRegistrationInfo {
+function buildIntroduction(config: ProxyConfig, ports: RunningProxy['ports']): ProxyRegistrationInfo {
+  const { id: proxy, peer, zone, siteProxy, listen } = config;
+  const self = { proxy, instanceNonce: randomBytes(16).toString('hex'), software: SOFTWARE };
+  if (siteProxy !== undefined) {
+    const address = siteProxy.advertise ?? formatHostPort({ host: reachableHost(listen), port: ports.public });
+    return { ...self, peerAddress: address, tunnelAddress: address, isSiteProxy: true };
+  }
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
   const tunnelAddress = withPort(peerAddress, ports.public);
-  const instanceNonce = randomBytes(16).toString('hex');
-  return { proxy: id, instanceNonce, software: SOFTWARE, peerAddress, tunnelAddress, zone, locatesSites: true };
+  return { ...self, peerAddress, tunnelAddress, zone, locatesSites: true, readsSiteLists: true };
 }
 
 function withPort(address: string, port: number): string {

@@ -52,3 +52,13 @@ test('warns about audit.required without an audit file', () => {
     'audit.required has no effect without an audit file; set audit.file',
   ]);
 });
+
+test('a site proxy needs neither registries nor a peer address, and refuses registries', () => {
+  const site = ['--site-proxy-root', 'root.example:443'];
+  assert.deepEqual(
+    [...problemsOf(...site).keys()].filter((key) => /^(registries|peer|siteProxy)/.test(key)),
+    [],
+  );
+  assert.ok(problemsOf(...site, '--registries', 'r1:7100').has('registries'));
+  assert.ok(problemsOf().has('registries'));
+});

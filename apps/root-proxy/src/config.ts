@@ -31,21 +31,27 @@ const network = z.union([z.cidrv4(), z.cidrv6()], {
   error: 'is not a valid CIDR range; use a value such as 10.0.0.0/24',
 });
 
-const peerPort = z
+const peerPort = z.strictObject({
+  listen: listenAddress('[::]:7201')
+    .default('[::]:7201')
+    .describe('private listen address for connections from other root proxies'),
+  advertise: address({ example: 'p1:7201' })
+    .optional()
+    .describe('host:port that other root proxies connect to; required when listening on a wildcard address'),
+});
+
+const siteProxy = z
   .strictObject({
-    listen: listenAddress('[::]:7201')
-      .default('[::]:7201')
-      .describe('private listen address for connections from other root proxies'),
-    advertise: address({ example: 'p1:7201' })
+    root: address({ example: 'root.example:7200' }).describe(
+      "the deployment's public address, through which a site proxy reaches the registries; replaces registries and peer",
+    ),
+    advertise: address({ example: '192.168.1.10:7200' })
       .optional()
-      .describe('host:port that other root proxies connect to; required when listening on a wildcard address'),
+      .describe(
+        "host:port that the site's agents connect to (default: this machine's first address, and the port of listen)",
+      ),
   })
-  .superRefine((value, context) => {
-    const host = parseHostPort(value.listen)?.host;
-    if (value.advertise !== undefined || host === undefined || !isWildcardHost(host)) return;
-    const message = `is required because ${value.listen} is a wildcard address; set it to the host:port that other root proxies connect to, such as p1:7201`;
-    context.addIssue({ code: 'custom', path: ['advertise'], message });
-  });
+  .describe('settings of a root proxy that its join token has bound to one site');
 
 /**
  * Default dial limits, set high enough for a busy published web server. One user or published port can use at most a
@@ -142,9 +148,10 @@ const keys = z.strictObject({
     ),
   registries: z
     .array(address({ example: 'registry:7100' }))
-    .min(1)
     .max(REGISTRY_LIMIT)
-    .describe('addresses of the registry replicas, tried in order'),
+    .default([])
+    .describe('addresses of the registry replicas, tried in order; required except for a site proxy'),
+  siteProxy: siteProxy.optional(),
   listen: listenAddress('[::]:7200')
     .default('[::]:7200')
     .describe('public listen address for agents, users and enrolment, reached directly or through a load balancer'),
@@ -251,10 +258,28 @@ const keys = z.strictObject({
     .prefault({}),
 });
 
-const schema = keys.refine(({ drill, storage }) => drill !== true || storage === undefined, {
-  path: ['storage'],
-  error: DRILL_CONFLICT,
-});
+/** Checks the keys that depend on `siteProxy`. It runs even if other keys are invalid, so any value may be missing. */
+function checkAddresses(config: Partial<z.output<typeof keys>>, context: z.RefinementCtx): void {
+  const report = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message });
+  const hasRegistries = config.registries?.length !== 0;
+  if (config.siteProxy !== undefined) {
+    if (hasRegistries) report(['registries'], 'cannot be combined with siteProxy; remove one of them');
+    return;
+  }
+  if (!hasRegistries) report(['registries'], "is required; list the registries' addresses, such as registry:7100");
+  const { listen = '', advertise } = config.peer ?? {};
+  const host = parseHostPort(String(listen))?.host;
+  if (advertise !== undefined || host === undefined || !isWildcardHost(host)) return;
+  const remedy = 'set it to the host:port that other root proxies connect to, such as p1:7201';
+  report(['peer', 'advertise'], `is required because ${listen} is a wildcard address; ${remedy}`);
+}
+
+const schema = keys
+  .superRefine(checkAddresses, { when: () => true })
+  .refine(({ drill, storage }) => drill !== true || storage === undefined, {
+    path: ['storage'],
+    error: DRILL_CONFLICT,
+  });
 
 export type ProxyConfig = z.output<typeof schema>;
 
@@ -275,6 +300,11 @@ export const PROXY_CONFIG = {
 
 export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {
   return loadConfig(PROXY_CONFIG, input);
+}
+
+/** Returns the addresses of the registries. A site proxy reaches them through the deployment's public port. */
+export function listRegistries({ registries, siteProxy: site }: ProxyConfig): readonly string[] {
+  return site === undefined ? registries : [site.root];
 }
 
 /** The software version reported in hello messages and in the deployment status. */

@@ -24,6 +24,8 @@ import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
 import type { RegistryChannel, SilenceReason } from './registry/registry-channel.ts';
 import { parseSessionReply } from './registry/messages.ts';
 import { RegistrySession } from './registry/session.ts';
+import { answerPeerCall } from './site-proxy/peer-calls.ts';
+import type { PeerMethods } from './site-proxy/peer-calls.ts';
 
 const INVENTORY_TIMEOUT_MS = 5_000;
 /** Maximum interval between checks for an expired rule. Polling is needed because timers ignore wall clock jumps. */
@@ -44,6 +46,7 @@ export interface RegistryUpdateHandlerDeps {
   readonly security: ProxyAuthState;
   readonly enrolment: EnrolmentAddresses;
   readonly calls: UserMethods;
+  readonly peerMethods: PeerMethods;
   readonly recorder: ProxyRecorder;
 }
 
@@ -75,7 +78,9 @@ export class RegistryUpdateHandler implements SessionHost {
 
   openSession(number: number, registry: string, hello: RegistryHello): ProxySession {
     const { domain, tls, link, recorder } = this.#deps;
-    link.session = new RegistrySession({ addresses: link.nextAddresses(registry), domain, tls, recorder });
+    // Root proxies relay connections for the enrolment name from their public port to a registry.
+    const serverName = `${link.isSiteProxy ? 'enrol' : 'registry'}.${domain}`;
+    link.session = new RegistrySession({ addresses: link.nextAddresses(registry), serverName, tls, recorder });
     void this.#read(link.session, number, hello);
     return link.session;
   }
@@ -109,6 +114,8 @@ export class RegistryUpdateHandler implements SessionHost {
     const newestRevision = revision > hello.newestRevision ? revision : hello.newestRevision;
     const detail = await session.run({ ...hello, newestRevision, checkpoint }, (message) => {
       if (message.kind?.$case === 'apiCall') void answerApiCall(message.kind.value, session, calls, onError);
+      else if (message.kind?.$case === 'peerCall')
+        void answerPeerCall(message.kind.value, session, this.#deps.peerMethods);
       // Confirm immediately: updates are applied synchronously, so all earlier updates have already taken effect.
       else if (message.kind?.$case === 'confirm') session.confirm(message.kind.value);
       else this.#received(number, session.registry, message);

@@ -13,12 +13,12 @@ export interface LocalRootProxyStatus extends LocalServiceStatus {
 
 /** Rejects with a CommandError that lists every problem if the configuration is invalid. */
 export async function readRootProxyStatus(file: string): Promise<LocalRootProxyStatus> {
-  const { readConfig } = await import('@xylem/root-proxy/config');
+  const { listRegistries, readConfig } = await import('@xylem/root-proxy/config');
   const outcome = readConfig(findServiceInput('root-proxy', file));
   if (outcome.kind !== 'loaded') throw new CommandError(STATUS.usage, outcome.text.trimEnd());
-  const { id: name, registries, ops } = outcome.config;
+  const { id: name, ops } = outcome.config;
   const process = await readServiceProcess(ops.listen, name, (metric) => ({
     isRegistryConnected: metric('xylem_registry_connected') === 1,
   }));
-  return { file, name, registries, process, ...readServiceFiles(outcome.config) };
+  return { file, name, registries: listRegistries(outcome.config), process, ...readServiceFiles(outcome.config) };
 }

@@ -8,7 +8,7 @@ import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { AgentRunner, DialFence, GreedyDiscovery } from '@xylem/discovery';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/discovery';
-import { isAgentId, isFencingToken, isIncarnation, isTunnelId } from '@xylem/base';
+import { isTunnelId } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import type { TlsSource } from '@xylem/pki';
@@ -29,12 +29,14 @@ import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.t
 import { attach, createRootChannel } from '../tunnel/attach.ts';
 import type { AttachedTunnel, AttachResult } from '../tunnel/attach.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
-import { verifyGossip } from '../trust/gossip-verification.ts';
+import { verifyGossip, verifySiteList } from '../trust/gossip-verification.ts';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 import { PoolReporter, buildPoolReport } from './pool-report.ts';
 import type { AddressFinder } from './address-finder.ts';
+import { SiteProxyTunnels } from './site-proxies.ts';
+import { toLeafEvent } from './tunnel-events.ts';
 
 export interface DiscoveryAgentDeps {
   readonly root: string;
@@ -51,7 +53,10 @@ export interface DiscoveryAgentDeps {
   /** Called when the trusted CAs may have changed, so that the agent can renew its certificate. */
   readonly trustChanged: (generation: number) => void;
   readonly dialDeps: DialHandlerDeps;
-  readonly statements: Pick<StatementVerifier, 'membership' | 'placement' | 'addresses' | 'upgradeOrder'>;
+  readonly statements: Pick<
+    StatementVerifier,
+    'membership' | 'placement' | 'addresses' | 'siteProxies' | 'upgradeOrder'
+  >;
   readonly policy: LeafPolicyCache;
   /** Random ID of this process, used to detect two agents that run under the same name. */
   readonly instance: string;
@@ -104,6 +109,8 @@ export class DiscoveryAgent implements AgentHost {
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
   readonly #policyReceivers = new WeakMap<AgentTunnel, PolicyReceiver>();
+  /** Created when the first list of site proxies arrives. */
+  #site: SiteProxyTunnels | undefined;
   #serial = 0;
   #wasDialSlow = false;
   #isHandingOver = false;
@@ -167,7 +174,11 @@ export class DiscoveryAgent implements AgentHost {
 
   #sendOffer(): void {
     const offer = this.#describeOffer();
-    for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
+    for (const tunnel of this.#listAllTunnels()) tunnel.offer(offer);
+  }
+
+  #listAllTunnels(): readonly AgentTunnel[] {
+    return [...this.#tunnels.values(), ...(this.#site?.tunnels.values() ?? [])];
   }
 
   #describeOffer(): wire.Offer {
@@ -196,13 +207,14 @@ export class DiscoveryAgent implements AgentHost {
     });
     const left = Promise.withResolvers<void>();
     this.#left = left.resolve;
-    this.runner.feed({ type: 'leaveRequested', deadlineMs });
+    for (const runner of [this.runner, this.#site?.runner]) runner?.feed({ type: 'leaveRequested', deadlineMs });
     const timer = setTimeout(left.resolve, deadlineMs + LEAVE_MARGIN_MS);
     this.#resolveIfDrained();
     await left.promise;
     clearTimeout(timer);
     this.#deps.dialDeps.resumable.close('the agent has shut down');
     this.runner.stop();
+    this.#site?.runner.stop();
     this.#reporter.stop();
     span.end();
     this.#deps.telemetry.log.info(EVENT.drainFinished);
@@ -220,6 +232,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#reporter.stop();
     for (const dial of this.#dials.values()) dial.abort();
     for (const tunnel of this.#tunnels.values()) tunnel.closeForHandover();
+    this.#site?.closeForHandover();
     this.#resolveIfDrained();
     await withDeadline(left.promise, HANDOVER_GOODBYE_MS);
   }
@@ -389,7 +402,7 @@ export class DiscoveryAgent implements AgentHost {
 
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void> {
     if (message.$case === 'discoveryRequest') return this.#gossip(tunnel, message.value);
-    const event = this.#toEvent(tunnel, message);
+    const event = toLeafEvent(tunnel.id, message);
     if (typeof event === 'string') return this.rejected(tunnel, event);
     this.#observer.event(event);
     this.runner.feed(event);
@@ -426,6 +439,30 @@ export class DiscoveryAgent implements AgentHost {
     else if (!isRepeat) this.#refuseGossip(tunnel, `cannot verify the signed addresses: ${addresses.detail}`);
   }
 
+  async siteProxiesListed(tunnel: AgentTunnel, statement: string): Promise<void> {
+    if (tunnel.gossipBackoff.ignores(performance.now())) return;
+    const list = await verifySiteList(this.#deps.statements, statement, this.#config.leaf);
+    if (!this.#tunnels.has(tunnel.id) || this.#left !== undefined) return;
+    if (typeof list === 'string') {
+      tunnel.gossipBackoff.refused(performance.now());
+      return this.rejected(tunnel, list);
+    }
+    const { domain, tls, telemetry, dialDeps, policy } = this.#deps;
+    this.#site ??= new SiteProxyTunnels(this.#config, {
+      domain,
+      tls,
+      log: telemetry.log,
+      dialDeps,
+      owner: this,
+      refusal: (peer) => policy.refusal(peer),
+      // The site's own network is not metered.
+      buildHello: (id, target, replaces) => ({ ...this.#hello(id, target, replaces, ''), metered: undefined }),
+      describeOffer: () => this.#describeOffer(),
+      onClosed: () => this.#resolveIfDrained(),
+    });
+    this.#site.listed(list);
+  }
+
   /** Records forged or outdated gossip, and ignores the tunnel's gossip for a backoff period. */
   #refuseGossip(tunnel: AgentTunnel, detail: string): void {
     tunnel.gossipBackoff.refused(performance.now());
@@ -455,12 +492,12 @@ export class DiscoveryAgent implements AgentHost {
    */
   #trustChanged(): void {
     this.#dropRevoked();
-    for (const tunnel of this.#tunnels.values()) this.#policyReceivers.get(tunnel)?.retry();
+    for (const tunnel of this.#listAllTunnels()) this.#policyReceivers.get(tunnel)?.retry();
   }
 
   #dropRevoked(): void {
-    for (const tunnel of [...this.#tunnels.values()]) this.#dropIfRevoked(tunnel);
-    this.#deps.dialDeps.lanes.closeRefused();
+    for (const tunnel of this.#listAllTunnels()) this.#dropIfRevoked(tunnel);
+    for (const lanes of [this.#deps.dialDeps.lanes, this.#site?.lanes]) lanes?.closeRefused();
   }
 
   #dropIfRevoked(tunnel: AgentTunnel): void {
@@ -469,34 +506,14 @@ export class DiscoveryAgent implements AgentHost {
     const detail = policy.refusal(peer);
     if (detail === undefined) return;
     const { leaf, agent } = this.#config;
-    this.#observer.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail, policy.findDistrustedIssuer(peer));
+    this.#observer.revoked(
+      tunnel.id,
+      tunnel.attached.proxy,
+      `leaf/${leaf}/agent/${agent}`,
+      detail,
+      policy.findDistrustedIssuer(peer),
+    );
     tunnel.closeRevoked(detail);
-  }
-
-  /** Converts a control message to a discovery event. Returns an error string if the control message is invalid. */
-  #toEvent(tunnel: AgentTunnel, message: Exclude<DiscoveryMessage, { $case: 'discoveryRequest' }>): LeafEvent | string {
-    const { id } = tunnel;
-    switch (message.$case) {
-      case 'claimGranted':
-        return { type: 'claimGranted', tunnel: id };
-      case 'claimRecorded': {
-        const { token, incarnation } = message.value;
-        if (!isFencingToken(token) || !isIncarnation(incarnation))
-          return 'the root proxy confirmed the claim with an invalid fencing token or registration number';
-        return { type: 'claimRecorded', tunnel: id, token, incarnation };
-      }
-      case 'claimHeld':
-        if (!isAgentId(message.value.holder))
-          return 'the root proxy reported an invalid agent name as the holder of the claim';
-        return { type: 'claimHeld', tunnel: id, holder: message.value.holder };
-      case 'drain':
-        return {
-          type: 'drainAnnounced',
-          tunnel: id,
-          spreadMs: message.value.spreadMs,
-          deadlineMs: message.value.deadlineMs,
-        };
-    }
   }
 
   pinged(roundTripMs: number): void {
@@ -523,6 +540,6 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #resolveIfDrained(): void {
-    if (this.#left !== undefined && this.#tunnels.size === 0 && this.#dials.size === 0) this.#left();
+    if (this.#left !== undefined && this.#listAllTunnels().length === 0 && this.#dials.size === 0) this.#left();
   }
 }

@@ -185,13 +185,12 @@ export class DiscoveryObserver {
    * Records that a tunnel is closing because its root proxy was revoked, or because the CA named by `root` is
    * distrusted. `actor` is this agent's identity.
    */
-  revoked(tunnel: TunnelId, actor: string, detail: string, root: string | undefined): void {
-    const { proxy } = this.#named(tunnel);
+  revoked(tunnel: TunnelId, proxy: string, actor: string, detail: string, root: string | undefined): void {
     this.#telemetry.log.warn(EVENT.proxyRevoked, { tunnel, proxy, detail });
     this.#audit.record({
       kind: 'identity.cut',
       actor,
-      subject: `proxy/${proxy ?? ''}`,
+      subject: `proxy/${proxy}`,
       outcome: 'done',
       details: { tunnel, ...(root !== undefined && { reason: DISTRUSTED_CODE, root }) },
     });

@@ -2,7 +2,7 @@ import { applyStatementPatch } from '@xylem/pki/statements';
 import type { tunnel } from '@xylem/wire';
 
 /** The interval at which root proxies repeat gossip to older agents. Discovery's timeouts allow for it. */
-const REPEAT_INTERVAL_MS = 45_000;
+export const REPEAT_INTERVAL_MS = 45_000;
 
 /** Repeats a member list locally for as long as the tunnel is open, because the root proxy sends the list only once. */
 export class GossipRepeater {

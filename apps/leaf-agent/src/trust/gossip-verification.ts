@@ -1,5 +1,5 @@
 import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
-import type { ProxyRecord, MembershipSnapshot } from '@xylem/discovery';
+import type { ProxyRecord, MembershipSnapshot, SiteList } from '@xylem/discovery';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementVerifier } from '@xylem/pki/statements';
 import { tunnel } from '@xylem/wire';
@@ -27,6 +27,21 @@ export async function verifyGossip(
   if (placedAt !== revision)
     return refused('the number of tunnels per agent was signed for a different revision of the root proxy list');
   return { kind: 'gossip', snapshot: { revision, proxies, placement } };
+}
+
+/**
+ * Verifies that a registry signed a list of site proxies for this site. Without the signature, a root proxy could make the
+ * agent connect to any address in its network. Returns an error message if the list is invalid.
+ */
+export async function verifySiteList(
+  verifier: Pick<StatementVerifier, 'siteProxies'>,
+  statement: string,
+  leaf: string,
+): Promise<SiteList | string> {
+  const verdict = await verifier.siteProxies(statement);
+  if (verdict.kind === 'refused') return `cannot verify the signed list of site proxies: ${verdict.detail}`;
+  // Discovery validates the names and numbers.
+  return verdict.content.site === leaf ? (verdict.content as SiteList) : 'the list of site proxies is for another site';
 }
 
 function refused(detail: string): GossipReading {

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM, onClockJump } from '@xylem/platform';
 import { VerificationBackoff } from '../trust/gossip-verification.ts';
-import { GossipRepeater } from '../trust/gossip-repeater.ts';
+import { GossipRepeater, REPEAT_INTERVAL_MS } from '../trust/gossip-repeater.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import type { AttachedTunnel } from './attach.ts';
 import { TunnelDialHandler } from './dial-handler.ts';
@@ -32,16 +32,19 @@ export interface TunnelCloseInfo {
   readonly closeReason?: RootCloseReason | undefined;
 }
 
+/** The optional methods concern only the tunnels to the root cluster. */
 export interface TunnelOwner {
   readonly runner: Pick<AgentRunner, 'whyStale'>;
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void>;
-  gossipRepeated(tunnel: AgentTunnel, request: tunnel.DiscoveryRequest): Promise<void>;
+  gossipRepeated?(tunnel: AgentTunnel, request: tunnel.DiscoveryRequest): Promise<void>;
+  /** Called with the signed list of site proxies, and again at intervals for as long as the list holds. */
+  siteProxiesListed?(tunnel: AgentTunnel, statement: string): Promise<void>;
   rejected(tunnel: AgentTunnel, detail: string): void;
-  renewalDue(trustGeneration: number): void;
+  renewalDue?(trustGeneration: number): void;
   policyReceived(tunnel: AgentTunnel, message: PolicyMessage): Promise<void>;
-  upgradeOrdered(order: tunnel.UpgradeOrder): Promise<void>;
-  pinged(roundTripMs: number): void;
-  silent(tunnel: AgentTunnel, silentMs: number): void;
+  upgradeOrdered?(order: tunnel.UpgradeOrder): Promise<void>;
+  pinged?(roundTripMs: number): void;
+  silent?(tunnel: AgentTunnel, silentMs: number): void;
   ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void;
 }
 
@@ -76,7 +79,7 @@ export class AgentTunnel implements PingHost {
   readonly gossipBackoff = new VerificationBackoff();
   readonly #agent: TunnelOwner;
   readonly #dials: TunnelDialHandler;
-  readonly #gossip = new GossipRepeater((request) => void this.#agent.gossipRepeated(this, request));
+  readonly #gossip = new GossipRepeater((request) => void this.#agent.gossipRepeated?.(this, request));
   readonly #recordingsFinished: DialHandlerDeps['recordingsFinished'];
   readonly #lanes: SpareLanePool;
   readonly #arrivals: ArrivalWatch | undefined;
@@ -85,6 +88,7 @@ export class AgentTunnel implements PingHost {
   /** Set while the control stream is congested. It holds the latest offer, which is sent when the congestion ends. */
   #congestion: { offer?: tunnel.Offer } | undefined;
   #goodbye: TunnelCloseInfo | undefined;
+  #siteListTimer: NodeJS.Timeout | undefined;
   /** Outstanding barrier PING. Its PONG confirms that the root proxy has read all earlier messages. */
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
   /** Resolves when the tunnel closes, which cuts short any wait in a drain. */
@@ -262,14 +266,16 @@ export class AgentTunnel implements PingHost {
       case 'welcome':
         return this.#agent.rejected(this, 'unexpected second welcome message');
       case 'renewalDue':
-        return this.#agent.renewalDue(Number(kind.value.trustGeneration));
+        return this.#agent.renewalDue?.(Number(kind.value.trustGeneration));
       case 'upgradeOrder':
-        return this.#agent.upgradeOrdered(kind.value);
+        return this.#agent.upgradeOrdered?.(kind.value);
       case 'discoveryRequest':
         this.#gossip.keep(kind.value);
         return this.#agent.received(this, kind);
       case 'gossipRenewed':
         return this.#agent.received(this, { $case: 'discoveryRequest', value: this.#gossip.renew(kind.value) });
+      case 'siteProxies':
+        return this.#siteProxiesListed(kind.value.statement);
       case 'leafPolicy':
       case 'revocations':
         return this.#agent.policyReceived(this, kind);
@@ -279,9 +285,17 @@ export class AgentTunnel implements PingHost {
     }
   }
 
+  #siteProxiesListed(statement: string): void | Promise<void> {
+    clearInterval(this.#siteListTimer);
+    if (statement === '') return;
+    const apply = (): void | Promise<void> => this.#agent.siteProxiesListed?.(this, statement);
+    this.#siteListTimer = setInterval(() => void apply(), REPEAT_INTERVAL_MS).unref();
+    return apply();
+  }
+
   #measure(nonce: bigint): void {
     if (this.#ping?.nonce !== nonce) return;
-    this.#agent.pinged(performance.now() - this.#ping.sentAt);
+    this.#agent.pinged?.(performance.now() - this.#ping.sentAt);
     this.#ping = undefined;
   }
 
@@ -291,7 +305,7 @@ export class AgentTunnel implements PingHost {
   }
 
   fellSilent(silentMs: number): void {
-    this.#agent.silent(this, silentMs);
+    this.#agent.silent?.(this, silentMs);
     this.#end({ graceful: false, reason: `the root proxy has not responded for ${Math.round(silentMs)} ms` });
   }
 
@@ -305,6 +319,7 @@ export class AgentTunnel implements PingHost {
     this.#ended = true;
     this.#over.resolve();
     this.#gossip.stop();
+    clearInterval(this.#siteListTimer);
     this.pings.stop();
     this.#arrivals?.stop();
     this.#stopWatchingClock();

@@ -29,6 +29,8 @@ interface Dials {
 export interface AgentLanePoolOptions {
   /** The load balancer's host:port. */
   readonly root: string;
+  /** Set if there is no load balancer. Returns a root proxy's own host:port, which replaces `root`. */
+  readonly findAddress?: (proxy: string) => string | undefined;
   /** HTTP proxy through which to reach the load balancer, if any. */
   readonly proxy: HttpProxy | undefined;
   /** Chooses between direct TLS and a WebSocket. Without it, connections are direct. */
@@ -215,10 +217,11 @@ export class SpareLanePool {
 
   /** Opens one lane to the root proxy, and reports whether that succeeded. */
   async #open(proxy: string, silentMs: number): Promise<boolean> {
-    const isNamed = this.#reached.size > 1;
+    const isDirect = this.#options.findAddress !== undefined;
+    const isNamed = isDirect || this.#reached.size > 1;
     // A lane opened with a TLS server name always reaches the intended root proxy, but may be relayed by another one.
     // Also try to open a direct lane.
-    if (isNamed && !this.hasTunnelLimit) void this.#tryDirectLane();
+    if (isNamed && !isDirect && !this.hasTunnelLimit) void this.#tryDirectLane();
     const giveUpAt = performance.now() + OPEN_TIMEOUT_MS;
     let failure = 'the load balancer keeps choosing other root proxies';
     // Without a server name, the load balancer may pick any root proxy, so retry until it picks the intended one.
@@ -260,7 +263,8 @@ export class SpareLanePool {
 
   /** Opens a lane and starts serving it. Resolves with the ID of the root proxy that it reached. */
   async #openOne(named: string | undefined, timeoutMs: number, silentMs?: number): Promise<string> {
-    const { root, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
+    const { findAddress, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
+    const root = findAddress?.(named ?? '') ?? this.#options.root;
     // List the address several times: if the load balancer picks an unresponsive root proxy, a later attempt may reach
     // another one. Use fewer attempts in a burst, when handshakes are slow because they share a CPU and further
     // attempts would only add to the load.

@@ -42,6 +42,7 @@ function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuth
     domain: DOMAIN,
     activePolicy,
     callers: { refusal: () => refusal, issuerRefusal: () => undefined, isDeactivated: () => false },
+    siteProxies: { findSite: (proxy) => (proxy === 'attic' ? 'home' : undefined) },
     audit: { record: (entry) => void entries.push(entry) },
   });
 }
@@ -122,4 +123,21 @@ test('an administrator who exceeds the rate limit is throttled without affecting
 test('a registry that has not loaded its users is unavailable, and does not call the login revoked', () => {
   const call = () => createAuthorizer([], NOT_LOADED).authorize(declared(AdminService.listUsers), userPeer('root'));
   assert.throws(call, { code: 'unavailable' });
+});
+
+test('a site proxy may call only what serving apps needs', () => {
+  const siteProxy = peer(identityUri({ kind: 'proxy', proxy: 'attic' }, DOMAIN));
+  const allowed = METHODS.filter((method) => {
+    const entries = [];
+    try {
+      createAuthorizer(entries).authorize(method, siteProxy);
+    } catch (error) {
+      assert.match(error.message, method.caller === 'root-proxy' ? /it is bound to site home/ : /may not/);
+    }
+    return entries.length === 0;
+  });
+  assert.deepEqual(allowed.map(({ path }) => path.replace(/.*\//, '')).sort(), [
+    ...['AnswerPeerCall', 'GetLeafPolicies', 'GetLeafPolicy', 'GetRevocationList', 'GetSession'],
+    ...['PinAppCertificate', 'Renew', 'Session'],
+  ]);
 });

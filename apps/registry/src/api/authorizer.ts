@@ -10,12 +10,15 @@ import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
 import { NOT_LOADED } from '../accounts/users/callers.ts';
 import type { CallerChecker } from '../accounts/users/callers.ts';
+import { SITE_PROXY_METHODS } from '@xylem/wire/registry';
+import type { SiteProxies } from '../cluster/site-proxies.ts';
 
 export interface AuthorizerDeps {
   readonly domain: string;
   readonly activePolicy: Pick<ActivePolicy, 'isAdmin' | 'mayAudit'>;
   readonly callers: Pick<CallerChecker, 'refusal' | 'issuerRefusal' | 'isDeactivated'>;
   readonly audit: Pick<AuditLog, 'record'>;
+  readonly siteProxies: Pick<SiteProxies, 'findSite'>;
 }
 
 interface GuardedMethod {
@@ -56,7 +59,7 @@ export class RegistryAuthorizer {
 
   /** Returns the caller if it may call the method. Otherwise throws a RegistryRequestError with the code `denied`. */
   identify(method: GuardedMethod, peer: StreamPeer): Caller {
-    const { domain, callers, audit } = this.#deps;
+    const { domain, callers, audit, siteProxies } = this.#deps;
     const { path, caller: role } = method;
     const identity = parseIdentity(peer.uris, domain);
     const actor = formatActor(identity, domain);
@@ -85,6 +88,9 @@ export class RegistryAuthorizer {
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
     const callerName = this.#findName(identity, role);
     if (callerName === undefined) throw deny(REQUIREMENTS[role]);
+    const site =
+      identity.kind === 'proxy' && !SITE_PROXY_METHODS.has(path) ? siteProxies.findSite(callerName) : undefined;
+    if (site !== undefined) throw deny(`it is bound to site ${site}`);
     return { actor, callerName, issuedAtMs };
   }
 

@@ -56,6 +56,7 @@ async function administer(
     policies,
     joinTokens: tokens,
     callers: { refusal: () => undefined, issuerRefusal: () => undefined },
+    siteProxies: { findSite: () => undefined },
     audit: { record: () => undefined },
   };
   const dispatcher = new Dispatcher(OPERATIONS, services as never, {

@@ -16,7 +16,7 @@ import type {
 } from '@xylem/operations/operation';
 import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
 import { BACKDATE_MS, identityUri } from '@xylem/pki';
-import { RegistryService } from '@xylem/wire/registry';
+import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
@@ -69,11 +69,12 @@ export class Dispatcher implements Relay {
 
   /**
    * Returns the gRPC method bindings. The public port, which users reach through root proxies, omits the methods that
-   * only root proxies may call.
+   * only root proxies may call, except those of site proxies.
    */
   bind(port: 'private' | 'public'): readonly MethodBinding[] {
     return this.#operations.flatMap((each) => {
-      if (each.kind === 'enrolment' || (port === 'public' && each.caller === 'root-proxy')) return [];
+      if (each.kind === 'enrolment') return [];
+      if (port === 'public' && each.caller === 'root-proxy' && !SITE_PROXY_METHODS.has(each.path)) return [];
       if (each.kind === 'stream') return this.#bindStream(each);
       return handleUnreadUnary(each.path, each.maxBodyBytes, (read, context) => {
         const { peer } = context;
@@ -99,7 +100,7 @@ export class Dispatcher implements Relay {
   chooseQuota({ caller, path }: { readonly caller: Role; readonly path: string }, peer: StreamPeer): string {
     // Any user can trigger `answerApiCall`, so a separate quota keeps users from blocking a root proxy's other
     // requests.
-    if (path === RegistryService.answerApiCall.path) return path;
+    if (path === RegistryService.answerApiCall.path || path === RegistryService.answerPeerCall.path) return path;
     return this.#authorizer.hasRole(peer, 'admin') ? `${caller}/admin` : caller;
   }
 

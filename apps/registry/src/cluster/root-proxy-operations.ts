@@ -17,9 +17,11 @@ type Services = Pick<
   | 'maintenance'
   | 'observer'
   | 'receivers'
+  | 'replica'
   | 'rollbacks'
   | 'roster'
   | 'settings'
+  | 'siteProxies'
   | 'store'
   | 'supplied'
   | 'webCertificate'
@@ -112,6 +114,26 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
     maxBodyBytes: MAX_MESSAGE_BYTES,
     handle: (answer, { apiCalls, callerName }) => {
       apiCalls.answer(callerName, answer);
+      return {};
+    },
+  }),
+  operation(RegistryService.callSiteProxy, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    maxBodyBytes: 256 * KIB,
+    handle: async (call, { siteProxies, replica, roster }) => {
+      const holder = replica.findRegistryOf(call.proxy);
+      const elsewhere = roster.listOtherRegistries().find(({ id }) => id === holder);
+      if (elsewhere !== undefined) return { kind: { $case: 'elsewhere', value: elsewhere } } as const;
+      return { kind: { $case: 'response', value: await siteProxies.call(call) } } as const;
+    },
+  }),
+  operation(RegistryService.answerPeerCall, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    maxBodyBytes: MAX_MESSAGE_BYTES,
+    handle: (answer, { siteProxies, callerName }) => {
+      siteProxies.answer(callerName, answer);
       return {};
     },
   }),

@@ -16,6 +16,8 @@ import type { ServiceRoster } from './membership/roster.ts';
 import type { RollbackDetector } from './health/rollback-detector.ts';
 import type { UserDirectory } from '../accounts/users/user-directory.ts';
 import type { Receivers } from './notifications/receivers.ts';
+import type { SiteProxies } from './site-proxies.ts';
+import type { MembershipSigner } from './membership/membership-signer.ts';
 
 /** What the operations of this area may use. Each list of operations picks the members that it needs. */
 export interface ClusterServices {
@@ -34,6 +36,8 @@ export interface ClusterServices {
   readonly inventory: RegistryInventory;
   readonly addresses: PublicAddresses;
   readonly apiCalls: RootProxyApiCalls;
+  readonly siteProxies: SiteProxies;
+  readonly attestor: MembershipSigner;
   readonly broadcaster: SecurityBroadcaster;
   readonly confirmations: ChangeConfirmations;
   readonly roster: ServiceRoster;

@@ -75,7 +75,10 @@ export async function openContext(
   closers.push(() => storage?.close());
   const audit = await openOwnAudit(config, telemetry, auditOwner, storage);
   closers.push(() => audit.close());
-  const enrolment = new EnrolmentAddresses(config.registries, config.identity.enrol);
+  const enrolment = new EnrolmentAddresses(
+    config.registries,
+    config.siteProxy ? [config.siteProxy.root] : config.identity.enrol,
+  );
   const tls = await openOwnCredentials(config, enrolment, telemetry);
   closers.push(() => tls.close());
   const recorder = new ProxyRecorder(telemetry, audit);

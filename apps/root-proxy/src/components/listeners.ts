@@ -27,6 +27,7 @@ import type { BuildContext } from './context.ts';
 import type { TunnelCore } from './tunnel-core.ts';
 import type { ProxyServices } from './services.ts';
 import type { Gateway } from '@xylem/proxy/feature';
+import { Uplink } from '../site-proxy/uplink.ts';
 
 export interface Listeners {
   readonly ports: { readonly public: PublicPortDemux; readonly peer: TcpListener };
@@ -36,6 +37,7 @@ export interface Listeners {
   readonly frontDoor: ProxyHttpServer;
   readonly gateway: Gateway | undefined;
   readonly relays: PeerRelays;
+  readonly uplink: Uplink | undefined;
   readonly enrolments: EnrolmentRelay;
   readonly published: PublishedPorts;
 }
@@ -67,15 +69,18 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
     peers,
     frontDoor,
     handshakes,
+    findSite: config.siteProxy && (() => core.link.site),
   });
   const relays = new PeerRelays(peers, recorder);
   const enrolments = new EnrolmentRelay(recorder);
-  const [gateway] = features.flatMap((feature) => feature.gateway ?? []);
+  const uplink = config.siteProxy && new Uplink(config.siteProxy.root, recorder);
+  const [gateway] = uplink === undefined ? features.flatMap((feature) => feature.gateway ?? []) : [];
   const behindPorts = {
     acceptor,
     frontDoor,
     gateway,
     relays,
+    uplink,
     enrolments,
     published: makePublished(context, dials, security),
   };
@@ -116,7 +121,10 @@ function makeServers(
 
 function makePorts(
   { proxy, config, recorder, enrolment }: BuildContext,
-  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments' | 'published'> & {
+  components: Pick<
+    Listeners,
+    'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'uplink' | 'enrolments' | 'published'
+  > & {
     readonly handshakes: HandshakeLimiter;
     readonly redirect: PublicPortDemuxDeps['redirect'];
   },
@@ -161,7 +169,7 @@ function makeHttpServer(
   return new ProxyHttpServer({
     tls,
     ...(graceMs === undefined ? {} : { graceMs }),
-    onConnect: (request) => void connectHandler.serve(request),
+    onConnect: (request) => void (config.siteProxy ? request.socket.destroy() : connectHandler.serve(request)),
     onRefused: (source, cause, detail) => recorder.httpRejected(source, cause, detail),
     forwardedFor: new ForwardedForResolver(config.http.balancers, (source, detail) =>
       telemetry.log.warn(EVENT.forwardedForIgnored, { source, detail }),
@@ -178,7 +186,7 @@ function makePublished(
   { sessions }: ProxyAuthState,
 ): PublishedPorts {
   return new PublishedPorts({
-    isDrill: config.drill,
+    opensNoPorts: config.drill === true || config.siteProxy !== undefined,
     host: extractHost(config.listen),
     clientTimeoutMs: config.limits.clientTimeoutMs,
     balancers: config.balancers,

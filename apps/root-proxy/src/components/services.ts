@@ -26,6 +26,10 @@ import { startFeatures } from '../features.ts';
 import type { BuildContext } from './context.ts';
 import type { TunnelCore } from './tunnel-core.ts';
 import type { RoleGuard } from '@xylem/proxy/operations/callers';
+import { NO_WEB_UI } from '../site-proxy/no-web-ui.ts';
+import { listPeerMethods } from '../site-proxy/peer-calls.ts';
+import type { PeerMethods } from '../site-proxy/peer-calls.ts';
+import { isServedHere } from '../site-proxy/served-here.ts';
 
 export interface ProxyServices {
   readonly features: readonly ProxyFeature[];
@@ -34,6 +38,7 @@ export interface ProxyServices {
   readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
   readonly apps: WebAppProxy;
   readonly calls: BrowserRpcBridge;
+  readonly peerMethods: PeerMethods;
   readonly machines: MachineDirectory;
   readonly catalog: ExecutableCatalog;
 }
@@ -79,12 +84,13 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
     peer: bindMethods(OPERATIONS, 'peer', services, guard),
   };
   const { apps, calls, machines } = services;
-  return { features, guard, methods, site: new WebUiServer(OPERATIONS, services), apps, calls, machines, catalog };
+  const site = core.link.isSiteProxy ? NO_WEB_UI : new WebUiServer(OPERATIONS, services);
+  return { features, guard, methods, site, apps, calls, peerMethods: listPeerMethods(services), machines, catalog };
 }
 
 function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {
   const { proxy, config, telemetry, storage } = context;
-  const { link, peers, roster, dials, security } = core;
+  const { link, everyProxy: peers, roster, dials, security } = core;
   const describeWebFiles = () => security.certificate.describeFiles();
   observeWebCertificate(telemetry.metrics, describeWebFiles);
   const retention = {
@@ -110,7 +116,7 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
 
 function buildWebServices(
   { proxy, config, telemetry, recorder, audit }: BuildContext,
-  { link, peers, dials, security }: TunnelCore,
+  { link, peers, leaves, dials, security }: TunnelCore,
   catalog: ExecutableCatalog,
   findMethod: (path: string) => MethodBinding | undefined,
 ) {
@@ -123,6 +129,7 @@ function buildWebServices(
     sessions,
     authorizer,
     onFault,
+    isServedHere: link.isSiteProxy ? (target) => isServedHere(target, leaves, link) : undefined,
     pinCertificate: (pin) => link.unary(RegistryService.pinAppCertificate, pin),
     onFailure: (fields) => telemetry.log.warn(EVENT.appRequestFailed, fields),
   });

@@ -2,7 +2,7 @@ import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xy
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { METRIC } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
-import { SOFTWARE } from '../config.ts';
+import { SOFTWARE, listRegistries } from '../config.ts';
 import { DialRouter } from '../routing/router.ts';
 import type { DialRouterDeps } from '../routing/deps.ts';
 import { DialQuotas } from '../routing/quotas.ts';
@@ -16,6 +16,7 @@ import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { BuildContext } from './context.ts';
 import { RegistryMonitor } from '../registry/monitor.ts';
 import { ClusterRoster } from '../registry/roster.ts';
+import { EveryProxy } from '../peers/every-proxy.ts';
 
 /** The components that accept tunnels and route connections through them. */
 export interface TunnelCore {
@@ -23,6 +24,7 @@ export interface TunnelCore {
   readonly link: RegistryChannel;
   readonly security: ProxyAuthState;
   readonly peers: PeerPool;
+  readonly everyProxy: EveryProxy;
   /** Open tunnels by leaf cluster. */
   readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   readonly lanePool: AgentLanePool;
@@ -38,7 +40,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   const { domain } = config;
   const { liveness, maxTunnels, attachTimeoutMs } = tuning;
   const runner = makeRunner(context);
-  const link = new RegistryChannel(runner, config.registries);
+  const link = new RegistryChannel(runner, listRegistries(config), config.siteProxy !== undefined);
   tls.renewThrough((body) => link.unary(RenewalService.renew, { body, address: '' }));
   const security = new ProxyAuthState({ config, link, tls, audit, log: telemetry.log });
   const { authorizer, sessions, revoked } = security;
@@ -67,8 +69,31 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
     registryMonitor.listFailed().map((address) => ({ labels: { address }, value: 1 })),
   );
   const hasBucket = context.storage !== undefined;
-  const roster = new ClusterRoster({ proxy, domain, tls, addresses: config.registries, hasBucket, link, peers });
-  return { runner, link, registryMonitor, roster, security, peers, leaves, lanePool, history, dials, tunnelServer };
+  const everyProxy = new EveryProxy({ peers, runner, link, callRegistry: (...call) => roster.callRegistry(...call) });
+  const addresses = config.registries;
+  const roster: ClusterRoster = new ClusterRoster({
+    proxy,
+    domain,
+    tls,
+    addresses,
+    hasBucket,
+    link,
+    peers: everyProxy,
+  });
+  return {
+    runner,
+    link,
+    registryMonitor,
+    roster,
+    everyProxy,
+    security,
+    peers,
+    leaves,
+    lanePool,
+    history,
+    dials,
+    tunnelServer,
+  };
 }
 
 function makeRouter(
@@ -89,5 +114,5 @@ function makeRouter(
 function makeRunner({ proxy, config }: BuildContext): ProxyRunner {
   const now = SYSTEM_CLOCK.now();
   const claims = new RootDiscovery(defaultRootConfig(proxy), SYSTEM_RANDOM, now);
-  return new ProxyRunner(claims, new RegistryLink(config.registries, SYSTEM_RANDOM, now), SYSTEM_CLOCK);
+  return new ProxyRunner(claims, new RegistryLink(listRegistries(config), SYSTEM_RANDOM, now), SYSTEM_CLOCK);
 }

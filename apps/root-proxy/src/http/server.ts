@@ -316,6 +316,8 @@ export class ProxyHttpServer {
     const wasPreferred = apps.prefersHttp2(serverName);
     const connection = { serverName, wasAsked: apps.asksForCertificate(serverName) };
     this.#http2.accept(socket, (exchange, session) => {
+      // A site proxy may stop serving an app, which the client then reaches on a new connection.
+      if (serverName !== '' && !apps.isApp(serverName)) session.close();
       const move = wasPreferred ? chooseMove(exchange, connection, apps) : undefined;
       const text = 'This host needs a connection of its own.\n';
       if (move === 'misdirected') return exchange.fail({ status: 421, text, headers: [] });

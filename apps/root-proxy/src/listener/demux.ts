@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LANE_PROTOCOL, findTicket } from '@xylem/connection';
-import { routeByServerName } from '@xylem/discovery';
+import { routeByServerName, serverNameFor } from '@xylem/discovery';
 import type { HandshakeClass } from '@xylem/discovery';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello, peek, startsLikeProxyHeader, WebSocketStream } from '@xylem/net';
 import type { ClientHello, PeekResult, PeekStep } from '@xylem/net';
@@ -21,6 +21,7 @@ import type { ConnectionRejectionCause } from '../telemetry/events.ts';
 import type { Gateway } from '@xylem/proxy/feature';
 import type { PublishedPorts } from '../published/ports.ts';
 import type { TcpListenerOptions } from '../net/tcp-listener.ts';
+import type { Uplink } from '../site-proxy/uplink.ts';
 
 export interface PublicPortDemuxDeps {
   /** The value of `limits.clientTimeoutMs`. */
@@ -39,6 +40,8 @@ export interface PublicPortDemuxDeps {
   readonly gateway: Gateway | undefined;
   readonly published: Pick<PublishedPorts, 'passThrough'>;
   readonly relays: PeerRelays;
+  /** Set for a site proxy. It takes every connection but those of the site's agents and of the apps that are served here. */
+  readonly uplink?: Pick<Uplink, 'pass'> | undefined;
   readonly enrolments: EnrolmentRelay;
   /** Returns the registries' enrolment addresses as host:port, in order of preference. */
   readonly enrolmentAddresses: () => readonly string[];
@@ -84,7 +87,8 @@ export class PublicPortDemux {
   constructor(deps: PublicPortDemuxDeps) {
     this.#deps = deps;
     this.#started = Promise.race([deps.firstUpdate, delay(STARTING_MS, undefined, { ref: false })]);
-    deps.http.onTransport = (stream, source) => void this.#acceptWebSocket(stream, source);
+    if (deps.uplink === undefined)
+      deps.http.onTransport = (stream, source) => void this.#acceptWebSocket(stream, source);
   }
 
   /**
@@ -128,7 +132,7 @@ export class PublicPortDemux {
 
   async #sort(incoming: IncomingConnection): Promise<void> {
     const { socket, source } = incoming;
-    const { gateway } = this.#deps;
+    const { gateway, uplink } = this.#deps;
     const cancelGreeting = gateway?.greet(socket);
     let receivedBytes = 0;
     const first = await peek(socket, HELLO_LIMITS, (bytes) => {
@@ -146,6 +150,7 @@ export class PublicPortDemux {
         'deadline',
         'the client sent its first bytes too late and was already treated as an SSH client',
       );
+    if (uplink !== undefined && !this.#staysAtSite(first.value)) return uplink.pass(incoming);
     switch (first.value.kind) {
       case 'tls': {
         // Check for TLS passthrough before ACME, so that the node answers the ACME challenges for its own host name.
@@ -166,6 +171,13 @@ export class PublicPortDemux {
           `received a PROXY header, but balancers does not list ${extractHost(source)}`,
         );
     }
+  }
+
+  #staysAtSite(first: FirstBytes): boolean {
+    if (first.kind !== 'tls') return first.kind === 'proxy-header';
+    const { proxy, domain } = this.#deps;
+    const name = foldHostName(first.name ?? '');
+    return name === serverNameFor(proxy, domain) || (this.#isApp(name) && !first.protocols.includes(ACME_PROTOCOL));
   }
 
   /**

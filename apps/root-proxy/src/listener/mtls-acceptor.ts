@@ -6,6 +6,7 @@ import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, findTicket } from '@xyl
 import type { SecuredConnection, StreamPeer } from '@xylem/connection';
 import type { GrpcServer } from '@xylem/grpc';
 import { MAX_CLIENT_HELLO_BYTES, peek, peekClientHello } from '@xylem/net';
+import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import { refuseGrpcCalls } from './anonymous-grpc.ts';
 import type { ProxyHttpServer } from '../http/server.ts';
@@ -33,6 +34,8 @@ export interface MtlsAcceptorDeps {
   readonly frontDoor: ProxyHttpServer;
   readonly handshakes: HandshakeLimiter;
   readonly recorder: ProxyRecorder;
+  /** Set for a site proxy, which accepts only the agents of its site. */
+  readonly findSite?: (() => string | undefined) | undefined;
 }
 
 const SOURCE = /^[0-9A-Za-z.:[\]%-]{1,64}$/;
@@ -69,6 +72,10 @@ export class MtlsAcceptor {
     }
     const { socket, peer } = secured;
     incoming.leave();
+    if (this.#isStranger(peer)) {
+      recorder.connectionRejected(incoming.source, 'malformed', 'a site proxy accepts only the agents of its site');
+      return void socket.destroy();
+    }
     if (socket.alpnProtocol === LANE_PROTOCOL) {
       const lane = new Lane(socket);
       if (via !== undefined) peers.get(via)?.carries(lane);
@@ -78,6 +85,13 @@ export class MtlsAcceptor {
     const localPort = via === undefined ? incoming.socket.localPort : undefined;
     if (isAgent(peer, domain)) tunnelServer.expect(peer, { socket, via, port: localPort });
     servers[port].serve(secured);
+  }
+
+  #isStranger({ uris }: StreamPeer): boolean {
+    const { domain, findSite } = this.#deps;
+    if (findSite === undefined) return false;
+    const identity = parseIdentity(uris, domain);
+    return identity.kind !== 'agent' || identity.leaf !== findSite();
   }
 
   /**

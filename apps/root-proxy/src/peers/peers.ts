@@ -92,9 +92,15 @@ export class PeerPool {
   }
 }
 
+/** Other root proxies, by name. */
+export interface CallablePeers {
+  names(): readonly string[];
+  get(proxy: string): Pick<Peer, 'unary'> | undefined;
+}
+
 /** Calls every other root proxy. `silent` names those that are unreachable, too slow or too old for the method. */
 export async function callPeers<Request, Response>(
-  peers: Pick<PeerPool, 'names' | 'get'>,
+  peers: CallablePeers,
   method: MethodDefinition<Request, Response>,
   request: Request,
   deadlineMs: number,

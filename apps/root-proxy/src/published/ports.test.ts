@@ -154,7 +154,7 @@ test('a drill leaves a published port to the original', async (t) => {
     const ports = new PublishedPorts({
       host: '127.0.0.1',
       balancers: [],
-      isDrill,
+      opensNoPorts: isDrill,
       dials,
       opened: resolve,
       failed: reject,

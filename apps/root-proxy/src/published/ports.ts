@@ -19,8 +19,8 @@ import { listValidKeys } from './keys.ts';
 export interface PublishedPortsDeps {
   /** Local address to listen on. */
   readonly host: string;
-  /** A restore drill opens no port, because the original may be on the same machine and need it. */
-  readonly isDrill?: boolean | undefined;
+  /** Set for a site proxy, and for a restore drill, whose original may be on the same machine and need the ports. */
+  readonly opensNoPorts?: boolean | undefined;
   readonly balancers: readonly string[];
   /** How long a client may be unresponsive before it is disconnected (`limits.clientTimeoutMs`). */
   readonly clientTimeoutMs?: number | undefined;
@@ -108,7 +108,7 @@ export class PublishedPorts {
     const port = parsePort(at);
     // A published host name needs no listener of its own. Track it anyway, so that unpublishing it closes its
     // connections.
-    if (port === undefined || this.#deps.isDrill === true)
+    if (port === undefined || this.#deps.opensNoPorts === true)
       return void this.#open.set(at, { publication, close: () => undefined });
     const [open, opening] = isUdp(port) ? this.#udp(publication, port) : this.#tcp(publication, port);
     this.#open.set(at, open);

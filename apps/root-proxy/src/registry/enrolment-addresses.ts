@@ -23,6 +23,8 @@ export class EnrolmentAddresses {
 
   /** Records that the current session is with `registry`, which serves enrolment on `port`. */
   welcomed(registry: string, port: number): void {
+    // A site proxy has no list of registries, and enrols only at the public address.
+    if (!this.#registries.includes(registry)) return;
     this.#current = registry;
     this.#ports.set(registry, port);
   }

@@ -7,7 +7,9 @@ import type {
   RecordedClaim,
   Member,
   MemberClaim,
+  ProxyRecord,
   SessionReply,
+  SiteList,
   RegistryRefusal,
   MembershipAndClaims,
   ViewDelta,
@@ -50,6 +52,8 @@ export function parseSessionReply(kind: wire.SessionResponse['kind']): SessionRe
       return { type: 'viewReceived', view: viewOf(kind.value) };
     case 'viewDelta':
       return { type: 'viewDeltaReceived', delta: deltaOf(kind.value) };
+    case 'siteLists':
+      return { type: 'siteListsReceived', lists: kind.value.lists.map(siteListOf) };
     case 'drainResult':
       return { type: 'drainAnswered', recorded: kind.value.recorded };
     case 'left':
@@ -109,16 +113,20 @@ function signedOf(fields: wire.View | wire.ViewDelta): { readonly statement?: st
   return fields.statement === '' ? {} : { statement: joinStatement(fields) };
 }
 
-function memberOf(member: wire.Member): Member[] {
-  const { proxy, instanceNonce, ...details } = member;
+function siteListOf({ site, revision, proxies, statement }: wire.SiteList): SiteList {
+  const records = proxies.flatMap(({ proxy, address }) => proxyOf(proxy).map((record) => ({ ...record, address })));
+  return { site: site as LeafId, revision, proxies: records, statement };
+}
+
+function memberOf({ proxy, instanceNonce, site, ...details }: wire.Member): Member[] {
+  const names = { instanceNonce: instanceNonce as InstanceNonce, ...(site !== undefined && { site: site as LeafId }) };
+  return proxyOf(proxy).map((record) => ({ ...details, ...names, record }));
+}
+
+function proxyOf(proxy: tunnel.ProxyInfo | undefined): ProxyRecord[] {
   if (proxy === undefined || !isProxyId(proxy.id)) return [];
   const state = proxy.state === tunnel.ProxyState.PROXY_STATE_DRAINING ? 'draining' : 'ready';
-  const record = {
-    id: proxy.id,
-    incarnation: proxy.incarnation as Incarnation,
-    state,
-  } as const;
-  return [{ ...details, record, instanceNonce: instanceNonce as InstanceNonce }];
+  return [{ id: proxy.id, incarnation: proxy.incarnation as Incarnation, state }];
 }
 
 function claimOf(claim: wire.Claim): MemberClaim[] {

@@ -6,6 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import { withDeadline } from '@xylem/net';
 import { now } from '@xylem/proxy/clock';
 import type { RegistrySession } from './session.ts';
+import { SITE_PROXY_METHODS } from '@xylem/wire/registry';
 
 /** Default deadline of a call. Registries respond within 5 s. */
 const ANSWER_MS = 6_000;
@@ -34,6 +35,7 @@ interface Silence {
 export class RegistryChannel {
   /** The most recent session, which may be closed. */
   session: RegistrySession | undefined;
+  readonly isSiteProxy: boolean;
   readonly #runner: ProxyRunner;
   /** Set while there is no session. */
   #silent: Silence | undefined = { since: now(), why: '', reason: 'unreachable' };
@@ -44,7 +46,8 @@ export class RegistryChannel {
   #isFirstAttempt = true;
 
   /** @param registries The host:port of each registry. */
-  constructor(runner: ProxyRunner, registries: readonly string[]) {
+  constructor(runner: ProxyRunner, registries: readonly string[], isSiteProxy = false) {
+    this.isSiteProxy = isSiteProxy;
     this.#runner = runner;
     this.#registries = registries;
   }
@@ -69,6 +72,11 @@ export class RegistryChannel {
     return this.#runner.link.view();
   }
 
+  /** The leaf cluster to which this root proxy is bound. Undefined if there is none, or until a registry has told it. */
+  get site(): string | undefined {
+    return this.isSiteProxy ? this.view()?.members()[0]?.site : undefined;
+  }
+
   /** Returns how long there has been no registry session, and why. The duration is 0 while connected. */
   silence(): { readonly silentMs: number; readonly why: string; readonly reason?: SilenceReason } {
     return this.#silent === undefined
@@ -88,6 +96,9 @@ export class RegistryChannel {
     request: Request,
     deadlineMs = ANSWER_MS,
   ): Promise<Response> {
+    // The registry would refuse the call too, and record it in the audit log.
+    if (this.isSiteProxy && !SITE_PROXY_METHODS.has(method.path))
+      throw new StatusError(Status.UNIMPLEMENTED, 'a site proxy does not call this method');
     const startedAt = now();
     if (this.#registries.length > 1) await withDeadline(this.#abortIfSilent(), deadlineMs);
     await this.#awaitFailover(deadlineMs - (now() - startedAt));

@@ -4,12 +4,24 @@ import { status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import { ClusterRoster } from './roster.ts';
 
-const listing = { otherRegistries: [], runningProxies: ['p1', 'peer', 'lost'], stoppedProxies: ['stopped'] };
+const listing = {
+  otherRegistries: [],
+  runningProxies: ['p1', 'peer', 'lost'],
+  stoppedProxies: ['stopped'],
+  siteProxies: [],
+};
 const failWith = (code) => () => Promise.reject(new StatusError(code, 'failed'));
 
 for (const [name, unary, hasBucket, connections, files] of [
   ['without a bucket, a stopped root proxy has files', async () => listing, false, ['lost'], ['lost', 'stopped']],
   ['with a bucket, only a lost root proxy is missing', async () => listing, true, ['lost'], ['lost']],
+  [
+    'a stopped site proxy is missing even with a bucket',
+    async () => ({ ...listing, siteProxies: ['stopped'] }),
+    true,
+    ['lost'],
+    ['lost', 'stopped'],
+  ],
   [
     'without a registry, nothing is known to be complete',
     failWith(status.UNAVAILABLE),

@@ -46,20 +46,21 @@ export class ClusterRoster {
   async listAbsent(sinceMs: number, deadlineMs: number = LIST_MS): Promise<Absent> {
     const { proxy, link, peers, hasBucket } = this.#deps;
     try {
-      const { otherRegistries, runningProxies, stoppedProxies } = await link.unary(
+      const { otherRegistries, runningProxies, stoppedProxies, siteProxies } = await link.unary(
         RegistryService.listServices,
         { sinceMs },
         deadlineMs,
       );
       const present = [proxy, ...peers.names()];
       const isAbsent = (name: string): boolean => !present.includes(name);
-      // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files.
+      // A root proxy that is cut off keeps its connections. One that stopped in order has uploaded its files, unless it
+      // is a site proxy.
       const lost = runningProxies
         .filter(isAbsent)
         .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
-      const stopped = (hasBucket ? [] : stoppedProxies.filter(isAbsent)).map(
-        (name) => `root proxy ${name} is stopped (if that is for good: xylem identities revoke proxy/${name})`,
-      );
+      const stopped = stoppedProxies
+        .filter((name) => isAbsent(name) && (!hasBucket || siteProxies.includes(name)))
+        .map((name) => `root proxy ${name} is stopped (if that is for good: xylem identities revoke proxy/${name})`);
       return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
     } catch (error) {
       // Registries up to 0.7 keep no list.

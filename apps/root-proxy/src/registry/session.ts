@@ -31,7 +31,7 @@ const FRESH_MS = 100;
 interface RegistrySessionOptions {
   /** Addresses as host:port. The session is with the first registry that responds. */
   readonly addresses: readonly string[];
-  readonly domain: string;
+  readonly serverName: string;
   readonly tls: TlsSource & { trustChanged(generation: number): void };
   readonly recorder: ProxyRecorder;
 }
@@ -52,7 +52,7 @@ export class RegistrySession implements ProxySession {
   #check: Promise<boolean> | undefined;
   #abortedWith: string | undefined;
 
-  constructor({ addresses, domain, tls, recorder }: RegistrySessionOptions) {
+  constructor({ addresses, serverName, tls, recorder }: RegistrySessionOptions) {
     this.#addresses = addresses;
     this.#recorder = recorder;
     this.#tls = tls;
@@ -61,7 +61,7 @@ export class RegistrySession implements ProxySession {
       resolve: systemResolver,
       onConnected: (address) => void this.#reached.push(address),
       tls,
-      serverName: `registry.${domain}`,
+      serverName,
       timeoutMs: CONNECT_TIMEOUT_MS,
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });

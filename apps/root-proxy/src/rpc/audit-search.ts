@@ -7,7 +7,7 @@ import { MergedSearch, searchAudit, searchAuditBucket } from '@xylem/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
-import type { PeerPool } from '../peers/peers.ts';
+import type { CallablePeers } from '../peers/peers.ts';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { ClusterRoster } from '../registry/roster.ts';
 
@@ -17,8 +17,8 @@ export interface ClusterAuditSearchDeps {
   readonly file: string | undefined;
   /** The bucket to which services upload their audit logs, if there is one. */
   readonly bucket: Bucket | undefined;
-  readonly link: Pick<RegistryChannel, 'unary'>;
-  readonly peers: Pick<PeerPool, 'names' | 'get'>;
+  readonly link: Pick<RegistryChannel, 'unary' | 'isSiteProxy'>;
+  readonly peers: CallablePeers;
   readonly roster: Pick<ClusterRoster, 'listAbsent' | 'callRegistry'>;
 }
 
@@ -77,7 +77,7 @@ export class ClusterAuditSearch {
   #listOwnSources(searchRequest: SearchRequest): Source[] {
     const { proxy, file, link, bucket } = this.#deps;
     const here = toSource(proxy, () => searchAudit(proxy, file, searchRequest, bucket !== undefined));
-    if (!concernsRegistries(searchRequest)) return [here];
+    if (link.isSiteProxy || !concernsRegistries(searchRequest)) return [here];
     const askRegistry = (): Promise<Answer> => link.unary(RegistryService.searchAudit, searchRequest, SERVICE_MS);
     return [here, toSource(`the registry of ${proxy}`, askRegistry)];
   }

@@ -5,7 +5,7 @@ import type { peer as wire } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import type { DialRouter } from '../routing/router.ts';
 import type { TrackedConnection } from '@xylem/proxy/routing/types';
-import type { PeerPool } from '../peers/peers.ts';
+import type { CallablePeers } from '../peers/peers.ts';
 import { callPeers, describeSilentPeers } from '../peers/peers.ts';
 import type { ClusterRoster } from '../registry/roster.ts';
 
@@ -18,7 +18,7 @@ const MAX_LISTED_CONNECTIONS = 8_000;
 interface LiveConnectionsDeps {
   readonly proxy: string;
   readonly dials: Pick<DialRouter, 'live' | 'end'>;
-  readonly peers: PeerPool;
+  readonly peers: CallablePeers;
   readonly roster: Pick<ClusterRoster, 'listAbsent'>;
 }
 

@@ -30,6 +30,7 @@ import type { ProxyFeature } from '@xylem/proxy/feature';
 import { splitStatement } from '@xylem/discovery';
 import type { RegistryMonitor } from '../registry/monitor.ts';
 import type { RecentOverloads } from '../telemetry/overloads.ts';
+import type { EveryProxy } from '../peers/every-proxy.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
@@ -40,6 +41,8 @@ const OFFLINE_NODES_MS = 4_000;
  * query for all leaf clusters.
  */
 const MAX_SITE_QUERIES = 4;
+/** An agent that can reach its site proxy connects well within this time. */
+const UNUSED_WARNING_MS = 20_000;
 const AUDIT_PROBLEM = {
   component: 'audit',
   detail: 'cannot write its audit file; free space on that disk, or see audit.failed in its log for the cause',
@@ -54,6 +57,7 @@ export interface DeploymentOverviewDeps {
   readonly registryMonitor: RegistryMonitor;
   readonly link: RegistryChannel;
   readonly peers: PeerPool;
+  readonly everyProxy: Pick<EveryProxy, 'describeSiteProxies'>;
   readonly audit: Pick<AuditLog, 'healthy' | 'warning'>;
   readonly storage: Pick<BucketStorage, 'problems'> | undefined;
   readonly retention: access.Retention;
@@ -121,6 +125,7 @@ export class DeploymentOverview {
       ...recorder.overloads.describe(),
       ...registryMonitor.listWarnings(),
       ...peers.listWarnings(),
+      ...this.#listSiteWarnings(),
       ...lanePool.listFailures().map((detail) => ({ component: 'capacity', detail })),
     ];
     const audit = this.#deps.audit.warning;
@@ -128,6 +133,15 @@ export class DeploymentOverview {
     return entries.length === 0 && audit === undefined && runtime === undefined
       ? undefined
       : { entries, audit, runtime };
+  }
+
+  #listSiteWarnings(): access.HealthProblem[] {
+    const { link, tunnelServer } = this.#deps;
+    if (link.site === undefined || tunnelServer.emptyForMs < UNUSED_WARNING_MS) return [];
+    const address = link.view()?.members()[0]?.tunnelAddress;
+    const remedy = `agents need release 0.8 or later, and must be able to reach ${address} (siteProxy.advertise)`;
+    const detail = `no agent of site ${link.site} is connected to it, so it passes all traffic to the server; ${remedy}`;
+    return [{ component: 'membership', detail }];
   }
 
   #problems(): access.ProxyStatus['problems'] {
@@ -144,6 +158,10 @@ export class DeploymentOverview {
   async status(): Promise<access.GetStatusResponse> {
     const whole = await this.wholeStatus();
     return { ...whole, proxies: truncateStatuses(whole.proxies), ...truncateAgents(whole.absent) };
+  }
+
+  siteProxies(): Promise<access.SiteProxyStatuses | undefined> {
+    return this.#deps.everyProxy.describeSiteProxies(DESCRIBE_MS);
   }
 
   /** Resolves to undefined if the registry does not respond, or is too old to keep the changes. */

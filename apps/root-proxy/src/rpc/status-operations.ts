@@ -49,14 +49,16 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
     route: 'GET /v1/status',
     caller: 'user',
     handle: async (_request, { overview, authorizer, caller }) => {
-      const [status, changes] = await Promise.all([
+      const [status, changes, siteProxies] = await Promise.all([
         overview.status(),
         authorizer.mayAudit(caller.user) ? overview.changes() : undefined,
+        authorizer.mayAudit(caller.user) ? overview.siteProxies() : undefined,
       ]);
       return {
         ...new VisibleNodes(authorizer, caller.user).status(status),
         waitingRequests: authorizer.overview.countWaitingRequests(caller.user),
         changes,
+        siteProxies,
       };
     },
   }),

@@ -12,7 +12,7 @@ import type { TunnelEnd } from '../telemetry/events.ts';
 import type { Tunnel } from './tunnel.ts';
 
 export interface AgentInventoryDeps {
-  readonly link: Pick<RegistryChannel, 'unary'>;
+  readonly link: Pick<RegistryChannel, 'unary'> & { readonly isSiteProxy?: boolean };
   /** Whether an agent has a tunnel here. */
   readonly isAttached: (leaf: string, agent: string) => boolean;
 }
@@ -148,6 +148,8 @@ export class AgentInventory {
     // Do not report an agent before its node list arrives. The empty list would overwrite the stored nodes, on which
     // registries base decisions about certificates and accounts.
     if (due.hello.isOfferDeferred === true) return;
+    // A tunnel to a site proxy does not make an agent count as connected.
+    if (this.#deps.link.isSiteProxy === true) return;
     const key = keyOf(due.hello);
     if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
     this.#pending.set(key, due);

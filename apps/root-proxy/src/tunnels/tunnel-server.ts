@@ -106,6 +106,9 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   readonly leafPolicies: LeafPolicyFeed;
   readonly gossipTracer: GossipTracer;
   readonly #gossip: GossipSender;
+  /** The signed list of site proxies that each tunnel was last sent. */
+  readonly #siteLists = new WeakMap<Tunnel, string>();
+  #lastClosedAt = now();
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
 
@@ -132,6 +135,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
 
   get size(): number {
     return this.#tunnels.size;
+  }
+
+  /** For how long there has been no tunnel. */
+  get emptyForMs(): number {
+    return this.#tunnels.size === 0 ? now() - this.#lastClosedAt : 0;
   }
 
   /** Tunnels that reach this root proxy through another one. */
@@ -336,6 +344,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#stopDialling(replaces);
     this.#adviseRenewal(tunnel);
     this.leafPolicies.add(tunnel);
+    this.#sendSiteList(tunnel);
     // Close the tunnel when its TLS session is terminated; the agent is authorised again when it reconnects. If the
     // only cause was a distrusted root CA, the agent's connections resume once it reconnects with a certificate from
     // another CA.
@@ -407,6 +416,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
 
   ended(tunnel: Tunnel, end: TunnelEnd): void {
     if (this.#tunnels.delete(tunnel.id)) this.#memory.set(tunnelChargeBytes(this.#tunnels.size));
+    this.#lastClosedAt = now();
     this.#removeFromLeaf(tunnel);
     this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
     this.#deps.lanePool.tunnelClosed(tunnel);
@@ -414,6 +424,17 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#deps.recorder.tunnelClosed(tunnel.summary, end);
     this.inventory.agentDisconnected(describeArrival(tunnel), end);
     this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
+  }
+
+  siteListsChanged(): void {
+    for (const tunnel of this.#tunnels.values()) this.#sendSiteList(tunnel);
+  }
+
+  #sendSiteList(tunnel: Tunnel): void {
+    const statement = this.#runner.siteLists.get(tunnel.hello.leaf)?.statement ?? '';
+    if (statement === (this.#siteLists.get(tunnel) ?? '')) return;
+    this.#siteLists.set(tunnel, statement);
+    tunnel.send({ $case: 'siteProxies', value: { statement } });
   }
 
   drained(): void {
@@ -438,6 +459,8 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         tunnel.send({ $case: 'claimHeld', value: { holder: effect.holder } });
         return recorder.held(tunnel.summary, effect.holder);
       case 'sendGossip':
+        // A site proxy knows no member but itself.
+        if (this.#deps.link.isSiteProxy) return;
         if (this.#gossip.send(tunnel, effect.snapshot)) recorder.gossipSent(tunnel.summary);
         return;
       case 'challengeTunnel':

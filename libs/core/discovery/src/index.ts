@@ -14,7 +14,7 @@ export type { FenceMark } from './agent/dial-fence.ts';
 export { GreedyDiscovery } from './agent/greedy-discovery.ts';
 export { AgentRunner } from './agent/runner.ts';
 export type { AgentCore, AgentHost } from './agent/runner.ts';
-export { defaultLeafConfig } from './agent/types.ts';
+export { defaultLeafConfig, defaultSiteConfig } from './agent/types.ts';
 export type {
   DialFailure,
   LeafCloseReason,
@@ -54,7 +54,14 @@ export type {
   RootStatus,
   RootTunnelStatus,
 } from './proxy/types.ts';
-export { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, decodeClaim, decodeMember, parseKey } from './registry/records.ts';
+export {
+  MEMBERSHIP_PREFIX,
+  MEMBERSHIP_PREFIX_END,
+  SITE_PREFIX,
+  decodeClaim,
+  decodeMember,
+  parseKey,
+} from './registry/records.ts';
 export { RegistryCore } from './registry/registry-core.ts';
 export { RegistryRunner } from './registry/runner.ts';
 export type { RegistryHost, SessionTransport } from './registry/runner.ts';
@@ -76,7 +83,7 @@ export type {
 } from './registry/types.ts';
 export { serializeProxyRecords, normaliseProxyRecords } from './shared/gossip-view.ts';
 export { joinStatement, splitStatement } from './shared/gossip.ts';
-export type { ProxyRecord, MembershipSnapshot } from './shared/gossip.ts';
+export type { ProxyRecord, MembershipSnapshot, SiteList, SiteProxyRecord } from './shared/gossip.ts';
 export { IdleTimeoutSearch, MAX_IDLE_MS } from './shared/idle-timeout-search.ts';
 export { Liveness, idleDeadAfterMs } from './shared/liveness.ts';
 export type { LivenessConfig } from './shared/liveness.ts';
@@ -85,3 +92,4 @@ export { PingRunner } from './shared/pings.ts';
 export type { PingHost } from './shared/pings.ts';
 export { routeByServerName, parseProxyServerName, serverNameFor } from './shared/server-names.ts';
 export { ROLLBACK_REMEDY } from './registry/reactor.ts';
+export { describeUnbound } from './registry/hello-check.ts';

@@ -20,6 +20,7 @@ export {
   decodeIdentity,
   decodeRevocation,
   decodeToken,
+  findBoundSite,
   decodeTrust,
   encodeRecord,
   compareUnchanged,

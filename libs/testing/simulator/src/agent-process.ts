@@ -1,5 +1,5 @@
 import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import { AgentRunner, PingRunner } from '@xylem/discovery';
+import { AgentRunner, PingRunner, defaultSiteConfig } from '@xylem/discovery';
 import type {
   AgentCore,
   AgentHost,
@@ -9,6 +9,7 @@ import type {
   LeafEffect,
   LeafEvent,
   RootCloseReason,
+  SiteList,
 } from '@xylem/discovery';
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
@@ -23,6 +24,8 @@ interface AgentEnvironment {
     target: ProxyId | undefined,
     answer: (reached: SimulatedSocket | DialFailure) => void,
   ): void;
+  /** Like `dial`, without the load balancer. */
+  readonly dialDirectly?: AgentEnvironment['dial'];
 }
 
 /** Retry delay after a busy root proxy sheds a dial. It matches apps/leaf-agent. */
@@ -53,6 +56,8 @@ export class AgentProcess implements AgentHost {
   readonly metUnregistered = new Set<ProxyId>();
   /** Highest mark that each root proxy has reported. It is the reference against which the fence is checked. */
   readonly #seen = new Map<ProxyId, FenceMark>();
+  /** The second discovery, which keeps the tunnels to site proxies. It starts with the first site list. */
+  sites: AgentProcess | undefined;
   #runner: AgentRunner | undefined;
   #nextTunnel = 0;
   #dialsMade = 0;
@@ -93,6 +98,10 @@ export class AgentProcess implements AgentHost {
   start(): void {
     this.host.start();
     this.#reset();
+    this.#startDiscovery();
+  }
+
+  #startDiscovery(): void {
     const { cores } = this.#world;
     this.#runner = new AgentRunner(cores.leaf(this.#config, this.host), cores.fence(), this.host, this);
     this.#runner.start();
@@ -105,6 +114,7 @@ export class AgentProcess implements AgentHost {
   }
 
   #reset(): void {
+    this.sites = undefined;
     this.#tunnels.clear();
     this.#dials.clear();
     this.metUnregistered.clear();
@@ -216,6 +226,8 @@ export class AgentProcess implements AgentHost {
         return this.#handle({ type: 'claimHeld', tunnel: id, holder: message.holder });
       case 'gossip':
         return this.#handle({ type: 'gossipReceived', tunnel: id, snapshot: message.snapshot });
+      case 'siteList':
+        return this.#siteListReceived(message.list);
       case 'drain':
         tunnel.drainAnnounced = true;
         return this.#handle({ ...message, type: 'drainAnnounced', tunnel: id });
@@ -225,6 +237,17 @@ export class AgentProcess implements AgentHost {
       case 'dial':
         return this.#serve(tunnel, message);
     }
+  }
+
+  #siteListReceived(list: SiteList): void {
+    const { cores, dialDirectly } = this.#world;
+    if (list.site !== this.leaf) this.host.fail('site', `heard of the site proxies of ${list.site}`);
+    if (dialDirectly === undefined) return;
+    if (this.sites === undefined) {
+      this.sites = new AgentProcess({ cores, dial: dialDirectly }, this.host, defaultSiteConfig(this.leaf, this.agent));
+      this.sites.#startDiscovery();
+    }
+    this.sites.#handle({ type: 'listReceived', snapshot: list });
   }
 
   #welcomed(

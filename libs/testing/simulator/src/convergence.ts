@@ -1,4 +1,4 @@
-import { decodeClaim, decodeMember, MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END } from '@xylem/discovery';
+import { decodeClaim, decodeMember, MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, SITE_PREFIX } from '@xylem/discovery';
 import type { KeyValue } from '@xylem/store/types';
 import type { AgentProcess } from './agent-process.ts';
 import type { ProxyProcess } from './proxy-process.ts';
@@ -10,11 +10,15 @@ const SETTLED: ReadonlySet<string> = new Set(['claimed', 'standby']);
 export function checkConvergence(world: SimulatedDeployment): string | undefined {
   const live = world.liveProxies();
   const names = live.map((proxy) => proxy.id as string).sort();
+  const bound = [...world.siteProxies.values()].filter(({ host, isDraining }) => host.alive && !isDraining);
+  const listBound = (leaf: string): string[] => bound.filter(({ site }) => site === leaf).map(({ id }) => id);
   return (
     first(world.proxies.values(), checkDrainFinished) ??
     first(live, (proxy) => checkProxy(world, proxy, names)) ??
     first(world.agents.values(), (agent) => checkAgentRevision(world, agent) ?? checkAgent(agent, names)) ??
-    checkStore(world, live)
+    first(bound, (proxy) => checkProxy(world, proxy, [proxy.id])) ??
+    first(world.agents.values(), ({ sites, leaf }) => sites && checkAgent(sites, listBound(leaf))) ??
+    checkStore(world, [...live, ...bound])
   );
 }
 
@@ -41,7 +45,8 @@ function checkProxy(world: SimulatedDeployment, proxy: ProxyProcess, names: read
   const dead = proxy.tunnelEnds().find(({ end }) => end.peerDiedAt !== undefined);
   if (dead !== undefined) return `${proxy.id} still has a tunnel from dead agent ${dead.agent}`;
   const running = [...world.agents.values()].filter((agent) => agent.discovery !== undefined);
-  return first(new Set(running.map((agent) => agent.leaf)), (leaf) => checkClaimHeld(world, proxy, leaf));
+  const leaves = running.map((agent) => agent.leaf).filter((leaf) => leaf === (proxy.site ?? leaf));
+  return first(new Set(leaves), (leaf) => checkClaimHeld(world, proxy, leaf));
 }
 
 /** Checks L1: an agent of the leaf cluster holds the claim, and the agent and the root proxy agree on that. */
@@ -49,7 +54,8 @@ function checkClaimHeld(world: SimulatedDeployment, proxy: ProxyProcess, leaf: s
   const claim = proxy.root?.status().tunnels.find((tunnel) => tunnel.leaf === leaf && tunnel.state === 'claimed');
   if (claim === undefined) return `${proxy.id} is not claimed by ${leaf}`;
   const agent = [...world.agents.values()].find((candidate) => candidate.agent === claim.agent);
-  const entry = agent?.discovery?.status().entries.find((candidate) => candidate.proxy === proxy.id);
+  const discovery = (proxy.site === undefined ? agent : agent?.sites)?.discovery;
+  const entry = discovery?.status().entries.find((candidate) => candidate.proxy === proxy.id);
   if (entry?.state === 'claimed' && entry.tunnel === claim.tunnel) return undefined;
   return `${proxy.id} has holder ${claim.agent}, but that agent reports ${entry?.state ?? 'nothing'}`;
 }
@@ -116,7 +122,8 @@ function checkStore(world: SimulatedDeployment, live: readonly ProxyProcess[]): 
 function removeProxyRecords(left: Map<string, KeyValue>, proxy: ProxyProcess): string | undefined {
   const status = proxy.root?.status();
   if (status === undefined) return undefined;
-  const member = left.get(`${MEMBERSHIP_PREFIX}proxies/${proxy.id}`);
+  const prefix = proxy.site === undefined ? MEMBERSHIP_PREFIX : SITE_PREFIX;
+  const member = left.get(`${prefix}proxies/${proxy.id}`);
   const own = status.incarnation as bigint;
   if (member?.createRevision !== own) {
     return `${proxy.id} is registered at ${String(member?.createRevision ?? 'nothing')}, but reports ${String(own)}`;
@@ -125,7 +132,7 @@ function removeProxyRecords(left: Map<string, KeyValue>, proxy: ProxyProcess): s
   if (decodeMember(member.value)?.attendance === undefined) return `${proxy.id} has no session in the store`;
   for (const { leaf, token, state, agent } of status.tunnels) {
     if (state !== 'claimed') continue;
-    const key = `${MEMBERSHIP_PREFIX}claims/${leaf}/${proxy.id}`;
+    const key = `${prefix}claims/${leaf}/${proxy.id}`;
     const kv = left.get(key);
     const recorded: string | undefined = decodeClaim(kv?.value ?? '')?.agent;
     if (kv?.createRevision !== (token as bigint) || recorded !== agent)

@@ -1,5 +1,5 @@
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import type { MembershipSnapshot, RootCloseReason } from '@xylem/discovery';
+import type { MembershipSnapshot, RootCloseReason, SiteList } from '@xylem/discovery';
 
 /** Liveness messages, sent in both directions on a tunnel's control stream. */
 export type PingMessage =
@@ -33,6 +33,7 @@ export type ProxyMessage =
   | { readonly type: 'recorded'; readonly token: FencingToken; readonly incarnation: Incarnation }
   | { readonly type: 'held'; readonly holder: AgentId }
   | { readonly type: 'gossip'; readonly snapshot: MembershipSnapshot }
+  | { readonly type: 'siteList'; readonly list: SiteList }
   | { readonly type: 'drain'; readonly spreadMs: number; readonly deadlineMs: number }
   | { readonly type: 'goodbye'; readonly reason: string; readonly closeReason: RootCloseReason }
   | { readonly type: 'dial'; readonly dial: number; readonly incarnation: Incarnation; readonly token: FencingToken };

@@ -9,13 +9,12 @@ import type {
   ProxySession,
   SessionHost,
   SessionReply,
-  MembershipSnapshot,
   TunnelEffect,
   TunnelHost,
 } from '@xylem/discovery';
 import { CPU_COST_MS } from './cpu.ts';
 import type { Host } from './host.ts';
-import type { SimulatedAgentMessage } from './messages.ts';
+import type { ProxyMessage, SimulatedAgentMessage } from './messages.ts';
 import type { SimulatedSocket } from './network.ts';
 import type { CoreFactories } from './cores.ts';
 import type { KeyedRandom } from './random.ts';
@@ -51,6 +50,8 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   readonly host: Host;
   readonly id: ProxyId;
   readonly world: ProxyEnvironment;
+  /** The leaf cluster of a site proxy. */
+  readonly site: LeafId | undefined;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   /** User dials of the latest round that have not been served yet. */
   readonly #unserved = new Map<number, TunnelId>();
@@ -60,7 +61,8 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   /** Called when the root proxy has drained and deregistered. */
   onEnded: () => void = () => undefined;
 
-  constructor(world: ProxyEnvironment, host: Host, id: ProxyId) {
+  constructor(world: ProxyEnvironment, host: Host, id: ProxyId, site?: LeafId) {
+    this.site = site;
     this.world = world;
     this.host = host;
     this.id = id;
@@ -117,8 +119,9 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     );
     this.#runner.serve(this);
     const addresses = { peerAddress: `${host.name}:7201`, tunnelAddress: `${host.name}:7200` };
+    const features = { locatesSites: true, readsSiteLists: true, isSiteProxy: this.site !== undefined };
     this.#runner.register(
-      { proxy: id, instanceNonce: this.nonce, software: 'simulated', locatesSites: true, ...addresses },
+      { proxy: id, instanceNonce: this.nonce, software: 'simulated', ...features, ...addresses },
       this,
     );
   }
@@ -271,7 +274,8 @@ export class ProxyProcess implements TunnelHost, SessionHost {
         tunnel.standsBy = true;
         return end.send({ type: 'held', holder: effect.holder });
       case 'sendGossip':
-        return this.#gossip(id, effect.snapshot);
+        if (this.site === undefined) this.#gossip(id, { type: 'gossip', snapshot: effect.snapshot });
+        return this.#sendSiteList(tunnel);
       case 'challengeTunnel':
         this.host.note(`challenges ${id}`);
         return tunnel.pings.challenge();
@@ -283,10 +287,19 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     }
   }
 
+  siteListsChanged(): void {
+    for (const tunnel of this.#tunnels.values()) this.#sendSiteList(tunnel);
+  }
+
+  #sendSiteList({ id, leaf }: Tunnel): void {
+    const list = this.#runner?.siteLists.get(leaf);
+    if (list !== undefined) this.#gossip(id, { type: 'siteList', list });
+  }
+
   /** Sends gossip. Unlike other messages, it may be dropped, duplicated or reordered even on a healthy connection. */
-  #gossip(id: TunnelId, snapshot: MembershipSnapshot): void {
+  #gossip(id: TunnelId, message: ProxyMessage): void {
     for (const delayMs of this.world.gossip.deliveries(this.host.random)) {
-      const say = (): void => this.#tunnels.get(id)?.end.send({ type: 'gossip', snapshot });
+      const say = (): void => this.#tunnels.get(id)?.end.send(message);
       if (delayMs === 0) say();
       else this.host.after(delayMs, say);
     }

@@ -52,10 +52,10 @@ export class RegistryProcess {
   }
 
   /** Accepts a session stream from an authenticated root proxy. */
-  accept(end: SimulatedSocket, proxy: string): void {
+  accept(end: SimulatedSocket, proxy: string, site?: string): void {
     const runner = this.#runner;
     if (runner === undefined) return;
-    const peer = { identity: { kind: 'proxy', proxy }, address: `${proxy}:1`, since: 'now' } as const;
+    const peer = { identity: { kind: 'proxy', proxy, site }, address: `${proxy}:1`, since: 'now' } as const;
     const session = runner.open(peer, {
       send: (message) => {
         end.send(message);

@@ -49,6 +49,8 @@ export class SimulatedDeployment {
   readonly registries = new Map<string, RegistryProcess>();
   /** Root proxies, keyed by host name. */
   readonly proxies = new Map<string, ProxyProcess>();
+  /** Site proxies, keyed by host name. The load balancer does not know them. */
+  readonly siteProxies = new Map<string, ProxyProcess>();
   readonly agents = new Map<string, AgentProcess>();
   readonly #options: WorldOptions;
   readonly #random: KeyedRandom;
@@ -95,6 +97,14 @@ export class SimulatedDeployment {
     this.#nextProxy += 1;
     const name = `p${String(this.#nextProxy)}`;
     return this.#startProxy(name as ProxyId, name);
+  }
+
+  /** Starts a root proxy that is bound to a leaf cluster. */
+  addSiteProxy(name: string, site: string): ProxyProcess {
+    const proxy = new ProxyProcess(this, this.#host(name), name as ProxyId, site as LeafId);
+    this.siteProxies.set(name, proxy);
+    proxy.start();
+    return proxy;
   }
 
   /** Starts a root proxy with the same name on a new host, as an operator would for one that appears dead. */
@@ -154,7 +164,7 @@ export class SimulatedDeployment {
       const registry = this.registries.get(name);
       if (registry === undefined || !registry.host.alive) return this.#travel(() => answer(undefined));
       const connection = this.network.connect(proxy.host, registry.host);
-      registry.host.run(() => registry.accept(connection.ends[1], proxy.id));
+      registry.host.run(() => registry.accept(connection.ends[1], proxy.id, proxy.site));
       answer(connection.ends[0]);
     });
   }
@@ -179,6 +189,15 @@ export class SimulatedDeployment {
       proxy.host.run(() => this.#arrive(agent, proxy, target, answer));
     });
   }
+
+  /** Connects an agent to a site proxy. */
+  readonly dialDirectly: SimulatedDeployment['dial'] = (agent, target, answer) =>
+    this.#travel(() => {
+      const proxy = this.siteProxies.get(target ?? '');
+      if (proxy?.site !== agent.leaf) this.fail('site', `${agent.host.name} dialled ${target ?? 'anyone'} directly`);
+      if (proxy === undefined || !proxy.host.alive || proxy.isDraining) this.#travel(() => answer('unreachable'));
+      else proxy.host.run(() => this.#serve(agent, proxy, undefined, answer));
+    });
 
   /** Routes a connection by its server name, at the root proxy that the load balancer chose. */
   #arrive(
@@ -246,7 +265,8 @@ export class SimulatedDeployment {
 
   /** Generates user dials periodically. A paused root proxy handles its share when it resumes. */
   #traffic(): void {
-    for (const proxy of this.proxies.values()) proxy.host.run(() => proxy.dialNodes());
+    for (const proxy of [...this.proxies.values(), ...this.siteProxies.values()])
+      proxy.host.run(() => proxy.dialNodes());
     this.scheduler.after(TRAFFIC_INTERVAL_MS, () => {
       if (!this.quiet) this.#traffic();
     });

@@ -19,7 +19,7 @@ import { warnOfJoinLabels } from './preview.ts';
 
 interface AddTokenOptions {
   readonly role: string;
-  /** The site to join. Applies only to agent tokens. */
+  /** The site that an agent joins, or to which a root proxy is bound. */
   readonly leaf?: string;
   readonly name?: string;
   readonly ttl: string;
@@ -40,7 +40,6 @@ export function tokenRequest(options: AddTokenOptions): admin.AddTokenRequest {
   const code = ROLES.get(role);
   if (code === undefined) throw usage(`invalid role ${JSON.stringify(role)}; use agent or proxy`);
   if (role === 'agent' && leaf === undefined) throw usage('an agent token requires a site; add --site <name>');
-  if (role !== 'agent' && leaf !== undefined) throw usage('--site applies only to agent tokens; omit --site or --role');
   if (role !== 'agent' && label !== undefined)
     throw usage('--label applies only to agent tokens; omit --label or --role');
   for (const [what, text] of [
@@ -77,7 +76,8 @@ export async function addToken({ channel, deadlineMs }: Registry, request: admin
   if (request.unattendedReturn === true && made.unattendedReturn !== true) await withdraw('apply --unattended-return');
   const expiresAtMs = Number(made.expiresAtMs);
   const role = roleName(request.role);
-  const holder = request.leaf === '' ? `a ${role}` : `an agent of site ${request.leaf}`;
+  const holder =
+    request.leaf === '' ? `a ${role}` : `${role === 'agent' ? 'an agent' : 'a site proxy'} of site ${request.leaf}`;
   const named = request.name === '' ? '' : ` named ${request.name}`;
   const until = new Date(expiresAtMs).toISOString();
   const explanation = `token ${escapeUnprintable(made.fingerprint)} lets ${holder}${named} join once, until ${until}; ${joinInstruction(request)}\n`;
@@ -189,7 +189,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     .description('create a join token, or with --uses a fleet token for many devices, and print it to standard output')
     .option(
       '--leaf <name>',
-      'site that the agent joins; for a fleet token, the name may contain {hostname} or {id}, and defaults to device-{hostname}',
+      'site that the agent joins, or to which the root proxy is bound; for a fleet token, the name may contain {hostname} or {id}, and defaults to device-{hostname}',
     )
     .option('--role <role>', 'role to join as: agent or proxy', 'agent')
     .option(
@@ -219,7 +219,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
       const request = fleetTokenRequest({ ...rest, ttl }) ?? tokenRequest(rest);
       const added = await withRegistry(adminFlags(self), async (registry) => {
         const made = await ('maxUses' in request ? addFleetToken(registry, request) : addToken(registry, request));
-        if (rest.uses === undefined || rest.shared === true)
+        if (rest.role === 'agent' && (rest.uses === undefined || rest.shared === true))
           await warnOfJoinLabels(registry, request.leaf, formatLabels(parseLabels(rest.label ?? [])), terminal);
         return made;
       });

@@ -45,8 +45,10 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
   const matrix = buildMatrix(response);
   const connection = clientTransport()?.choice();
   const failures = findWriteFailures(response).map(formatFinding);
+  const siteProxies = response.siteProxies?.entries;
   const text = [
     statusText(matrix, describeRegistry(response), connection, color),
+    ...(siteProxies?.map(formatSiteProxy) ?? []),
     ...(failures.length > 0 ? ['\n', ...failures] : []),
   ].join('');
   const { waitingRequests, omission } = response;
@@ -54,7 +56,20 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
     omission === undefined ? '' : `warning: ${escapeUnprintable(omission)}\n`,
     waitingRequests ? formatWaitingRequests(waitingRequests, config.identityDir) : '',
   ].join('');
-  return { json: { ...withFormat1Fields(matrix, response), connection, waitingRequests, omission }, text, note };
+  return {
+    json: { ...withFormat1Fields(matrix, response), connection, waitingRequests, omission, siteProxies },
+    text,
+    note,
+  };
+}
+
+function formatSiteProxy({ name, site, address, answered, agents }: access.SiteProxyStatus): string {
+  const state = !answered
+    ? 'did not respond'
+    : agents.length === 0
+      ? 'has no agent'
+      : `is used by ${agents.join(', ')}`;
+  return `${escapeUnprintable(`site proxy ${name} of ${site}, at ${address}, ${state}`)}\n`;
 }
 
 async function describeAgent(directory: string): Promise<StatusReport> {

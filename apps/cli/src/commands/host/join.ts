@@ -110,6 +110,7 @@ const CANCEL_SECONDS = 10;
 const READY = {
   agent: ['the agent', 'users can now reach its nodes'],
   proxy: ['the root proxy', 'agents will discover it automatically'],
+  siteProxy: ['the site proxy', "now point the names of the site's apps at this machine in local DNS"],
 } as const;
 
 /** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
@@ -483,6 +484,8 @@ interface EarlierConfig extends NetworkSettings {
   readonly upgrade?: object;
   readonly switchDir?: string;
   readonly peer?: object;
+  readonly siteProxy?: object;
+  readonly listen?: string;
   readonly audit?: object;
 }
 
@@ -528,7 +531,7 @@ function writeProxy(directory: string, root: string): string {
 }
 
 function proxyConfig(
-  { address, name, directory }: JoinPlan,
+  { line, address, name, directory }: JoinPlan,
   before: EarlierConfig | null,
   registryPort = 7_100,
 ): object {
@@ -536,7 +539,16 @@ function proxyConfig(
   const advertise = formatHostPort({ host: reachableHost('0.0.0.0:0'), port: PEER_PORT });
   // An existing root proxy keeps its setting, because a log collector may expect the events in its normal log.
   const audit = before === null ? { file: join(directory, 'root-proxy.audit') } : before.audit;
-  return { id: name, registries: [registry], peer: { ...before?.peer, advertise }, audit };
+  if (!isSiteProxy(line))
+    return { id: name, registries: [registry], peer: { ...before?.peer, advertise }, siteProxy: undefined, audit };
+  // Browsers use the same port as they do for the server.
+  const listen = before?.listen ?? `[::]:${address.port}`;
+  const siteProxy = { ...before?.siteProxy, root: formatHostPort(address) };
+  return { id: name, siteProxy, listen, registries: undefined, peer: undefined, audit };
+}
+
+function isSiteProxy(line: JoinPlan['line']): boolean {
+  return 'isSiteProxy' in line && line.isSiteProxy;
 }
 
 function describeUnit(role: Member['role'], directory: string, socketDropIn: string | undefined): Unit {
@@ -562,7 +574,8 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
     flags.node === undefined || BOOT_SERVICES !== SYSTEMD_SERVICES
       ? undefined
       : reviseSocketAccess(readSocketDropIn(directory), { before: earlierNodes, after: databases, added: nodes });
-  const unit = describeUnit(role, directory, sockets?.dropIn);
+  const lowPort = isSiteProxy(plan.line) && { needsLowPort: true };
+  const unit = { ...describeUnit(role, directory, sockets?.dropIn), ...lowPort };
   const { args } = unit;
   const noteSockets = (): void => sockets?.notes.forEach((line) => note(`${line}\n`));
   if (runner === 'none' && BOOT_SERVICES.has(directory)) {
@@ -571,7 +584,7 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
     return note(`to apply the new configuration: ${BOOT_SERVICES.startCommand(directory, 'restart')}\n`);
   }
   if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
-  const [subject, then] = READY[role];
+  const [subject, then] = READY[isSiteProxy(plan.line) ? 'siteProxy' : role];
   const report = [ops, subject, isClosed ? 'users see the site as closed' : then] as const;
   const connected = async (): Promise<void> => note(await withProgress('connecting', describeReadiness(...report)));
   if (runner === 'unit') {

@@ -81,9 +81,10 @@ export class EnrolmentListener {
     if (checkDescriptorReserve('socket') !== undefined) return void socket.destroy();
     const peerAddress = unmapIpv4Address(socket.remoteAddress ?? '');
     let deadline = setTimeout(() => socket.destroy(), REQUEST_MS + RESPONSE_TIMEOUT_MS + GRACE_MS);
-    const extendDeadline = (): void => {
+    const extendDeadline = (client: 'user' | 'proxy'): void => {
       clearTimeout(deadline);
-      if (!socket.destroyed) deadline = setTimeout(() => socket.destroy(), USER_CONNECTION_MS);
+      // A site proxy's connection carries its session, which has a heartbeat.
+      if (client === 'user' && !socket.destroyed) deadline = setTimeout(() => socket.destroy(), USER_CONNECTION_MS);
     };
     socket.once('close', () => clearTimeout(deadline));
     socket.on('error', () => socket.destroy());
@@ -102,13 +103,20 @@ export class EnrolmentListener {
   }
 
   /** Passes gRPC clients to the administration server, and all other clients to the HTTP server. */
-  async #dispatch(socket: Socket, origin: JoinOrigin, onAuthenticated: () => void): Promise<void> {
+  async #dispatch(
+    socket: Socket,
+    origin: JoinOrigin,
+    onAuthenticated: (client: 'user' | 'proxy') => void,
+  ): Promise<void> {
     const isGrpc = await peek(socket, HELLO_LIMITS, offersOnlyHttp2);
     if (isGrpc.kind !== 'seen') return void socket.destroy();
     const host = origin.client ?? origin.peer;
     await new Promise<void>((resolve) => this.#acceptor.wait(socket, host, resolve));
     const address = formatHostPort({ host, port: socket.remotePort ?? 0 });
-    if (isGrpc.value) return (await this.#options.admin.accept(socket, address)) ? onAuthenticated() : undefined;
+    if (isGrpc.value) {
+      const client = await this.#options.admin.accept(socket, address);
+      return client && onAuthenticated(client);
+    }
     const secured = new TLSSocket(socket, {
       isServer: true,
       // Only the public API needs a client certificate, so verification is left to `#identify` after the handshake.
@@ -125,7 +133,7 @@ export class EnrolmentListener {
     secured.on('error', () => socket.destroy());
     secured.once('secure', () => {
       const peer = this.#identify(secured.getPeerX509Certificate()?.raw, address);
-      if (typeof peer !== 'string') onAuthenticated();
+      if (typeof peer !== 'string') onAuthenticated('user');
       this.#options.http.serve(secured, { peer, origin });
     });
   }

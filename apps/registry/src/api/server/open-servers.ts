@@ -56,7 +56,7 @@ export function openServers(
       http.serve(socket, { peer });
     },
   });
-  const admin = new RemoteAdminServer(domain, { ...common, services: dispatcher.bind('public') });
+  const admin = new RemoteAdminServer(domain, { ...common, services: dispatcher.bind('public') }, services.siteProxies);
   const isRootProxy = (address: string): boolean =>
     replica.status().sessions.some((each) => readIpAddress(each.address) === address);
   const { onError } = hooks;

@@ -33,6 +33,7 @@ const MISUSE_REASON = 'a withdrawn credential obtained a certificate for this na
 
 /** The `key` of the identity record. For a workload, the truncated `details` may not suffice to derive the key. */
 const keyChange = z.object({ key: z.string() });
+const siteChange = z.object({ site: z.string() });
 const successionChange = z.object({ lineage: z.unknown().transform(decodeLineage), cut: z.string().optional() });
 
 /** Returns the names in an agent's identity, or undefined for any other text. */
@@ -170,12 +171,14 @@ function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRec
   const unverified = key === undefined && { isKeyUnverified: true as const };
   if (event.kind === 'identity.renewed' && record.generation > 0 && previousKey === undefined)
     return { ...record, notAfterMs: Math.max(record.notAfterMs, notAfterMs), ...unverified };
-  const { followsHandovers: _follows, isKeyUnverified: _unverified, ...kept } = record;
+  const { followsHandovers: _follows, isKeyUnverified: _unverified, site: earlierSite, ...kept } = record;
+  const site = event.values.token === undefined ? earlierSite : siteChange.safeParse(event.change).data?.site;
   // After a renewal, the previous certificate stays usable in case the response was lost.
   const earliestMs = event.kind === 'identity.joined' ? event.atMs - ISSUE_DELAY_MS : event.atMs - lifetimeMs;
   return {
     ...kept,
     ...unverified,
+    ...(site !== undefined && { site }),
     ...(event.values.followsHandovers === true && { followsHandovers: true as const }),
     root: event.values.root ?? record.root,
     generation: event.values.generation ?? record.generation + 1,

@@ -106,6 +106,8 @@ export class RegistryRevocationChecker {
     const records = this.#deps.mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
     if (this.#revocations.replace(this.#lists, records).length > 0 && this.#servers !== undefined) {
       this.#terminate(this.#servers.grpc, (peer) => this.#isRevoked(peer), 'revoked');
+      const isProxy = ({ uris }: StreamPeer): boolean => parseIdentity(uris, this.#deps.domain).kind === 'proxy';
+      this.#terminate(this.#servers.admin, (peer) => isProxy(peer) && this.#isRevoked(peer), 'revoked');
     }
     const bundle = readDistrustedRoots(this.#deps.mirror);
     if (bundle === this.#distrustedBundle) return;

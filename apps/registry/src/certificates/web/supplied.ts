@@ -13,7 +13,9 @@ const reportSchema = z.object({
   servesEveryName: z.boolean().optional(),
 });
 
-type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'>;
+type ListProxies = () => Pick<wire.ListServicesResponse, 'runningProxies' | 'stoppedProxies'> & {
+  readonly siteProxies?: readonly string[];
+};
 
 /**
  * The certificates that root proxies serve from `web.cert`. With `web.onlyCoveredNames` their names are in the store, so
@@ -43,15 +45,18 @@ export class SuppliedCertificates {
   }
 
   /**
-   * Returns the hosts that every root proxy covers with an unexpired certificate.
+   * Returns the hosts that every root proxy covers with an unexpired certificate. Site proxies do not count.
    *
    * @param scope With `running`, stopped root proxies count only while none is running.
    */
   selectCovered(hosts: readonly string[], scope: 'running' | 'joined' = 'running'): readonly string[] {
     const reports = this.#reports.mirrored.filter(({ notAfterMs }) => notAfterMs > Date.now());
     if (reports.length === 0) return [];
-    const { runningProxies: running, stoppedProxies: stopped } = this.#listProxies();
-    const proxies = scope === 'running' && running.length > 0 ? running : [...running, ...stopped];
+    const { runningProxies: running, stoppedProxies: stopped, siteProxies = [] } = this.#listProxies();
+    const isUnbound = (name: string): boolean => !siteProxies.includes(name);
+    const proxies = (scope === 'running' && running.some(isUnbound) ? running : [...running, ...stopped]).filter(
+      isUnbound,
+    );
     const lists = proxies.map((name) => reports.find(({ proxy }) => proxy === name)?.names ?? []);
     return lists.length === 0 ? [] : hosts.filter((host) => lists.every((names) => coversHost(names, host)));
   }

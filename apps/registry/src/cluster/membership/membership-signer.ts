@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import { derivePlacement, joinStatement, serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
-import type { Member, RegistryRunner } from '@xylem/discovery';
+import type { Member, RegistryRunner, SiteList } from '@xylem/discovery';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementKey, StatementSigner } from '@xylem/pki/statements';
 import type { TlsSource } from '@xylem/pki';
@@ -13,13 +13,14 @@ import type { PublicAddresses } from '../addresses/public-addresses.ts';
 export class MembershipSigner {
   /** Returns the deployment's signed addresses, which are sent with the member list. */
   signAddresses: () => string | undefined = () => undefined;
-  readonly #signer: Pick<StatementSigner, 'membership' | 'placement'>;
+  readonly #signer: Pick<StatementSigner, 'membership' | 'placement' | 'siteProxies'>;
   readonly #lifetimeMs: number;
   readonly #onProblem: (detail: string) => void;
+  #siteLists = new WeakMap<SiteList, string>();
   #last: { readonly revision: bigint; readonly sha256: string; readonly statement: string } | undefined;
 
   constructor(
-    signer: Pick<StatementSigner, 'membership' | 'placement'>,
+    signer: Pick<StatementSigner, 'membership' | 'placement' | 'siteProxies'>,
     lifetimeMs: number,
     onProblem: (detail: string) => void,
   ) {
@@ -51,8 +52,19 @@ export class MembershipSigner {
     }
   }
 
-  /** Discards the cached statement, so that the next one is signed with the current key. */
+  /** Like `attest`, for the site proxies of one site. */
+  attestSiteList(list: SiteList): string {
+    try {
+      if (!this.#siteLists.has(list)) this.#siteLists.set(list, this.#signer.siteProxies(list, this.#lifetimeMs));
+    } catch (error) {
+      this.#onProblem(errorMessage(error));
+    }
+    return this.#siteLists.get(list) ?? '';
+  }
+
+  /** Discards the cached statements, so that the next ones are signed with the current key. */
   renewed(): void {
+    this.#siteLists = new WeakMap();
     this.#last = undefined;
   }
 }

@@ -18,12 +18,13 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import { commitAudited, planDeletion, retryOnConflict } from '../../store/transaction.ts';
 import type { ChangeConfirmations } from '../updates/confirmations.ts';
 import { REGISTRIES_PREFIX } from '../../store/records/roster-record.ts';
+import type { IdentityRecord } from '@xylem/pki';
 
 export interface ServiceRosterDeps {
   readonly settings: Pick<RegistrySettings, 'id' | 'listen' | 'enrol' | 'store'>;
   readonly store: RegistryStore;
   readonly audit: AuditLog;
-  readonly replica: Pick<RegistryRunner, 'members' | 'rollbackError'>;
+  readonly replica: Pick<RegistryRunner, 'listRunning' | 'rollbackError'>;
   readonly confirmations: Pick<ChangeConfirmations, 'listLost'>;
 }
 
@@ -79,17 +80,23 @@ export class ServiceRoster {
   }
 
   list({ sinceMs }: wire.ListServicesRequest): wire.ListServicesResponse {
-    const { settings, store, replica, confirmations } = this.#deps;
-    const running = [...replica.members().map((member) => member.record.id), ...confirmations.listLost()];
+    const { store, replica, confirmations } = this.#deps;
+    const running = [...replica.listRunning(), ...confirmations.listLost()];
     const identities = store.mirror.under(`${IDENTITIES_PREFIX}proxy/`).flatMap((text) => decodeIdentity(text) ?? []);
     const valid = identities.filter((each) => !each.revoked && getLatestExpiry(each) >= sinceMs);
-    const joined = valid.map(({ identity }) => identity.slice('proxy/'.length));
-    const registries = store.mirror.under(REGISTRIES_PREFIX).flatMap((text) => decodeRecord(text) ?? []);
+    const toName = ({ identity }: IdentityRecord): string => identity.slice('proxy/'.length);
     return {
-      otherRegistries: registries.filter(({ id }) => id !== settings.id),
+      otherRegistries: this.listOtherRegistries(),
       runningProxies: running,
-      stoppedProxies: joined.filter((name) => !running.includes(name)),
+      stoppedProxies: valid.map(toName).filter((name) => !running.includes(name)),
+      siteProxies: identities.filter(({ site }) => site !== undefined).map(toName),
     };
+  }
+
+  listOtherRegistries(): wire.KnownRegistry[] {
+    const { settings, store } = this.#deps;
+    const registries = store.mirror.under(REGISTRIES_PREFIX).flatMap((text) => decodeRecord(text) ?? []);
+    return registries.filter(({ id }) => id !== settings.id);
   }
 
   close(): void {

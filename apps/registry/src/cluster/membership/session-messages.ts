@@ -7,6 +7,8 @@ import type {
   ViewDelta,
   SessionReply,
   SessionRequest,
+  SiteList,
+  ProxyRecord,
 } from '@xylem/discovery';
 import { tunnel } from '@xylem/wire';
 import { registry } from '@xylem/wire/registry';
@@ -39,6 +41,7 @@ export function requestFromWire({ kind }: registry.SessionRequest): SessionReque
 export interface SessionResponseExtras {
   /** The signed member list that results from a view or delta, or an empty string if there is none. */
   readonly statement: string;
+  readonly attestSiteList: (list: SiteList) => string;
   /** The enrolment port, or 0 if enrolment is disabled. */
   readonly enrolPort: number;
   /** The trace context of the change that a delta announces. */
@@ -62,7 +65,7 @@ const REFUSALS: Readonly<Record<RegistryRefusal, registry.RefusalCode>> = {
 
 function encodeReply(
   reply: SessionReply,
-  { statement, enrolPort, traceparent }: SessionResponseExtras,
+  { statement, enrolPort, traceparent, attestSiteList }: SessionResponseExtras,
 ): NonNullable<registry.SessionResponse['kind']> {
   switch (reply.type) {
     case 'welcomed':
@@ -75,6 +78,11 @@ function encodeReply(
       return { $case: 'view', value: viewToWire(reply.view, statement) };
     case 'viewDeltaReceived':
       return { $case: 'viewDelta', value: { ...deltaToWire(reply.delta, statement), traceparent } };
+    case 'siteListsReceived':
+      return {
+        $case: 'siteLists',
+        value: { lists: reply.lists.map((list) => siteListToWire(list, attestSiteList(list))) },
+      };
     case 'evicted':
       return { $case: 'evicted', value: { detail: reply.detail } };
     case 'drainAnswered':
@@ -125,9 +133,20 @@ function deltaToWire(delta: ViewDelta, statement: string): registry.ViewDelta {
   };
 }
 
+function siteListToWire({ site, revision, proxies }: SiteList, statement: string): registry.SiteList {
+  return {
+    site,
+    revision,
+    statement,
+    proxies: proxies.map((each) => ({ proxy: recordToWire(each), address: each.address })),
+  };
+}
+
 function memberToWire({ record, ...member }: Member): registry.Member {
-  const { id, incarnation } = record;
-  const state =
-    record.state === 'draining' ? tunnel.ProxyState.PROXY_STATE_DRAINING : tunnel.ProxyState.PROXY_STATE_READY;
-  return { ...member, proxy: { id, incarnation, state } };
+  return { ...member, proxy: recordToWire(record) };
+}
+
+function recordToWire({ id, incarnation, state }: ProxyRecord): tunnel.ProxyInfo {
+  const { PROXY_STATE_DRAINING, PROXY_STATE_READY } = tunnel.ProxyState;
+  return { id, incarnation, state: state === 'draining' ? PROXY_STATE_DRAINING : PROXY_STATE_READY };
 }

@@ -1,14 +1,14 @@
 import { status as Status } from '@grpc/grpc-js';
 import { upgradeRequiredMessage } from '@xylem/base';
 import type { MessageStream } from '@xylem/grpc';
-import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/discovery';
+import type { CloseReason, SessionIdentity, SessionReply, SessionTransport, SiteList } from '@xylem/discovery';
 import { streamOperation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
-import { isFormat1Certificate } from '@xylem/pki';
+import { BACKDATE_MS, isFormat1Certificate } from '@xylem/pki';
 import type { ClusterServices } from '../services.ts';
 import type { ConfirmingSession } from '../updates/confirmations.ts';
 import { readIpAddress } from './peer-address.ts';
@@ -16,7 +16,16 @@ import { replyToWire, requestFromWire } from './session-messages.ts';
 
 type Services = Pick<
   ClusterServices,
-  'apiCalls' | 'broadcaster' | 'caService' | 'confirmations' | 'observer' | 'replica' | 'rollbacks' | 'telemetry'
+  | 'apiCalls'
+  | 'attestor'
+  | 'broadcaster'
+  | 'caService'
+  | 'confirmations'
+  | 'observer'
+  | 'replica'
+  | 'rollbacks'
+  | 'siteProxies'
+  | 'telemetry'
 >;
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
@@ -25,7 +34,10 @@ type SessionStream = MessageStream<registry.SessionResponse, registry.SessionReq
 export const SESSION: Operation<Services> = streamOperation(RegistryService.session, {
   caller: 'root-proxy',
   viaRootProxy: 'never',
-  handle: (stream, context) => serveSession(stream, { kind: 'proxy', proxy: context.callerName }, context),
+  handle: (stream, context) => {
+    const proxy = context.callerName;
+    return serveSession(stream, { kind: 'proxy', proxy, site: context.siteProxies.findSite(proxy) }, context);
+  },
   refuse: (stream, detail, services) => serveSession(stream, { kind: 'denied', detail }, services),
 });
 
@@ -97,7 +109,8 @@ class StreamPort implements SessionTransport {
     const { enrolPort } = this.#deps.caService;
     const traceparent =
       message.type === 'viewDeltaReceived' ? this.#deps.observer.findTraceparent(message.delta) : undefined;
-    const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort, traceparent }));
+    const attestSiteList = (list: SiteList): string => this.#deps.attestor.attestSiteList(list);
+    const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort, traceparent, attestSiteList }));
     if (message.type === 'welcomed') {
       this.#unsubscribe ??= this.#subscribe();
     }
@@ -128,23 +141,35 @@ class StreamPort implements SessionTransport {
   }
 
   #subscribe(): () => void {
-    const { broadcaster, apiCalls, confirmations } = this.#deps;
+    const { broadcaster, confirmations } = this.#deps;
     const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
     const unsubscribe = broadcaster.subscribe(send, this.hello?.capabilities?.names ?? []);
     if (this.#identity.kind !== 'proxy') return unsubscribe;
     const ask = (revision: bigint): void => send({ kind: { $case: 'confirm', value: { revision } } });
-    this.#confirming = { proxy: this.#identity.proxy, ask: this.hello?.confirmsChanges === true ? ask : undefined };
-    confirmations.attach(this.#confirming);
-    if (this.hello?.answersApiCalls !== true) return unsubscribe;
-    const detach = apiCalls.attach({
+    const issuedAtMs = (this.#stream.peer.notBeforeMs ?? Infinity) + BACKDATE_MS;
+    this.#confirming = {
       proxy: this.#identity.proxy,
-      address: readIpAddress(this.#stream.peer.address),
-      send: (value) => send({ kind: { $case: 'apiCall', value } }),
-    });
+      issuedAtMs,
+      ask: this.hello?.confirmsChanges === true ? ask : undefined,
+    };
+    confirmations.attach(this.#confirming);
+    const detach = this.#offerCalls(this.#identity, send);
     return () => {
       unsubscribe();
-      detach();
+      detach?.();
     };
+  }
+
+  /** A site proxy knows nothing of other sites, so it answers the calls of its peers, and never those of users. */
+  #offerCalls(
+    { proxy, site }: Extract<SessionIdentity, { kind: 'proxy' }>,
+    send: (message: registry.SessionResponse) => void,
+  ): (() => void) | undefined {
+    const { apiCalls, siteProxies } = this.#deps;
+    if (site !== undefined) return siteProxies.attach(proxy, (value) => send({ kind: { $case: 'peerCall', value } }));
+    if (this.hello?.answersApiCalls !== true) return undefined;
+    const address = readIpAddress(this.#stream.peer.address);
+    return apiCalls.attach({ proxy, address, send: (value) => send({ kind: { $case: 'apiCall', value } }) });
   }
 
   close(reason: CloseReason, detail: string): void {

@@ -6,7 +6,7 @@ test('a cloned root proxy is named once, until a minute after its last attempt t
   t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
   const confirmations = new ChangeConfirmations({
     store: { mirror: { onKeysChanged: () => undefined, under: () => [], behindMs: 0 } },
-    replica: { members: () => [], rollbackError: '' },
+    replica: { listRunning: () => [], rollbackError: '' },
     metrics: { observe: () => undefined },
     flush: () => 0n,
   });
@@ -33,7 +33,7 @@ test('a root proxy that is lost before its first answer is named', (t) => {
       mirror: { onKeysChanged: () => undefined, get: () => undefined, under: () => [...stored.values()], revision: 7n },
       commit: async ({ steps: [{ key, value }] }) => stored.set(key, value),
     },
-    replica: { members: () => [], rollbackError: '' },
+    replica: { listRunning: () => [], rollbackError: '' },
     metrics: { observe: () => undefined },
     flush: () => 7n,
   });
@@ -54,11 +54,36 @@ for (const [ageMs, behindMs, isAdvised] of [
     const under = () => [JSON.stringify({ proxy: 'p2', atMs: Date.now() - ageMs })];
     const confirmations = new ChangeConfirmations({
       store: { mirror: { onKeysChanged: () => undefined, get: () => undefined, under, behindMs } },
-      replica: { members: () => [], rollbackError: '' },
+      replica: { listRunning: () => [], rollbackError: '' },
       metrics: { observe: () => undefined },
       flush: () => 0n,
     });
     t.after(() => confirmations.close());
     assert.equal(confirmations.listWarnings()[0].detail.includes('identities revoke'), isAdvised);
+  });
+}
+
+for (const [issuedAtMs, lost] of [
+  [500, []],
+  [1_000, ['p2']],
+] as const) {
+  test(`after a revocation at 1000, an answer with a certificate of ${issuedAtMs} leaves [${lost.join()}] lost`, (t) => {
+    const stored = new Map([['earlier', JSON.stringify({ proxy: 'p2', atMs: 600 })]]);
+    const get = () => JSON.stringify({ identity: 'proxy/p2', beforeMs: 1_000, reason: '' });
+    const confirmations = new ChangeConfirmations({
+      store: {
+        mirror: { onKeysChanged: () => undefined, get, under: () => [...stored.values()], revision: 7n },
+        commit: async ({ steps: [{ key, value }] }) => stored.set(key, value),
+      },
+      replica: { listRunning: () => [], rollbackError: '' },
+      metrics: { observe: () => undefined },
+      flush: () => 7n,
+    });
+    t.after(() => confirmations.close());
+    const session = { proxy: 'p2', issuedAtMs, ask: () => undefined };
+    confirmations.attach(session);
+    confirmations.answered(session, 7n);
+    confirmations.detach(session, false);
+    assert.deepEqual(confirmations.listLost(), lost);
   });
 }

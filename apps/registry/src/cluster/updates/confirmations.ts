@@ -21,7 +21,7 @@ import { planDeletion } from '../../store/transaction.ts';
 
 export interface ChangeConfirmationsDeps {
   readonly store: RegistryStore;
-  readonly replica: Pick<RegistryRunner, 'members' | 'rollbackError'>;
+  readonly replica: Pick<RegistryRunner, 'listRunning' | 'rollbackError'>;
   readonly metrics: Metrics;
   /** Sends pending updates to root proxies, and returns the revision of the last change that affects them. */
   readonly flush: () => bigint;
@@ -30,6 +30,8 @@ export interface ChangeConfirmationsDeps {
 /** A root proxy's session with this registry. */
 export interface ConfirmingSession {
   readonly proxy: string;
+  /** The issue time of the session's certificate. */
+  readonly issuedAtMs?: number;
   /** Sends a `confirm` message. Undefined if the root proxy's release does not support that message. */
   readonly ask: ((revision: bigint) => void) | undefined;
 }
@@ -116,6 +118,8 @@ export class ChangeConfirmations {
     this.#progress.emit('progress');
     if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
     state.revisionToSave = undefined;
+    // A revoked root proxy may still answer while its connection closes. A newer record would report it as lost.
+    if (this.#isRevoked({ proxy: session.proxy, atMs: (session.issuedAtMs ?? Infinity) + 1 })) return;
     this.#save(session.proxy, revision);
   }
 
@@ -170,7 +174,7 @@ export class ChangeConfirmations {
 
   /** Returns the root proxies whose membership has ended without a shutdown. */
   listLost(): readonly string[] {
-    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    const members = new Set(this.#deps.replica.listRunning());
     const lost = [...this.#readRecords().values()].filter((each) => !members.has(each.proxy) && !this.#isRevoked(each));
     return lost.map(({ proxy }) => proxy);
   }
@@ -213,7 +217,7 @@ export class ChangeConfirmations {
   /** Returns the root proxies that have not confirmed `revision`, or all root proxies if `revision` is undefined. */
   #listUnconfirmed(revision: bigint | undefined): readonly UnconfirmedProxy[] {
     const records = this.#readRecords();
-    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    const members = new Set(this.#deps.replica.listRunning());
     return [...new Set([...members, ...records.keys()])].sort().flatMap((proxy): UnconfirmedProxy | [] => {
       const [stored, session] = [records.get(proxy), this.#findSession(proxy)];
       const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];

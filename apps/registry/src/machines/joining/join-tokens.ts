@@ -6,6 +6,7 @@ import {
   TOKENS_PREFIX,
   decodeToken,
   encodeRecord,
+  findBoundSite,
   tokenKey,
   trustedRoots,
   pemToDer,
@@ -134,16 +135,23 @@ export class JoinTokenStore {
     const plan = planWrite(await store.read(tokenKey(hash), decodeToken), encodeRecord(record), ttlMs);
     // Write the audit entry first, so that a usable token never exists without one.
     if (!(await commitAudited(this.#deps, plan, line))) throw conflictError();
-    return { text: this.formatToken(secret, role), fingerprint, expiresAtMs, ranges, labels };
+    return {
+      text: this.formatToken(secret, role, findBoundSite(record) !== undefined),
+      fingerprint,
+      expiresAtMs,
+      ranges,
+      labels,
+    };
   }
 
   /** Combines a secret with the CA pins and the enrolment address, in the form that `xylem join` accepts. */
-  formatToken(secret: Secret<string>, role: JoinRole): Secret<string> {
+  formatToken(secret: Secret<string>, role: JoinRole, isSiteProxy = false): Secret<string> {
     const { settings, caService } = this.#deps;
     return formatFullJoinToken({
       token: { secret, pins: this.#computePins() },
       role,
-      address: findJoinAddress(settings, role, caService.enrolPort),
+      isSiteProxy,
+      address: findJoinAddress(settings, role === 'agent' || isSiteProxy, caService.enrolPort),
       domain: settings.domain,
     });
   }
@@ -200,7 +208,7 @@ function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn, 
     new RegistryRequestError('invalid', detail, remedy);
   const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
   if (role === 'agent' && !isName(leaf)) throw invalid('an agent join token requires a valid site name', names);
-  if (role !== 'agent' && leaf !== '') throw invalid('only agent join tokens can specify a site', 'omit the site');
+  if (leaf !== '' && !isName(leaf)) throw invalid('invalid site name', names);
   if (role !== 'agent' && unattendedReturn === true)
     throw invalid('only agents can return unattended', 'omit --unattended-return');
   if (name !== '' && !isName(name)) throw invalid('invalid name', names);
@@ -218,12 +226,12 @@ export function isTokenUsable(record: TokenRecord, nowMs: number): boolean {
   return record.used === undefined && record.expiresAtMs > nowMs;
 }
 
-/** Returns where a token is redeemed: at the load balancer for agents, and at the enrolment listener for root proxies. */
+/** Returns where a token is redeemed: at the load balancer from a site, and at the enrolment listener otherwise. */
 function findJoinAddress(
   { root, enrol }: RegistrySettings,
-  role: JoinRole,
+  isAtSite: boolean,
   port: number,
 ): EnrolmentAddress | undefined {
-  if (role === 'agent') return root === undefined ? undefined : parseHostPort(root);
+  if (isAtSite) return root === undefined ? undefined : parseHostPort(root);
   return enrol.advertise === undefined ? { host: reachableHost(enrol.listen), port } : parseHostPort(enrol.advertise);
 }

@@ -3,6 +3,7 @@ import {
   decideJoin,
   decodeIdentity,
   decodeToken,
+  findBoundSite,
   identityKey,
   joinTokenHash,
   planJoin,
@@ -77,7 +78,7 @@ export async function redeemJoinToken(
         kind: 'identity.joined',
         actor: address,
         details: { token: hash.slice(0, 8), ...(labels && { labels: formatLabels(labels).join(',') }) },
-        change: { renamedFrom },
+        change: { renamedFrom, site: record && findBoundSite(record) },
       },
     );
   });

@@ -76,6 +76,7 @@ const order = { leaf: 'berlin', agent: 'agent', nonce: '0'.repeat(32), version: 
 /** A method that is not listed is called with an empty request. */
 const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> = {
   Session: { fields: hello },
+  CallSiteProxy: { fields: () => ({ proxy: 'nobody' }), allowedAs: ABSENT },
   GetLeafPolicies: { fields: () => ({ requests: [{ leaf: 'berlin' }] }) },
   GetLeafPolicy: { fields: () => ({ leaf: 'berlin' }) },
   GetSession: { fields: () => ({ key: KEY }) },

@@ -61,6 +61,8 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     'served' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
+  /** Set for a site proxy, to which the apps that it leaves to the server are unknown. */
+  readonly isServedHere?: ((target: Target) => boolean) | undefined;
   /** Reports a request that failed because of the app or the route to it. */
   readonly onFailure: (fields: Readonly<Record<string, string | number>>) => void;
   /** Reports an internal error. Its details are not sent to the client. */
@@ -119,11 +121,9 @@ export class WebAppProxy {
   /** Reports whether a Host header or TLS server name selects an app. The web UI's own host name never does. */
   isApp(host: string | undefined): boolean {
     const name = normalizeHost(host ?? '');
-    const { browsers, authorizer } = this.#deps;
-    return (
-      name !== normalizeHost(browsers.page) &&
-      (authorizer.served.apps.has(name) || this.#publishedAt(name) !== undefined)
-    );
+    const { browsers, authorizer, isServedHere } = this.#deps;
+    const target = authorizer.served.apps.get(name) ?? this.#publishedAt(name);
+    return name !== normalizeHost(browsers.page) && target !== undefined && isServedHere?.(target) !== false;
   }
 
   /**

@@ -60,7 +60,8 @@ export class DialPlanner {
 
   /** Starts every dial that is due and sets the deadlines of the ones that are not. */
   pump(now: Instant): void {
-    const { pool, deadlines } = this.#context;
+    const { config, pool, deadlines } = this.#context;
+    if (config.isDirect === true) return this.#pumpWanted(now);
     deadlines.set('optional', undefined);
     deadlines.set('probe', undefined);
     this.#pumpReroutes(now);

@@ -121,7 +121,9 @@ export class GreedyDiscovery {
       case 'dialFailed':
         return this.#dialFailed(event, now);
       case 'gossipReceived':
-        return this.#gossip(event.tunnel, event.snapshot, now);
+        return this.#gossip(this.#tunnel(event.tunnel), event.snapshot, now);
+      case 'listReceived':
+        return this.#gossip(undefined, event.snapshot, now);
       case 'claimGranted':
         return this.#whileOpen(event.tunnel, (tunnel) => this.#claims.granted(tunnel, now));
       case 'claimRecorded':
@@ -191,8 +193,7 @@ export class GreedyDiscovery {
 
   // ---- gossip ------------------------------------------------------------------------------------------------------
 
-  #gossip(from: TunnelId, snapshot: MembershipSnapshot, now: Instant): void {
-    const tunnel = this.#tunnel(from);
+  #gossip(tunnel: PoolTunnel | undefined, snapshot: MembershipSnapshot, now: Instant): void {
     const { membership } = this.#context;
     const before = membership.members;
     const outcome = membership.receive(snapshot, now);
@@ -200,7 +201,7 @@ export class GreedyDiscovery {
     for (const id of outcome === 'advanced' ? before.keys() : []) {
       if (!membership.members.has(id)) this.#challengeRelayedBy(id);
     }
-    this.#observeSender(tunnel, snapshot, now);
+    if (tunnel !== undefined) this.#observeSender(tunnel, snapshot, now);
     this.#planner.gossipReceived();
     if (outcome !== 'older' && !this.#leaving) this.#reconciler.reconcile(now);
   }

@@ -23,6 +23,8 @@ export type LeafEvent =
       readonly retryAfterMs: number;
     }
   | { readonly type: 'gossipReceived'; readonly tunnel: TunnelId; readonly snapshot: MembershipSnapshot }
+  /** Gossip that arrived on a tunnel of another discovery. This is how an agent learns of its site proxies. */
+  | { readonly type: 'listReceived'; readonly snapshot: MembershipSnapshot }
   /** The claim was granted, either initially or by promotion from standby. */
   | { readonly type: 'claimGranted'; readonly tunnel: TunnelId }
   /** The claim was written to the store and has a fencing token. */
@@ -139,6 +141,13 @@ export interface LeafConfig {
   readonly probeIntervalMs: number;
   /** Keeps one direct tunnel, to whichever root proxy the load balancer picks. */
   readonly singleTunnel?: boolean;
+  /** There is no load balancer, so the agent dials only the root proxies that it knows of, each at its own address. */
+  readonly isDirect?: boolean;
+}
+
+/** Returns the settings of the agent's second discovery, which keeps the tunnels to its site proxies. */
+export function defaultSiteConfig(leaf: LeafId, agent: AgentId): LeafConfig {
+  return { ...defaultLeafConfig(leaf, agent), isDirect: true };
 }
 
 /** Time after which an unconnected entry is removed unless gossip refreshes it. */

@@ -1,5 +1,5 @@
 /** Events and effects of RegistryLink. They mirror the messages in proto/xylem/registry/v1. */
-import type { ProxyRecord, MembershipSnapshot, Statement } from '../shared/gossip.ts';
+import type { ProxyRecord, MembershipSnapshot, SiteList, Statement } from '../shared/gossip.ts';
 import type { MemberPlacement } from '../shared/placement.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 
@@ -11,6 +11,8 @@ export interface Member extends MemberPlacement {
   readonly tunnelAddress: string;
   readonly instanceNonce: InstanceNonce;
   readonly software: string;
+  /** Set for a site proxy, which appears only in its own view. */
+  readonly site?: LeafId | undefined;
 }
 
 export interface ClaimKey {
@@ -64,6 +66,12 @@ export type RegistryReply =
   | { readonly type: 'viewDeltaReceived'; readonly delta: ViewDelta }
   | { readonly type: 'drainAnswered'; readonly recorded: boolean }
   | { readonly type: 'left' };
+
+/** The site proxies of every leaf cluster that has one, or that had one until recently. It replaces all earlier lists. */
+export interface SiteListsReply {
+  readonly type: 'siteListsReceived';
+  readonly lists: readonly SiteList[];
+}
 
 /** Input to RegistryLink. Session events carry the session number, and those of a closed session are ignored. */
 export type LinkEvent =

@@ -6,6 +6,7 @@ import type { RegistryLink } from './registry-link.ts';
 import type { LinkEffect, LinkEvent } from './registry-types.ts';
 import type { RootDiscovery } from './root-discovery.ts';
 import type { ClaimResponse, RootEffect, RootEvent } from './types.ts';
+import type { SiteList } from '../shared/gossip.ts';
 
 /** Range of registry protocol versions that this build supports. */
 const VERSIONS = { minVersion: 1, maxVersion: 1 } as const;
@@ -16,6 +17,8 @@ export type TunnelEffect = Extract<RootEffect, { readonly tunnel: TunnelId }>;
 export interface TunnelHost {
   /** Performs an effect on a tunnel. The tunnel may already have closed during an earlier effect. */
   tell(effect: TunnelEffect): void;
+  /** Called when `siteLists` has been replaced. */
+  siteListsChanged?(): void;
   /** Called when all tunnels have closed or the drain deadline has passed. */
   drained(): void;
 }
@@ -44,7 +47,10 @@ export type ProxyRegistrationInfo = Omit<RegistryHello, keyof typeof VERSIONS | 
 export class ProxyRunner {
   readonly claims: RootDiscovery;
   readonly link: RegistryLink;
+  /** The site proxies by leaf cluster, as the registry last sent them. */
+  siteLists: ReadonlyMap<string, SiteList> = new Map();
   readonly #clock: Clock;
+  #tunnelHost: TunnelHost | undefined;
   #claimsDriver: Driver<RootEvent, RootEffect> | undefined;
   #linkDriver: Driver<LinkEvent, LinkEffect> | undefined;
   #session: { readonly number: number; readonly stream: ProxySession } | undefined;
@@ -60,6 +66,7 @@ export class ProxyRunner {
 
   /** Starts granting claims. This does not require a registry. */
   serve(host: TunnelHost): void {
+    this.#tunnelHost = host;
     this.#claimsDriver = new Driver(this.claims, this.#clock, (effect) => this.#performForClaims(effect, host));
   }
 
@@ -86,6 +93,10 @@ export class ProxyRunner {
   received(session: number, reply: SessionReply): void {
     if (this.#session?.number !== session) return;
     if (isClaimResponse(reply)) return this.feed(reply);
+    if (reply.type === 'siteListsReceived') {
+      this.siteLists = new Map(reply.lists.map((list) => [list.site, list]));
+      return this.#tunnelHost?.siteListsChanged?.();
+    }
     this.#linkDriver?.feed({ ...reply, session });
     if (reply.type === 'refused') this.#closeSession();
   }

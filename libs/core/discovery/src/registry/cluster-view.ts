@@ -1,7 +1,7 @@
 import type { FencingToken, Incarnation, LeafId, ProxyId } from '@xylem/base';
 import type { KeyValue, StoreEvent } from '@xylem/store/types';
 import type { ClaimKey, Member, MemberClaim, MembershipAndClaims, ViewDelta } from '../proxy/registry-types.ts';
-import { claimKey, parseKey, decodeClaim, decodeMember, pickPlacement } from './records.ts';
+import { MEMBERSHIP_PREFIX, claimKey, parseKey, decodeClaim, decodeMember, pickPlacement } from './records.ts';
 import type { MemberRecord } from './records.ts';
 import type { MemberTransition, ViewTransition } from './types.ts';
 
@@ -36,14 +36,19 @@ export function readClaim(key: ClaimKey, kv: KeyValue): MemberClaim | undefined 
   return record && { ...key, ...record, incarnation: record.incarnation as Incarnation, token };
 }
 
-/** This replica's copy of all member and claim records, exact as of `revision`. */
+/** This replica's copy of the member and claim records under one prefix, exact as of `revision`. */
 export class ClusterView {
+  readonly #prefix: string;
   /** All records, including malformed ones. */
   readonly #kvs = new Map<string, KeyValue>();
   readonly #members = new Map<ProxyId, MemberEntry>();
   readonly #claims = new Map<string, MemberClaim>();
   readonly #claimsPerLeaf = new Map<LeafId, number>();
   #revision = 0n;
+
+  constructor(prefix: string = MEMBERSHIP_PREFIX) {
+    this.#prefix = prefix;
+  }
 
   /** Store revision of the view, or zero before the first list. */
   get revision(): bigint {
@@ -133,7 +138,7 @@ export class ClusterView {
 
   /** Updates a key, or deletes it if `kv` is undefined. */
   #put(text: string, kv: KeyValue | undefined, changes: ViewChanges): void {
-    const key = parseKey(text);
+    const key = parseKey(text, this.#prefix);
     if (key.kind === 'foreign') return;
     if (kv !== undefined) this.#kvs.set(text, kv);
     else if (!this.#kvs.delete(text)) return;
@@ -189,13 +194,14 @@ function isSame(kv: KeyValue, known: KeyValue | undefined): boolean {
 }
 
 function viewMember(proxy: ProxyId, { record, incarnation }: MemberEntry): Member {
-  const { draining, peerAddress, tunnelAddress, nonce, software } = record;
+  const { draining, peerAddress, tunnelAddress, nonce, software, site } = record;
   return {
     record: { id: proxy, incarnation, state: draining ? 'draining' : 'ready' },
     peerAddress,
     tunnelAddress,
     instanceNonce: nonce,
     software,
+    ...(site !== undefined && { site }),
     ...pickPlacement(record),
   };
 }

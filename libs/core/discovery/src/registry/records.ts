@@ -23,6 +23,8 @@ export interface MemberRecord extends MemberPlacement {
   readonly tunnelAddress: string;
   readonly software: string;
   readonly draining: boolean;
+  /** The leaf cluster of a site proxy. */
+  readonly site?: LeafId | undefined;
   /** Absent while there is no session. */
   readonly attendance?: SessionRecord | undefined;
 }
@@ -45,11 +47,12 @@ export function encodeMembershipRecord(record: MemberRecord | ClaimRecord): stri
 export function decodeMember(text: string): MemberRecord | undefined {
   const fields = decodeObject(text);
   const texts = pickStrings(fields, ['nonce', 'peerAddress', 'tunnelAddress', 'software']);
-  const { draining } = fields;
+  const { draining, site } = fields;
   if (texts === undefined || typeof draining !== 'boolean') return undefined;
   if (!isInstanceNonce(texts.nonce)) return undefined;
   const attendance = pickStrings(fields['attendance'], ['registry', 'boot', 'session', 'address', 'since']);
-  return { ...texts, nonce: texts.nonce as InstanceNonce, draining, attendance, ...pickPlacement(fields) };
+  const bound = typeof site === 'string' && isName(site) && { site: site as LeafId };
+  return { ...texts, nonce: texts.nonce as InstanceNonce, draining, attendance, ...bound, ...pickPlacement(fields) };
 }
 
 /** Returns those placement fields that are present and valid. */
@@ -89,12 +92,19 @@ export const MEMBERSHIP_PREFIX = '/xylem/v1/';
 /** First key after the prefix. */
 export const MEMBERSHIP_PREFIX_END = '/xylem/v10';
 
-export function memberKey(proxy: string): string {
-  return `${MEMBERSHIP_PREFIX}proxies/${proxy}`;
+/** Site proxies and their claims have keys of their own, which registries of release 0.7 and earlier ignore. */
+export const SITE_PREFIX = `${MEMBERSHIP_PREFIX}site-`;
+
+export function choosePrefix({ site }: { readonly site?: string | undefined }): string {
+  return site === undefined ? MEMBERSHIP_PREFIX : SITE_PREFIX;
 }
 
-export function claimKey({ leaf, proxy }: ClaimKey): string {
-  return `${MEMBERSHIP_PREFIX}claims/${leaf}/${proxy}`;
+export function memberKey(proxy: string, prefix: string = MEMBERSHIP_PREFIX): string {
+  return `${prefix}proxies/${proxy}`;
+}
+
+export function claimKey({ leaf, proxy }: ClaimKey, prefix: string = MEMBERSHIP_PREFIX): string {
+  return `${prefix}claims/${leaf}/${proxy}`;
 }
 
 export type ParsedKey =
@@ -103,8 +113,8 @@ export type ParsedKey =
   /** An unrecognized key. */
   | { readonly kind: 'foreign' };
 
-export function parseKey(key: string): ParsedKey {
-  const [area, ...names] = key.startsWith(MEMBERSHIP_PREFIX) ? key.slice(MEMBERSHIP_PREFIX.length).split('/') : [];
+export function parseKey(key: string, prefix: string = MEMBERSHIP_PREFIX): ParsedKey {
+  const [area, ...names] = key.startsWith(prefix) ? key.slice(prefix.length).split('/') : [];
   if (area === 'proxies') {
     const [proxy = '', ...rest] = names;
     if (isProxyName(proxy) && rest.length === 0) return { kind: 'member', proxy: proxy as ProxyId };

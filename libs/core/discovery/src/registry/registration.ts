@@ -2,7 +2,7 @@ import type { Incarnation, ProxyId } from '@xylem/base';
 import type { KeyValue, StoreOutcome } from '@xylem/store/types';
 import { readMember } from './cluster-view.ts';
 import type { CheckedHello } from './hello-check.ts';
-import { memberKey, encodeMembershipRecord, pickPlacement } from './records.ts';
+import { choosePrefix, decodeMember, memberKey, encodeMembershipRecord, pickPlacement } from './records.ts';
 import type { SessionRecord, MemberRecord } from './records.ts';
 import { LeaseTracker } from './lease-tracker.ts';
 import { getTxnResult, isLeaseExpired, formatRollbackError, txnSucceeded, buildTxn } from './reactor.ts';
@@ -75,9 +75,9 @@ export class ProxyRegistrar {
 
   /** Removes the session from a member record, unless the record has changed in the meantime. */
   vacate(proxy: ProxyId, value: string, lease: bigint, attempt = 1): void {
-    const key = memberKey(proxy);
-    const record = readMember({ key, value, lease, createRevision: 0n, modRevision: 0n })?.record;
+    const record = decodeMember(value);
     if (record === undefined) return;
+    const key = memberKey(proxy, choosePrefix(record));
     const put = {
       type: 'put',
       key,
@@ -94,7 +94,7 @@ export class ProxyRegistrar {
   #read(session: MemberSession, state: RegisteringState): void {
     const { hello } = state;
     state.incumbent = undefined;
-    const get = { type: 'get', key: memberKey(hello.proxy) } as const;
+    const get = { type: 'get', key: memberKey(hello.proxy, choosePrefix(hello)) } as const;
     this.#request(session, state, buildTxn([], get), (outcome) => {
       if (outcome.status !== 'done') return this.#again(session, state, outcome.detail);
       // Find the highest store revision that the root proxy has seen. Its incarnation is also a store revision.
@@ -132,7 +132,7 @@ export class ProxyRegistrar {
   #enter(session: MemberSession, state: RegisteringState): void {
     const { lease } = state;
     if (lease === undefined) return this.#grantLease(session, state);
-    const key = memberKey(state.hello.proxy);
+    const key = memberKey(state.hello.proxy, choosePrefix(state.hello));
     const value = encodeMembershipRecord(memberRecord(session, state.hello, false));
     const put = { type: 'put', key, value, lease: lease.id } as const;
     this.#request(session, state, buildTxn([{ key, target: 'create', equals: 0n }], put), (outcome) => {
@@ -246,6 +246,6 @@ export class ProxyRegistrar {
 }
 
 export function memberRecord({ attendance }: MemberSession, hello: CheckedHello, draining: boolean): MemberRecord {
-  const { instanceNonce: nonce, peerAddress, tunnelAddress, software } = hello;
-  return { nonce, peerAddress, tunnelAddress, software, draining, attendance, ...pickPlacement(hello) };
+  const { instanceNonce: nonce, peerAddress, tunnelAddress, software, site } = hello;
+  return { nonce, peerAddress, tunnelAddress, software, draining, attendance, site, ...pickPlacement(hello) };
 }

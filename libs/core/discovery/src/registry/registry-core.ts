@@ -20,6 +20,8 @@ import type {
 } from './types.ts';
 import { ViewFeed } from './view-feed.ts';
 import { WatchCursor } from './watch-cursor.ts';
+import { SITE_PREFIX } from './records.ts';
+import { SiteFeed } from './site-feed.ts';
 
 /**
  * State machine of one registry replica. It manages membership, sessions and claim records, and streams the view to
@@ -29,9 +31,11 @@ import { WatchCursor } from './watch-cursor.ts';
 export class RegistryCore {
   readonly #reactor: Reactor;
   readonly #view = new ClusterView();
+  readonly #siteView = new ClusterView(SITE_PREFIX);
   readonly #sessions: MemberSessionTable;
   readonly #cursor: WatchCursor;
   readonly #feed: ViewFeed;
+  readonly #siteFeed: SiteFeed;
   readonly #heartbeats: Heartbeats;
   readonly #registration: ProxyRegistrar;
   readonly #requests: MemberRequestHandler;
@@ -48,12 +52,14 @@ export class RegistryCore {
       listed: (kvs, revision) => {
         const isFirst = view.revision === 0n;
         const changes = view.replace(kvs, revision);
-        this.#apply(isFirst ? { ...changes, transitions: [] } : changes);
+        this.#apply(isFirst ? { ...changes, transitions: [] } : changes, this.#siteView.replace(kvs, revision));
         for (const session of sessions.all()) this.#inspect(session);
       },
-      advanced: (events, revision) => this.#apply(view.advance(events, revision)),
+      advanced: (events, revision) =>
+        this.#apply(view.advance(events, revision), this.#siteView.advance(events, revision)),
     });
     this.#feed = new ViewFeed(reactor, view, sessions);
+    this.#siteFeed = new SiteFeed(reactor, this.#siteView, sessions);
     this.#heartbeats = new Heartbeats(reactor, sessions);
     this.#registration = new ProxyRegistrar(reactor, sessions, (session, resumed, tookMs) =>
       this.#attached(session, resumed, tookMs),
@@ -93,6 +99,16 @@ export class RegistryCore {
     return this.#view.members();
   }
 
+  /** Returns the names of the members and of the running site proxies. */
+  listRunning(): readonly ProxyId[] {
+    return [...this.#view.members(), ...this.#siteView.members()].map(({ record }) => record.id);
+  }
+
+  /** Returns the ID of the registry that has the session of a site proxy. */
+  findRegistryOf(siteProxy: string): string | undefined {
+    return this.#siteView.member(siteProxy as ProxyId)?.record.attendance?.registry;
+  }
+
   /** Returns the number of root proxies at which the leaf cluster holds a claim. */
   claimsOf(leaf: string): number {
     return this.#view.claimsOf(leaf as LeafId);
@@ -112,7 +128,7 @@ export class RegistryCore {
       ...this.readiness(),
       revision: this.#feed.revision,
       members: this.#view.members().length,
-      sessions: this.#sessions.all().map(({ attendance, attached }) => ({
+      sessions: this.#sessions.unbound().map(({ attendance, attached }) => ({
         address: attendance.address,
         isMember: attached !== undefined,
       })),
@@ -146,6 +162,7 @@ export class RegistryCore {
       case 'watchLost':
         return this.#cursor.lost(event.watch, event.detail);
       case 'attestationDue':
+        this.#siteFeed.repeat();
         return this.#feed.repeat();
       case 'storeRolledBack':
         return this.#reactor.rolledBack(event.detail);
@@ -238,18 +255,22 @@ export class RegistryCore {
     this.#registration.vacate(attached.hello.proxy, attached.record.value, attached.lease.id);
   }
 
-  #apply(changes: ViewChanges): void {
-    for (const key of changes.malformed) this.#reactor.report({ type: 'malformedRecord', key });
-    for (const proxy of changes.lostMembers) this.#reactor.report({ type: 'lost', proxy });
+  #apply(changes: ViewChanges, siteChanges: ViewChanges): void {
+    for (const { malformed, lostMembers } of [changes, siteChanges]) {
+      for (const key of malformed) this.#reactor.report({ type: 'malformedRecord', key });
+      for (const proxy of lostMembers) this.#reactor.report({ type: 'lost', proxy });
+    }
     const { transitions } = changes;
     if (transitions.length > 0)
       this.#reactor.report({ type: 'viewChanged', transitions, revision: this.#view.revision });
     this.#feed.changed(changes);
-    for (const proxy of changes.members) this.#memberChanged(proxy);
+    this.#siteFeed.changed(siteChanges);
+    for (const proxy of changes.members) this.#memberChanged(this.#view, proxy);
+    for (const proxy of siteChanges.members) this.#memberChanged(this.#siteView, proxy);
   }
 
-  #memberChanged(proxy: ProxyId): void {
-    const entry = this.#view.member(proxy);
+  #memberChanged(view: ClusterView, proxy: ProxyId): void {
+    const entry = view.member(proxy);
     const attendance = entry?.record.attendance;
     // A delayed write may have recorded a session of this replica that has since closed.
     if (entry !== undefined && attendance !== undefined && this.#sessions.isOver(attendance))
@@ -265,7 +286,7 @@ export class RegistryCore {
   #inspect(session: MemberSession): void {
     const { attached } = session;
     if (attached === undefined || attached.leaving || this.#view.revision < attached.record.modRevision) return;
-    const entry = this.#view.member(attached.hello.proxy);
+    const entry = (attached.hello.site === undefined ? this.#view : this.#siteView).member(attached.hello.proxy);
     if (entry?.incarnation !== attached.incarnation)
       return this.#sessions.evict(session, "the root proxy's registration no longer exists");
     const { attendance } = entry.record;
@@ -295,7 +316,7 @@ export class RegistryCore {
   }
 
   #afterEvent(): void {
-    if (this.#view.revision > 0n) this.#feed.flush();
+    if (this.#view.revision > 0n) for (const feed of [this.#feed, this.#siteFeed]) feed.flush();
     if (this.#readiness.afterEvent()) this.#reactor.report({ type: 'storeAnswers', revision: this.#view.revision });
   }
 }

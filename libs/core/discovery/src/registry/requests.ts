@@ -3,7 +3,7 @@ import type { AgentId, FencingToken, LeafId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
 import { readClaim } from './cluster-view.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { claimKey, memberKey, encodeMembershipRecord } from './records.ts';
+import { choosePrefix, claimKey, memberKey, encodeMembershipRecord } from './records.ts';
 import { getTxnResult, isLeaseExpired, txnSucceeded, buildTxn } from './reactor.ts';
 import type { Reactor } from './reactor.ts';
 import { memberRecord } from './registration.ts';
@@ -49,7 +49,7 @@ export class MemberRequestHandler {
     const unknown = (): void => this.#send(session, { type: 'claimUnknown', request });
     if (this.#isFull(session, claim.leaf)) return unknown();
     const { hello, incarnation, lease } = attached;
-    const [key, member] = [claimKey(claim), memberKey(hello.proxy)];
+    const [key, member] = [claimKey(claim, choosePrefix(hello)), memberKey(hello.proxy, choosePrefix(hello))];
     const value = encodeMembershipRecord({ agent: agent as AgentId, nonce, incarnation });
     const operation = buildTxn(
       [
@@ -89,7 +89,7 @@ export class MemberRequestHandler {
     if (claim === undefined) return;
     const unknown = (): void => this.#send(session, { type: 'releaseUnknown', request });
     if (this.#hasManyPending(session)) return unknown();
-    const key = claimKey(claim);
+    const key = claimKey(claim, choosePrefix(attached.hello));
     const operation = buildTxn([{ key, target: 'create', equals: token }], { type: 'delete', key });
     this.#sessions.request(session, operation, (outcome) => {
       if (outcome.status !== 'done') return unknown();
@@ -101,7 +101,7 @@ export class MemberRequestHandler {
   /** Marks the root proxy as draining, so that agents move to other root proxies. */
   drain(session: MemberSession, attached: RegisteredState): void {
     const { hello, incarnation, lease } = attached;
-    const key = memberKey(hello.proxy);
+    const key = memberKey(hello.proxy, choosePrefix(hello));
     const value = encodeMembershipRecord(memberRecord(session, hello, true));
     const operation = buildTxn([{ key, target: 'create', equals: incarnation }], {
       type: 'put',
@@ -143,8 +143,10 @@ export class MemberRequestHandler {
     claimRequest: RecordRequest | ReleaseRequest,
   ): ClaimKey | undefined {
     const { leaf } = claimRequest;
-    if (isName(leaf)) return { leaf: leaf as LeafId, proxy: hello.proxy };
-    this.#sessions.refuse(session, 'invalid', `claim: invalid leaf cluster name ${quote(leaf)}`);
+    if (!isName(leaf)) this.#sessions.refuse(session, 'invalid', `claim: invalid leaf cluster name ${quote(leaf)}`);
+    else if (leaf !== (hello.site ?? leaf))
+      this.#sessions.refuse(session, 'denied', `root proxy ${hello.proxy} is bound to site ${hello.site}, not ${leaf}`);
+    else return { leaf: leaf as LeafId, proxy: hello.proxy };
     return undefined;
   }
 

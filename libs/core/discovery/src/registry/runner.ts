@@ -106,6 +106,14 @@ export class RegistryRunner {
     return this.#core.members();
   }
 
+  listRunning(): readonly string[] {
+    return this.#core.listRunning();
+  }
+
+  findRegistryOf(siteProxy: string): string | undefined {
+    return this.#core.findRegistryOf(siteProxy);
+  }
+
   status(): RegistryStatus {
     return this.#core.status();
   }
@@ -172,7 +180,11 @@ export class RegistryRunner {
    * not handled another event since it produced the message, so its current members are those at the message's revision.
    */
   #statementFor(message: SessionReply): string {
-    if (message.type === 'viewReceived') return this.#host.attest(message.view.revision, message.view.members);
+    if (message.type === 'viewReceived') {
+      const { revision, members } = message.view;
+      // A signature would let a site proxy convince agents that it is the only root proxy.
+      return members.some(({ site }) => site !== undefined) ? '' : this.#host.attest(revision, members);
+    }
     if (message.type !== 'viewDeltaReceived') return '';
     const { to, members, removedMembers, claims, removedClaims } = message.delta;
     const ofMembers = members.length + removedMembers.length > 0;

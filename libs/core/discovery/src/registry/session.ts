@@ -51,6 +51,8 @@ export class MemberSession {
   feed: 'none' | 'stale' | 'current' = 'none';
   /** Revision of the last view or delta that was sent. */
   viewRevision = 0n;
+  /** The version of the site proxies' records that was last sent. See SiteFeed. */
+  siteVersion = 0;
   /** Requests that the store has not answered yet. */
   pending = 0;
 
@@ -86,6 +88,11 @@ export class MemberSessionTable {
 
   get(id: SessionId): MemberSession | undefined {
     return this.#sessions.get(id);
+  }
+
+  /** Returns the sessions of the root proxies that are not bound to a site, oldest first. */
+  unbound(): readonly MemberSession[] {
+    return this.all().filter(({ identity }) => identity.kind !== 'proxy' || identity.site === undefined);
   }
 
   /** Returns all sessions, oldest first. */

@@ -1,11 +1,12 @@
 import type { ProxyId } from '@xylem/base';
 import type { LeaseId, StoreNotification, StoreOperation, StoreOutcome } from '@xylem/store/types';
 import type { ClaimResponse } from '../proxy/types.ts';
-import type { RegistryRefusal, RegistryReply } from '../proxy/registry-types.ts';
+import type { RegistryRefusal, RegistryReply, SiteListsReply } from '../proxy/registry-types.ts';
 
 /** Identity of a session's peer, from its verified certificate. */
 export type SessionIdentity =
-  | { readonly kind: 'proxy'; readonly proxy: string }
+  /** `site` is the leaf cluster to which the identity is bound, if any. */
+  | { readonly kind: 'proxy'; readonly proxy: string; readonly site?: string | undefined }
   /** The certificate is not a root proxy's. `detail` describes the identity that it has instead. */
   | { readonly kind: 'denied'; readonly detail: string };
 
@@ -33,6 +34,9 @@ export interface RegistryHello {
   readonly zone?: string | undefined;
   /** Whether the root proxy can route dials without receiving the claims of other root proxies. */
   readonly locatesSites?: boolean | undefined;
+  /** Whether the root proxy is configured as a site proxy. Its identity decides for which site. */
+  readonly isSiteProxy?: boolean | undefined;
+  readonly readsSiteLists?: boolean | undefined;
 }
 
 /** Request to record a claim. It matches RootDiscovery's `recordClaim` effect. */
@@ -53,7 +57,7 @@ export interface ReleaseRequest {
 }
 
 /** A message to a root proxy. `refused`, `evicted` and `left` each end the session. */
-export type SessionReply = RegistryReply | ClaimResponse;
+export type SessionReply = RegistryReply | ClaimResponse | SiteListsReply;
 
 /** Input to RegistryCore. The host reports each occurrence as exactly one event. */
 export type RegistryEvent =
@@ -219,6 +223,7 @@ export interface RegistryStatus {
   readonly why: string;
   readonly revision: bigint | undefined;
   readonly members: number;
+  /** Omits the sessions of site proxies. */
   readonly sessions: readonly { readonly address: string; readonly isMember: boolean }[];
   /** Number of times that all keys were listed from the store. */
   readonly lists: number;

@@ -61,7 +61,7 @@ export class ViewFeed {
     this.#members.clear();
     this.#claims.clear();
     this.#revision = delta.to;
-    for (const session of this.#sessions.all()) {
+    for (const session of this.#sessions.unbound()) {
       if (session.feed !== 'current') continue;
       const only = findClaimFilter(session);
       if (only !== undefined && !isForAll && !affected.has(only)) continue;
@@ -77,7 +77,7 @@ export class ViewFeed {
 
   #sendFull(): void {
     const revision = this.#revision;
-    const waiting = this.#sessions.all().filter((session) => session.feed === 'stale' && session.flowing);
+    const waiting = this.#sessions.unbound().filter((session) => session.feed === 'stale' && session.flowing);
     if (revision === undefined) return;
     let complete: MembershipAndClaims | undefined;
     for (const session of waiting) {

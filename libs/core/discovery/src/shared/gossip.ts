@@ -1,4 +1,4 @@
-import type { Incarnation, ProxyId } from '@xylem/base';
+import type { Incarnation, LeafId, ProxyId } from '@xylem/base';
 
 export type ProxyState = 'ready' | 'draining';
 
@@ -54,4 +54,18 @@ export interface Placement {
   readonly tunnels: number;
   /** The zone of each root proxy, in the order of their IDs. */
   readonly zones: readonly number[];
+}
+
+/** A root proxy that is bound to one leaf cluster. */
+export interface SiteProxyRecord extends ProxyRecord {
+  /** The host:port at which the leaf cluster's agents reach it, without the load balancer. */
+  readonly address: string;
+}
+
+/** The exact site proxies of one leaf cluster at `revision`. Only the agents of that leaf cluster receive it. */
+export interface SiteList {
+  readonly site: LeafId;
+  readonly revision: bigint;
+  readonly proxies: readonly SiteProxyRecord[];
+  readonly statement?: Statement;
 }

@@ -1,5 +1,5 @@
 import { identityKey } from './store-keys.ts';
-import { compareUnchanged, encodeRecord } from './records.ts';
+import { compareUnchanged, encodeRecord, findBoundSite } from './records.ts';
 import type { TransactionPlan, VersionedRecord } from './records.ts';
 import { getLatestExpiry } from './retention.ts';
 import type { IdentityRecord, JoinRole, Lineage, TokenRecord } from './types.ts';
@@ -103,7 +103,9 @@ export function decideJoin(
   if (stored.used !== undefined) return decideRetry(name, request, record);
   const isFree = record === undefined || (record.notAfterMs <= nowMs && record.revoked === undefined);
   if (!isFree && stored.name === '') {
-    const scope = request.role === 'agent' ? `--site ${stored.leaf}` : `--role ${request.role}`;
+    const scope = [request.role === 'agent' ? [] : '--role proxy', stored.leaf === '' ? [] : `--site ${stored.leaf}`]
+      .flat()
+      .join(' ');
     const remedy = `choose another name with --name, or create a token for this name: xylem tokens add --name ${request.name} ${scope}`;
     return rejectEnrolment('name-taken', `the name ${request.name} is in use or was revoked`, remedy);
   }
@@ -120,11 +122,13 @@ export function planJoin(
   const { record } = token;
   if (record === undefined) throw new Error('assertion failed: join granted without a token');
   const used: TokenRecord = { ...record, used: { identity: grant.identity, key: issued.key } };
+  const site = findBoundSite(record);
   const joined: IdentityRecord = {
     identity: grant.identity,
     generation: grant.generation,
     previousKey: '',
     revoked: undefined,
+    ...(site !== undefined && { site }),
     ...issued,
     latestExpiryMs: Math.max(issued.notAfterMs, identity.record === undefined ? 0 : getLatestExpiry(identity.record)),
   };

@@ -19,15 +19,21 @@ import { loginRevocationName } from './store-keys.ts';
 // read a newer one's records. They return undefined for invalid input.
 
 export function encodeRecord(record: TokenRecord | IdentityRecord | RevocationRecord | TrustRecord): string {
-  if (!('hash' in record) || (record.sources ?? record.labels) === undefined) return JSON.stringify(record);
-  // Older registries can neither enforce source ranges nor apply labels, so a token with either is stored in a form
-  // that older registries treat as expired.
+  if (!('hash' in record) || (record.sources ?? record.labels ?? findBoundSite(record)) === undefined)
+    return JSON.stringify(record);
+  // Older registries cannot enforce source ranges, apply labels or bind a root proxy to a site, so such a token is
+  // stored in a form that older registries treat as expired.
   const { sources = { ranges: [] }, labels, expiresAtMs, ...rest } = record;
   return JSON.stringify({
     ...rest,
     expiresAtMs: 0,
     restricted: { ...sources, expiresAtMs, labels: labels && formatLabels(labels) },
   });
+}
+
+/** Returns the site to which a token binds a root proxy, if it does. */
+export function findBoundSite({ role, leaf }: Pick<TokenRecord, 'role' | 'leaf'>): string | undefined {
+  return role === 'proxy' && leaf !== '' ? leaf : undefined;
 }
 
 export function decodeToken(text: string): TokenRecord | undefined {
@@ -81,6 +87,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;
   const lineage = decodeLineage(fields?.['lineage']);
+  const site = asString(fields?.['site']);
   const follows = fields?.['followsHandovers'] === true && { followsHandovers: true as const };
   const record = {
     identity,
@@ -94,6 +101,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
     address,
     revoked,
     ...follows,
+    ...(site !== undefined && { site }),
     ...(lineage && { lineage }),
     ...(fields?.['isKeyUnverified'] === true && { isKeyUnverified: true as const }),
   };

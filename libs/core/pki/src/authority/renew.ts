@@ -132,6 +132,7 @@ export function planRenewal(
     generation: grant.generation,
     previousKey: presentedKey,
     revoked: undefined,
+    ...(identity.record?.site !== undefined && { site: identity.record.site }),
     ...(before && { lineage: isOnRecord ? getLineage(before) : interruptLineage(before) }),
     ...issued,
     latestExpiryMs: Math.max(issued.notAfterMs, earlierMs),

@@ -8,7 +8,7 @@ export interface TokenRecord {
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly role: JoinRole;
-  /** The agent's leaf cluster. Empty for root proxy tokens. */
+  /** The leaf cluster of an agent or a site proxy. Empty for other root proxies. */
   readonly leaf: string;
   /** The only agent or root proxy name that may use the token, or empty to allow any. */
   readonly name: string;
@@ -70,6 +70,8 @@ export interface IdentityRecord {
   readonly trust: number;
   /** Set if the holder of the newest certificate supports CA hand-overs. Older registries drop this field on write. */
   readonly followsHandovers?: true;
+  /** The leaf cluster to which a root proxy is bound. Registries of release 0.7 and earlier drop it on write. */
+  readonly site?: string;
   /** Set by a restore that cannot tell whether `key` is still the newest. Cleared when a certificate is next issued. */
   readonly isKeyUnverified?: true;
   /** Read this field with `getLineage`, because older registries drop it when they rewrite the record. */

@@ -60,37 +60,37 @@ export function computeRootPin(der: Uint8Array): string {
 export interface FullJoinToken {
   readonly token: JoinToken;
   readonly role: 'agent' | 'proxy';
+  /** Set if the root proxy will be bound to a site. It then joins at the public address, as an agent does. */
+  readonly isSiteProxy?: boolean;
   /** Undefined if the registry has no public address configured. */
   readonly address: EnrolmentAddress | undefined;
   readonly domain: string;
 }
 
 const DEFAULT_DOMAIN = 'xylem.internal';
-const LINE = /^([^/]+)\/(agent|proxy)(?:@([A-Za-z0-9._:-]+):(\d{1,5}))?(?:\/([a-z0-9.-]+))?$/;
+const LINE = /^([^/]+)\/(agent|proxy|site-proxy)(?:@([A-Za-z0-9._:-]+):(\d{1,5}))?(?:\/([a-z0-9.-]+))?$/;
 
 /** Serializes a full join token as one word that needs no shell quoting. IPv6 addresses therefore have no brackets. */
-export function formatFullJoinToken({ token, role, address, domain }: FullJoinToken): Secret<string> {
+export function formatFullJoinToken({ token, role, isSiteProxy, address, domain }: FullJoinToken): Secret<string> {
   const at = address === undefined ? '' : `@${address.host}:${address.port}`;
   const within = domain === DEFAULT_DOMAIN ? '' : `/${domain}`;
-  return new Secret(`${formatJoinToken(token).reveal()}/${role}${at}${within}`);
+  return new Secret(`${formatJoinToken(token).reveal()}/${isSiteProxy === true ? 'site-proxy' : role}${at}${within}`);
 }
 
 /** Parses a full join token, ignoring quotes and line wrapping. Returns undefined if it is invalid or incomplete. */
 export function parseFullJoinToken(text: string): FullJoinToken | undefined {
-  const [, secret = '', role, host, digits, domain = DEFAULT_DOMAIN] =
+  const [, secret = '', word, host, digits, domain = DEFAULT_DOMAIN] =
     LINE.exec(withoutQuotes(text).replace(/\s+/g, '')) ?? [];
   const token = parseJoinToken(secret);
-  if (token === undefined || !isRole(role) || !isDomain(domain)) return undefined;
-  if (host === undefined) return { token, role, address: undefined, domain };
+  if (token === undefined || !isDomain(domain)) return undefined;
+  const role = word === 'agent' ? 'agent' : 'proxy';
+  const line = { token, role, domain, ...(word === 'site-proxy' && { isSiteProxy: true }) } as const;
+  if (host === undefined) return { ...line, address: undefined };
   const port = Number(digits);
-  return port > 0 && port <= 65_535 ? { token, role, address: { host, port }, domain } : undefined;
+  return port > 0 && port <= 65_535 ? { ...line, address: { host, port } } : undefined;
 }
 
 /** Removes quotes, which are never part of a token. `echo` in cmd.exe keeps quotes, and chat apps make them curly. */
 function withoutQuotes(text: string): string {
   return text.replace(/["'`‘’‚“”„«»]/g, '');
-}
-
-function isRole(text: string | undefined): text is FullJoinToken['role'] {
-  return text === 'agent' || text === 'proxy';
 }

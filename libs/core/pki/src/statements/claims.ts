@@ -15,6 +15,7 @@ import type {
   PlacementStatement,
   RevocationList,
   SessionStatement,
+  SiteProxiesStatement,
 } from './types.ts';
 import { upgradeOrderSchema } from './upgrade-order.ts';
 
@@ -71,6 +72,16 @@ const placementClaims = z
     frame: pickTimes(times),
     content: { revision, tunnels, zones } satisfies PlacementStatement,
   }));
+
+const siteProxy = z.object({
+  id: z.string(),
+  incarnation: uint64,
+  state: z.enum(['ready', 'draining']),
+  address: z.string(),
+});
+const siteProxiesClaims = z
+  .object({ ...timed, site: z.string(), revision: uint64, proxies: z.array(siteProxy) })
+  .transform(({ iat, exp, ...content }) => ({ frame: { iat, exp }, content: content satisfies SiteProxiesStatement }));
 
 const addressClaims = z
   .object({ ...timed, revision: version, current: z.array(z.string()), earlier: z.array(z.string()) })
@@ -180,12 +191,13 @@ const upgradeClaims = upgradeOrderSchema
 
 /**
  * Schemas that parse JWT claims into statement content. A missing or malformed claim is an error. Unknown claims are
- * ignored by `placement` and `addresses`, and rejected by the other schemas.
+ * ignored by `placement`, `addresses` and `siteProxies`, and rejected by the other schemas.
  */
 export const CLAIM_SCHEMAS = {
   membership: membershipClaims,
   placement: placementClaims,
   addresses: addressClaims,
+  siteProxies: siteProxiesClaims,
   access: accessClaims,
   policy: policyClaims,
   revocations: revocationClaims,
@@ -201,6 +213,16 @@ export const CLAIM_ENCODERS = {
     sha256,
   }),
   placement: ({ revision, tunnels, zones }: PlacementStatement) => ({ revision: revision.toString(), tunnels, zones }),
+  siteProxies: ({ site, revision, proxies }: SiteProxiesStatement) => ({
+    site,
+    revision: revision.toString(),
+    proxies: proxies.map(({ id, incarnation, state, address }) => ({
+      id,
+      incarnation: `${incarnation}`,
+      state,
+      address,
+    })),
+  }),
   policy: ({ leaf, revision, policyVersion, policy, revoked }: LeafPolicy, form: LeafPolicyForm) => ({
     aud: `leaf/${leaf}`,
     rev: revision.toString(),

@@ -20,6 +20,7 @@ import type {
   PlacementStatement,
   RevocationList,
   SessionStatement,
+  SiteProxiesStatement,
   StatementKind,
   UpgradeOrderStatement,
 } from './types.ts';
@@ -91,6 +92,14 @@ export class StatementSigner {
     return this.#sign(
       'placement',
       CLAIM_ENCODERS.placement(statement),
+      checkLifetime(lifetimeMs, MAX_ACCESS_LIFETIME_MS),
+    );
+  }
+
+  siteProxies(statement: SiteProxiesStatement, lifetimeMs: number): string {
+    return this.#sign(
+      'siteProxies',
+      CLAIM_ENCODERS.siteProxies(statement),
       checkLifetime(lifetimeMs, MAX_ACCESS_LIFETIME_MS),
     );
   }

@@ -5,6 +5,7 @@ export const STATEMENT_TYPE = {
   membership: 'xylem-membership+jwt',
   placement: 'xylem-placement+jwt',
   addresses: 'xylem-addresses+jwt',
+  siteProxies: 'xylem-site-proxies+jwt',
   access: 'xylem-access+jwt',
   policy: 'xylem-leaf-policy+jwt',
   revocations: 'xylem-revocations+jwt',
@@ -50,6 +51,18 @@ export interface PlacementStatement {
   readonly tunnels: number;
   /** The zone of each root proxy, in the order of their IDs. */
   readonly zones: readonly number[];
+}
+
+/** The root proxies that are bound to one leaf cluster, and the host:port at which its agents reach each of them. */
+export interface SiteProxiesStatement {
+  readonly site: string;
+  readonly revision: bigint;
+  readonly proxies: readonly {
+    readonly id: string;
+    readonly incarnation: bigint;
+    readonly state: 'ready' | 'draining';
+    readonly address: string;
+  }[];
 }
 
 /**

@@ -24,6 +24,7 @@ import type {
   RefusedStatement,
   RevocationList,
   SessionStatement,
+  SiteProxiesStatement,
   StatementKind,
   UpgradeOrderStatement,
   VerifiedStatement,
@@ -110,6 +111,7 @@ export class StatementVerifier {
     MAX_ACCESS_LIFETIME_MS,
     MAX_CACHED_MEMBERSHIPS,
   );
+  readonly #siteProxies = defineKind('siteProxies', CLAIM_SCHEMAS.siteProxies, MAX_ACCESS_LIFETIME_MS);
   readonly #policy = defineKind('policy', CLAIM_SCHEMAS.policy, MAX_POLICY_LIFETIME_MS);
   readonly #revocations = defineKind('revocations', CLAIM_SCHEMAS.revocations, MAX_POLICY_LIFETIME_MS);
   readonly #access = defineKind('access', CLAIM_SCHEMAS.access, MAX_ACCESS_LIFETIME_MS, MAX_TOKENS);
@@ -138,6 +140,11 @@ export class StatementVerifier {
 
   addresses(text: string): Promise<VerifiedStatement<AddressStatement> | RefusedStatement> {
     return this.#verify(this.#addresses, text);
+  }
+
+  /** The caller must check that the list is for its own site. */
+  siteProxies(text: string): Promise<VerifiedStatement<SiteProxiesStatement> | RefusedStatement> {
+    return this.#verify(this.#siteProxies, text);
   }
 
   /** Verifies an upgrade order. The caller must check that the order names this agent and the agent's current nonce. */

@@ -25,6 +25,8 @@ const MESSAGES: Readonly<Record<string, string>> = {
   [EVENT.dialStarted]: 'connecting to a root proxy',
   [EVENT.dialSucceeded]: 'connected to a root proxy',
   [EVENT.dialFailed]: 'failed to connect to a root proxy',
+  [EVENT.siteProxyConnected]: 'connected to a site proxy',
+  [EVENT.siteProxyUnreachable]: 'cannot reach a site proxy',
   [EVENT.proxyFound]: 'discovered a root proxy',
   [EVENT.proxyGone]: 'root proxy left the cluster',
   [EVENT.meshCompleted]: 'connected to all required root proxies',

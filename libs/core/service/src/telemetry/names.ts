@@ -528,6 +528,10 @@ export const EVENT = {
   proxyStateChanged: 'discovery.proxy_state_changed',
   /** The agent started an attempt to open a tunnel. */
   dialStarted: 'discovery.dial_started',
+  /** The agent opened a tunnel to a root proxy that is bound to its site. */
+  siteProxyConnected: 'site_proxy.connected',
+  /** The agent cannot reach a root proxy that is bound to its site. It keeps trying, and works without it. */
+  siteProxyUnreachable: 'site_proxy.unreachable',
   /** The agent opened a tunnel to a root proxy. */
   dialSucceeded: 'discovery.dial_succeeded',
   /** The agent has a tunnel, but could not open a further connection to the root proxy for a user. */

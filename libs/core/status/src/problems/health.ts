@@ -39,18 +39,28 @@ export function checkRegistryHealth({
   );
 }
 
+function describeRootProxyProblem(name: string, { component, detail }: access.HealthProblem): Finding {
+  return found(ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure', {
+    what: component,
+    cause: `root proxy ${name}: ${detail}`,
+    remedy: '',
+    subjects: [`${name} (${component})`],
+  });
+}
+
 /** Returns the problems that root proxies report, and the revocations that a database has not confirmed. */
-export function checkRootProxyHealth(proxies: readonly access.ProxyStatus[]): readonly Finding[] {
-  const findings = proxies.flatMap(({ proxy, problems, warnings }) =>
-    [...problems, ...listWarnings(warnings)].map(({ component, detail }) =>
-      found(ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure', {
-        what: component,
-        cause: `root proxy ${proxy?.id}: ${detail}`,
-        remedy: '',
-        subjects: [`${proxy?.id} (${component})`],
-      }),
+export function checkRootProxyHealth(
+  proxies: readonly access.ProxyStatus[],
+  siteProxies?: access.SiteProxyStatuses,
+): readonly Finding[] {
+  const findings = [
+    ...proxies.flatMap(({ proxy, problems, warnings }) =>
+      [...problems, ...listWarnings(warnings)].map((each) => describeRootProxyProblem(`${proxy?.id}`, each)),
     ),
-  );
+    ...(siteProxies?.entries ?? []).flatMap(({ name, problems }) =>
+      problems.map((each) => describeRootProxyProblem(name, each)),
+    ),
+  ];
   const databases = new Map<string, string>();
   for (const { leaf, agent, nodes } of proxies.flatMap(({ tunnels }) => tunnels))
     for (const { name, hasUnconfirmedRevocation } of nodes)

@@ -32,7 +32,7 @@ export function checkMesh(status: access.GetStatusResponse, aheadMs?: number): r
   const now = Number(status.clockMs);
   return [
     ...checkControl(status, ends),
-    ...checkRootProxyHealth(status.proxies),
+    ...checkRootProxyHealth(status.proxies, status.siteProxies),
     ...listRestrictedNodes(status),
     ...checkClocks(status, aheadMs),
     ...checkCertificates(ends),

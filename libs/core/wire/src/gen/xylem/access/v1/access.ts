@@ -248,7 +248,31 @@ export interface GetStatusResponse {
     | MeshChanges
     | undefined;
   /** Says that `absent` was cut short, if it was. */
-  omission?: string | undefined;
+  omission?:
+    | string
+    | undefined;
+  /** The running site proxies. Only administrators and auditors receive it, and only if there are any. */
+  siteProxies?: SiteProxyStatuses | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SiteProxyStatuses {
+  entries: SiteProxyStatus[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A root proxy that is bound to one site. */
+export interface SiteProxyStatus {
+  name: string;
+  site: string;
+  /** Address (host:port) at which the site's agents reach it. */
+  address: string;
+  /** False if it did not respond in time. The remaining fields are then empty. */
+  answered: boolean;
+  /** The agents that have a tunnel to it. */
+  agents: string[];
+  openConnections: number;
+  problems: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2766,6 +2790,7 @@ function createBaseGetStatusResponse(): GetStatusResponse {
     waitingRequests: undefined,
     changes: undefined,
     omission: undefined,
+    siteProxies: undefined,
     _unknownFields: {},
   };
 }
@@ -2810,6 +2835,9 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
     }
     if (message.omission !== undefined) {
       writer.uint32(330).string(message.omission);
+    }
+    if (message.siteProxies !== undefined) {
+      SiteProxyStatuses.encode(message.siteProxies, writer.uint32(338).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2923,6 +2951,14 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
             message.omission = reader.string();
             continue;
           }
+          case 42: {
+            if (tag !== 338) {
+              break;
+            }
+
+            message.siteProxies = SiteProxyStatuses.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2963,6 +2999,232 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
       ? MeshChanges.fromPartial(object.changes)
       : undefined;
     message.omission = object.omission ?? undefined;
+    message.siteProxies = (object.siteProxies !== undefined && object.siteProxies !== null)
+      ? SiteProxyStatuses.fromPartial(object.siteProxies)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSiteProxyStatuses(): SiteProxyStatuses {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const SiteProxyStatuses: MessageFns<SiteProxyStatuses> = {
+  encode(message: SiteProxyStatuses, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      SiteProxyStatus.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteProxyStatuses {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteProxyStatuses();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(SiteProxyStatus.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteProxyStatuses>, I>>(base?: I): SiteProxyStatuses {
+    return SiteProxyStatuses.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteProxyStatuses>, I>>(object: I): SiteProxyStatuses {
+    const message = createBaseSiteProxyStatuses();
+    message.entries = object.entries?.map((e) => SiteProxyStatus.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSiteProxyStatus(): SiteProxyStatus {
+  return {
+    name: "",
+    site: "",
+    address: "",
+    answered: false,
+    agents: [],
+    openConnections: 0,
+    problems: [],
+    _unknownFields: {},
+  };
+}
+
+export const SiteProxyStatus: MessageFns<SiteProxyStatus> = {
+  encode(message: SiteProxyStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.site !== "") {
+      writer.uint32(18).string(message.site);
+    }
+    if (message.address !== "") {
+      writer.uint32(26).string(message.address);
+    }
+    if (message.answered !== false) {
+      writer.uint32(32).bool(message.answered);
+    }
+    for (const v of message.agents) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.openConnections !== 0) {
+      writer.uint32(48).uint32(message.openConnections);
+    }
+    for (const v of message.problems) {
+      HealthProblem.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteProxyStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteProxyStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.answered = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.agents.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.openConnections = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.problems.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteProxyStatus>, I>>(base?: I): SiteProxyStatus {
+    return SiteProxyStatus.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteProxyStatus>, I>>(object: I): SiteProxyStatus {
+    const message = createBaseSiteProxyStatus();
+    message.name = object.name ?? "";
+    message.site = object.site ?? "";
+    message.address = object.address ?? "";
+    message.answered = object.answered ?? false;
+    message.agents = object.agents?.map((e) => e) || [];
+    message.openConnections = object.openConnections ?? 0;
+    message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
     return message;
   },
 };

@@ -74,7 +74,7 @@ export namespace RotationStep {
 
 export interface AddTokenRequest {
   role: Role;
-  /** The leaf cluster. Set only for agent tokens. */
+  /** The leaf cluster that an agent joins. For a root proxy, it is optional, and makes it a site proxy of that leaf cluster. */
   leaf: string;
   /** Restricts the token to the agent or root proxy of this name. Empty allows any name. */
   name: string;

@@ -133,6 +133,12 @@ export interface SessionResponse {
     | //
     /** Asks the root proxy to return this message. Sent only if the hello had `confirms_changes`. */
     { $case: "confirm"; value: Confirmation }
+    | //
+    /** Sent only if the hello had `reads_site_lists`: after the welcome, and whenever a list or its signature changes. */
+    { $case: "siteLists"; value: SiteLists }
+    | //
+    /** Sent only to site proxies. */
+    { $case: "peerCall"; value: PeerCall }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -182,7 +188,15 @@ export interface ProxyHello {
     | boolean
     | undefined;
   /** The `checkpoint` of the newest update that this instance has applied. */
-  checkpoint?: string | undefined;
+  checkpoint?:
+    | string
+    | undefined;
+  /** The root proxy is configured as a site proxy. Its identity decides for which site. */
+  isSiteProxy?:
+    | boolean
+    | undefined;
+  /** The root proxy passes `site_lists` on to agents. */
+  readsSiteLists?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -279,7 +293,36 @@ export interface Member {
     | string
     | undefined;
   /** The `tunnelsPerAgent` of the registry that last registered this member. If all members have one, the highest applies. */
-  tunnelsPerAgent?: number | undefined;
+  tunnelsPerAgent?:
+    | number
+    | undefined;
+  /** The leaf cluster of a site proxy. A site proxy appears only in its own view. */
+  site?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The site proxies of every leaf cluster that has one, or that had one until recently. It replaces all earlier lists. */
+export interface SiteLists {
+  lists: SiteList[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The exact site proxies of one leaf cluster as of `revision`. */
+export interface SiteList {
+  site: string;
+  revision: bigint;
+  proxies: SiteProxy[];
+  /** The same list, signed, for the leaf cluster's agents (docs/reference/protocol.md). Empty if signing failed. */
+  statement: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SiteProxy {
+  proxy?:
+    | ProxyInfo
+    | undefined;
+  /** Address (host:port) at which the leaf cluster's agents reach it. */
+  address: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -776,6 +819,8 @@ export interface ListServicesResponse {
   runningProxies: string[];
   /** The other root proxies that have joined and are not revoked. */
   stoppedProxies: string[];
+  /** The names, in both lists, that belong to site proxies. */
+  siteProxies: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1005,6 +1050,41 @@ export interface AnswerApiCallRequest {
 }
 
 export interface AnswerApiCallResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CallSiteProxyRequest {
+  proxy: string;
+  /** The method's path, such as `/xylem.peer.v1.PeerService/SearchAudit`. */
+  path: string;
+  request: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CallSiteProxyResponse {
+  kind?: { $case: "response"; value: Buffer } | //
+  /** The site proxy's session is with this other registry, which the caller must ask instead. */
+  { $case: "elsewhere"; value: KnownRegistry } | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PeerCall {
+  id: string;
+  path: string;
+  request: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AnswerPeerCallRequest {
+  /** The `id` of the call. */
+  id: string;
+  response: Buffer;
+  /** Set if the call failed. */
+  error?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AnswerPeerCallResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1239,6 +1319,12 @@ export const SessionResponse: MessageFns<SessionResponse> = {
       case "confirm":
         Confirmation.encode(message.kind.value, writer.uint32(178).fork()).join();
         break;
+      case "siteLists":
+        SiteLists.encode(message.kind.value, writer.uint32(186).fork()).join();
+        break;
+      case "peerCall":
+        PeerCall.encode(message.kind.value, writer.uint32(194).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1376,6 +1462,22 @@ export const SessionResponse: MessageFns<SessionResponse> = {
             message.kind = { $case: "confirm", value: Confirmation.decode(reader, reader.uint32()) };
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.kind = { $case: "siteLists", value: SiteLists.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.kind = { $case: "peerCall", value: PeerCall.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1486,6 +1588,18 @@ export const SessionResponse: MessageFns<SessionResponse> = {
         }
         break;
       }
+      case "siteLists": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "siteLists", value: SiteLists.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+      case "peerCall": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "peerCall", value: PeerCall.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -1582,6 +1696,8 @@ function createBaseProxyHello(): ProxyHello {
     answersApiCalls: undefined,
     confirmsChanges: undefined,
     checkpoint: undefined,
+    isSiteProxy: undefined,
+    readsSiteLists: undefined,
     _unknownFields: {},
   };
 }
@@ -1638,6 +1754,12 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     }
     if (message.checkpoint !== undefined) {
       writer.uint32(146).string(message.checkpoint);
+    }
+    if (message.isSiteProxy !== undefined) {
+      writer.uint32(152).bool(message.isSiteProxy);
+    }
+    if (message.readsSiteLists !== undefined) {
+      writer.uint32(160).bool(message.readsSiteLists);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1783,6 +1905,22 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.checkpoint = reader.string();
             continue;
           }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.isSiteProxy = reader.bool();
+            continue;
+          }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.readsSiteLists = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1829,6 +1967,8 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     message.answersApiCalls = object.answersApiCalls ?? undefined;
     message.confirmsChanges = object.confirmsChanges ?? undefined;
     message.checkpoint = object.checkpoint ?? undefined;
+    message.isSiteProxy = object.isSiteProxy ?? undefined;
+    message.readsSiteLists = object.readsSiteLists ?? undefined;
     return message;
   },
 };
@@ -2960,6 +3100,7 @@ function createBaseMember(): Member {
     software: "",
     zone: undefined,
     tunnelsPerAgent: undefined,
+    site: undefined,
     _unknownFields: {},
   };
 }
@@ -2986,6 +3127,9 @@ export const Member: MessageFns<Member> = {
     }
     if (message.tunnelsPerAgent !== undefined) {
       writer.uint32(64).uint32(message.tunnelsPerAgent);
+    }
+    if (message.site !== undefined) {
+      writer.uint32(74).string(message.site);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3067,6 +3211,14 @@ export const Member: MessageFns<Member> = {
             message.tunnelsPerAgent = reader.uint32();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3101,6 +3253,273 @@ export const Member: MessageFns<Member> = {
     message.software = object.software ?? "";
     message.zone = object.zone ?? undefined;
     message.tunnelsPerAgent = object.tunnelsPerAgent ?? undefined;
+    message.site = object.site ?? undefined;
+    return message;
+  },
+};
+
+function createBaseSiteLists(): SiteLists {
+  return { lists: [], _unknownFields: {} };
+}
+
+export const SiteLists: MessageFns<SiteLists> = {
+  encode(message: SiteLists, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.lists) {
+      SiteList.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteLists {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteLists();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.lists.push(SiteList.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteLists>, I>>(base?: I): SiteLists {
+    return SiteLists.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteLists>, I>>(object: I): SiteLists {
+    const message = createBaseSiteLists();
+    message.lists = object.lists?.map((e) => SiteList.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSiteList(): SiteList {
+  return { site: "", revision: 0n, proxies: [], statement: "", _unknownFields: {} };
+}
+
+export const SiteList: MessageFns<SiteList> = {
+  encode(message: SiteList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.site !== "") {
+      writer.uint32(10).string(message.site);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.revision);
+    }
+    for (const v of message.proxies) {
+      SiteProxy.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.statement !== "") {
+      writer.uint32(34).string(message.statement);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.proxies.push(SiteProxy.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.statement = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteList>, I>>(base?: I): SiteList {
+    return SiteList.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteList>, I>>(object: I): SiteList {
+    const message = createBaseSiteList();
+    message.site = object.site ?? "";
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.proxies = object.proxies?.map((e) => SiteProxy.fromPartial(e)) || [];
+    message.statement = object.statement ?? "";
+    return message;
+  },
+};
+
+function createBaseSiteProxy(): SiteProxy {
+  return { proxy: undefined, address: "", _unknownFields: {} };
+}
+
+export const SiteProxy: MessageFns<SiteProxy> = {
+  encode(message: SiteProxy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.proxy !== undefined) {
+      ProxyInfo.encode(message.proxy, writer.uint32(10).fork()).join();
+    }
+    if (message.address !== "") {
+      writer.uint32(18).string(message.address);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteProxy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteProxy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.proxy = ProxyInfo.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteProxy>, I>>(base?: I): SiteProxy {
+    return SiteProxy.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteProxy>, I>>(object: I): SiteProxy {
+    const message = createBaseSiteProxy();
+    message.proxy = (object.proxy !== undefined && object.proxy !== null)
+      ? ProxyInfo.fromPartial(object.proxy)
+      : undefined;
+    message.address = object.address ?? "";
     return message;
   },
 };
@@ -7340,7 +7759,7 @@ export const ListServicesRequest: MessageFns<ListServicesRequest> = {
 };
 
 function createBaseListServicesResponse(): ListServicesResponse {
-  return { otherRegistries: [], runningProxies: [], stoppedProxies: [], _unknownFields: {} };
+  return { otherRegistries: [], runningProxies: [], stoppedProxies: [], siteProxies: [], _unknownFields: {} };
 }
 
 export const ListServicesResponse: MessageFns<ListServicesResponse> = {
@@ -7353,6 +7772,9 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
     }
     for (const v of message.stoppedProxies) {
       writer.uint32(26).string(v!);
+    }
+    for (const v of message.siteProxies) {
+      writer.uint32(34).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7402,6 +7824,14 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
             message.stoppedProxies.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.siteProxies.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7430,6 +7860,7 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
     message.otherRegistries = object.otherRegistries?.map((e) => KnownRegistry.fromPartial(e)) || [];
     message.runningProxies = object.runningProxies?.map((e) => e) || [];
     message.stoppedProxies = object.stoppedProxies?.map((e) => e) || [];
+    message.siteProxies = object.siteProxies?.map((e) => e) || [];
     return message;
   },
 };
@@ -9541,6 +9972,447 @@ export const AnswerApiCallResponse: MessageFns<AnswerApiCallResponse> = {
   },
 };
 
+function createBaseCallSiteProxyRequest(): CallSiteProxyRequest {
+  return { proxy: "", path: "", request: Buffer.alloc(0), _unknownFields: {} };
+}
+
+export const CallSiteProxyRequest: MessageFns<CallSiteProxyRequest> = {
+  encode(message: CallSiteProxyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.proxy !== "") {
+      writer.uint32(10).string(message.proxy);
+    }
+    if (message.path !== "") {
+      writer.uint32(18).string(message.path);
+    }
+    if (message.request.length !== 0) {
+      writer.uint32(26).bytes(message.request);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CallSiteProxyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCallSiteProxyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.proxy = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CallSiteProxyRequest>, I>>(base?: I): CallSiteProxyRequest {
+    return CallSiteProxyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CallSiteProxyRequest>, I>>(object: I): CallSiteProxyRequest {
+    const message = createBaseCallSiteProxyRequest();
+    message.proxy = object.proxy ?? "";
+    message.path = object.path ?? "";
+    message.request = object.request ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseCallSiteProxyResponse(): CallSiteProxyResponse {
+  return { kind: undefined, _unknownFields: {} };
+}
+
+export const CallSiteProxyResponse: MessageFns<CallSiteProxyResponse> = {
+  encode(message: CallSiteProxyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.kind?.$case) {
+      case "response":
+        writer.uint32(10).bytes(message.kind.value);
+        break;
+      case "elsewhere":
+        KnownRegistry.encode(message.kind.value, writer.uint32(18).fork()).join();
+        break;
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CallSiteProxyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCallSiteProxyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.kind = { $case: "response", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.kind = { $case: "elsewhere", value: KnownRegistry.decode(reader, reader.uint32()) };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CallSiteProxyResponse>, I>>(base?: I): CallSiteProxyResponse {
+    return CallSiteProxyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CallSiteProxyResponse>, I>>(object: I): CallSiteProxyResponse {
+    const message = createBaseCallSiteProxyResponse();
+    switch (object.kind?.$case) {
+      case "response": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "response", value: object.kind.value };
+        }
+        break;
+      }
+      case "elsewhere": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "elsewhere", value: KnownRegistry.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBasePeerCall(): PeerCall {
+  return { id: "", path: "", request: Buffer.alloc(0), _unknownFields: {} };
+}
+
+export const PeerCall: MessageFns<PeerCall> = {
+  encode(message: PeerCall, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.path !== "") {
+      writer.uint32(18).string(message.path);
+    }
+    if (message.request.length !== 0) {
+      writer.uint32(26).bytes(message.request);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeerCall {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeerCall();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PeerCall>, I>>(base?: I): PeerCall {
+    return PeerCall.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PeerCall>, I>>(object: I): PeerCall {
+    const message = createBasePeerCall();
+    message.id = object.id ?? "";
+    message.path = object.path ?? "";
+    message.request = object.request ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseAnswerPeerCallRequest(): AnswerPeerCallRequest {
+  return { id: "", response: Buffer.alloc(0), error: undefined, _unknownFields: {} };
+}
+
+export const AnswerPeerCallRequest: MessageFns<AnswerPeerCallRequest> = {
+  encode(message: AnswerPeerCallRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.response.length !== 0) {
+      writer.uint32(18).bytes(message.response);
+    }
+    if (message.error !== undefined) {
+      writer.uint32(26).string(message.error);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnswerPeerCallRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnswerPeerCallRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.response = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AnswerPeerCallRequest>, I>>(base?: I): AnswerPeerCallRequest {
+    return AnswerPeerCallRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AnswerPeerCallRequest>, I>>(object: I): AnswerPeerCallRequest {
+    const message = createBaseAnswerPeerCallRequest();
+    message.id = object.id ?? "";
+    message.response = object.response ?? Buffer.alloc(0);
+    message.error = object.error ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAnswerPeerCallResponse(): AnswerPeerCallResponse {
+  return { _unknownFields: {} };
+}
+
+export const AnswerPeerCallResponse: MessageFns<AnswerPeerCallResponse> = {
+  encode(message: AnswerPeerCallResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnswerPeerCallResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnswerPeerCallResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AnswerPeerCallResponse>, I>>(base?: I): AnswerPeerCallResponse {
+    return AnswerPeerCallResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AnswerPeerCallResponse>, I>>(_: I): AnswerPeerCallResponse {
+    const message = createBaseAnswerPeerCallResponse();
+    return message;
+  },
+};
+
 /** Served by registry replicas to root proxies: membership and claims. The registry is the only client of etcd. */
 export type RegistryServiceService = typeof RegistryServiceService;
 export const RegistryServiceService = {
@@ -9800,6 +10672,29 @@ export const RegistryServiceService = {
       Buffer.from(AnswerApiCallResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AnswerApiCallResponse => AnswerApiCallResponse.decode(value),
   },
+  /** Calls a PeerService method of a site proxy, which accepts no connections from other root proxies. */
+  callSiteProxy: {
+    path: "/xylem.registry.v1.RegistryService/CallSiteProxy" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CallSiteProxyRequest): Buffer => Buffer.from(CallSiteProxyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CallSiteProxyRequest => CallSiteProxyRequest.decode(value),
+    responseSerialize: (value: CallSiteProxyResponse): Buffer =>
+      Buffer.from(CallSiteProxyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CallSiteProxyResponse => CallSiteProxyResponse.decode(value),
+  },
+  /** Answers a `peer_call` that the calling site proxy received in its session. */
+  answerPeerCall: {
+    path: "/xylem.registry.v1.RegistryService/AnswerPeerCall" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AnswerPeerCallRequest): Buffer =>
+      Buffer.from(AnswerPeerCallRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AnswerPeerCallRequest => AnswerPeerCallRequest.decode(value),
+    responseSerialize: (value: AnswerPeerCallResponse): Buffer =>
+      Buffer.from(AnswerPeerCallResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AnswerPeerCallResponse => AnswerPeerCallResponse.decode(value),
+  },
 } as const;
 
 export interface RegistryServiceServer extends UntypedServiceImplementation {
@@ -9855,6 +10750,10 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   authorizeOpenId: handleUnaryCall<AuthorizeOpenIdRequest, AuthorizeOpenIdResponse>;
   /** Answers an `api_call` that the calling root proxy received in its session. */
   answerApiCall: handleUnaryCall<AnswerApiCallRequest, AnswerApiCallResponse>;
+  /** Calls a PeerService method of a site proxy, which accepts no connections from other root proxies. */
+  callSiteProxy: handleUnaryCall<CallSiteProxyRequest, CallSiteProxyResponse>;
+  /** Answers a `peer_call` that the calling site proxy received in its session. */
+  answerPeerCall: handleUnaryCall<AnswerPeerCallRequest, AnswerPeerCallResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;

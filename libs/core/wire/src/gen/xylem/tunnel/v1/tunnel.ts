@@ -142,7 +142,20 @@ export interface AttachResponse {
     | //
     /** A newer statement for the tunnel's last `discovery_request`. */
     { $case: "gossipRenewed"; value: GossipRenewal }
+    | //
+    /** Sent only to the agents of a leaf cluster that has site proxies. Older agents ignore it. */
+    { $case: "siteProxies"; value: SiteProxies }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * The root proxies that are bound to the agent's leaf cluster. The agent applies the list again for as long as the tunnel
+ * is open.
+ */
+export interface SiteProxies {
+  /** Compact JWS (docs/reference/protocol.md). Empty if the sender no longer has a list. */
+  statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1653,6 +1666,9 @@ export const AttachResponse: MessageFns<AttachResponse> = {
       case "gossipRenewed":
         GossipRenewal.encode(message.kind.value, writer.uint32(410).fork()).join();
         break;
+      case "siteProxies":
+        SiteProxies.encode(message.kind.value, writer.uint32(418).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1806,6 +1822,14 @@ export const AttachResponse: MessageFns<AttachResponse> = {
             message.kind = { $case: "gossipRenewed", value: GossipRenewal.decode(reader, reader.uint32()) };
             continue;
           }
+          case 52: {
+            if (tag !== 418) {
+              break;
+            }
+
+            message.kind = { $case: "siteProxies", value: SiteProxies.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1928,7 +1952,84 @@ export const AttachResponse: MessageFns<AttachResponse> = {
         }
         break;
       }
+      case "siteProxies": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "siteProxies", value: SiteProxies.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseSiteProxies(): SiteProxies {
+  return { statement: "", _unknownFields: {} };
+}
+
+export const SiteProxies: MessageFns<SiteProxies> = {
+  encode(message: SiteProxies, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.statement !== "") {
+      writer.uint32(10).string(message.statement);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SiteProxies {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSiteProxies();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.statement = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SiteProxies>, I>>(base?: I): SiteProxies {
+    return SiteProxies.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SiteProxies>, I>>(object: I): SiteProxies {
+    const message = createBaseSiteProxies();
+    message.statement = object.statement ?? "";
     return message;
   },
 };

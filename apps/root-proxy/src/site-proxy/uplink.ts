@@ -1,0 +1,61 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { errorMessage } from '@xylem/base';
+import { Connection, SocketEndpoint } from '@xylem/connection';
+import { readHostPort } from '@xylem/net';
+import type { IncomingConnection } from '@xylem/proxy/net/clients';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+
+const CONNECT_MS = 5_000;
+/** Each connection uses two sockets. */
+const MAX_OPEN = 2_048;
+/** Lets the kernel notice a server that has vanished. */
+const KEEPALIVE_MS = 60_000;
+
+/**
+ * Passes the connections that a site proxy does not serve to the deployment's public port, unread. The client then gets
+ * exactly what it would get without the site proxy.
+ */
+export class Uplink {
+  readonly #root: string;
+  readonly #recorder: Pick<ProxyRecorder, 'connectionRejected'>;
+  readonly #open = new Set<Socket>();
+
+  constructor(root: string, recorder: Pick<ProxyRecorder, 'connectionRejected'>) {
+    this.#root = root;
+    this.#recorder = recorder;
+  }
+
+  /** Takes ownership of an unread connection. Never rejects. */
+  async pass({ socket, source, leave }: IncomingConnection): Promise<void> {
+    if (this.#open.size >= MAX_OPEN) {
+      this.#recorder.connectionRejected(
+        source,
+        'relay-limit',
+        `too many connections are being passed to ${this.#root}`,
+      );
+      return void socket.destroy();
+    }
+    leave();
+    this.#open.add(socket);
+    const options = { noDelay: true, allowHalfOpen: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
+    const server = connect({ ...readHostPort(this.#root), ...options }).on('error', () => undefined);
+    try {
+      await once(server, 'connect', { signal: AbortSignal.timeout(CONNECT_MS) });
+      if (server.remoteAddress === server.localAddress && server.remotePort === socket.localPort)
+        throw new Error("it resolves to this site proxy; in local DNS, point only the apps' names here");
+      if (!socket.destroyed) await new Connection(new SocketEndpoint(socket), new SocketEndpoint(server)).closed;
+      else server.destroy();
+    } catch (error) {
+      const cause = error instanceof Error && error.name === 'AbortError' ? 'timed out' : errorMessage(error);
+      this.#recorder.connectionRejected(source, 'unreachable', `cannot pass a connection to ${this.#root}: ${cause}`);
+      for (const each of [socket, server]) each.destroy();
+    }
+    this.#open.delete(socket);
+  }
+
+  close(): void {
+    for (const socket of this.#open) socket.destroy();
+  }
+}
