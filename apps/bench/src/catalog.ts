@@ -8,6 +8,8 @@ export const TUNNEL_PATHS = {
   client: 'Through a client',
 } as const;
 
+export const TAILSCALE_TABLE = 'Compared with Tailscale';
+
 export interface TunnelEntry {
   readonly path: keyof typeof TUNNEL_PATHS;
   /** Short name for the summary and the chart. */

@@ -1,10 +1,12 @@
 /** Renders docs/reference/performance.md. */
-import { TUNNEL_CATALOG, TUNNEL_PATHS } from '../catalog.ts';
+import { TAILSCALE_TABLE, TUNNEL_CATALOG, TUNNEL_PATHS } from '../catalog.ts';
 import { formatFigure, medianOf } from '../report.ts';
 import type { BenchResult } from '../report.ts';
 import { MAX_STEAL_PERCENT } from '../steal.ts';
 import { HEADLINES, TIE_FACTOR, compareRows, isHigherBetter, listLosses } from './comparisons.ts';
 import { collectRows, drawTable, nameMachines, renderTables } from './tables.ts';
+
+type Table = BenchResult['tables'][string];
 
 const METHOD = `The user, the tunnel and the node all run on one machine, and the tunnels take turns in the same run. Compare them with
 each other, not with figures from another machine or day. Where a measurement is repeated, the figure is the median. Xylem runs with its default
@@ -82,9 +84,7 @@ export function renderPage(results: readonly BenchResult[]): string {
   const sections = [
     '# Performance',
     ...renderScores(results),
-    renderHeadlines(results),
-    nameMachines(results, Object.values(TUNNEL_PATHS)),
-    '![Bar charts of the measurements in the table above, for every tunnel](../pictures/performance.svg)',
+    '![Bar charts of throughput, CPU time, dial time and memory for every tunnel](../pictures/performance.svg)',
     '## Where Xylem loses',
     ...renderLosses(results),
     nameMachines(results, Object.values(TUNNEL_PATHS)),
@@ -128,24 +128,23 @@ function selectRows(result: BenchResult): BenchResult {
   const tables = Object.entries(result.tables)
     .filter(([title]) => !title.endsWith(', by process'))
     .map(([title, rows]) => {
+      if (title === TAILSCALE_TABLE) return [title, relateToXylem(rows)] as const;
       const selected = Object.entries(rows).filter(([row]) => !paths.includes(title) || SHOWN_TUNNEL_ROWS.has(row));
       return [title, Object.fromEntries(selected)] as const;
     });
   return { ...result, tables: Object.fromEntries(tables) };
 }
 
-/** Renders the headline figures of Xylem and of the best other tunnel on each path. */
-function renderHeadlines(results: readonly BenchResult[]): string {
-  const paths = Object.values(TUNNEL_PATHS).map((table) => compareRows(results, table));
-  const lines = HEADLINES.map(({ row, title, unit }) => [
-    `${title} (${unit})`,
-    ...paths.flatMap((comparisons) => {
-      const found = comparisons.find((comparison) => comparison.row === row);
-      if (found === undefined) return ['not measured', ''];
-      return [formatFigure(found.xylem.value), `${formatFigure(found.best.value)} (${found.best.label})`];
-    }),
-  ]);
-  return drawTable([['', 'Published port', 'Best other', '`xylem forward`', 'Best other'], ...lines]);
+/** Divides each figure by that of `xylem forward`, whose own figures stand under "Through a client". */
+function relateToXylem(rows: Table): Table {
+  const related = Object.entries(rows).map(([row, { 'xylem-forward': xylem = [], ...others }]) => {
+    const ratios = Object.entries(others).map(([name, samples]) => [
+      `${name} ÷ xylem-forward`,
+      [medianOf(samples) / medianOf(xylem)],
+    ]);
+    return [row, Object.fromEntries(ratios)];
+  });
+  return Object.fromEntries(related);
 }
 
 /** Renders the README's table, in which each figure stands beside that of the best other tool. */

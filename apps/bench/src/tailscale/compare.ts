@@ -1,3 +1,4 @@
+import { TAILSCALE_TABLE } from '../catalog.ts';
 import { measureLatency } from '../latency.ts';
 import { helperCommand, startNode, waitUntilAccepting } from '../run.ts';
 import type { BenchRun } from '../run.ts';
@@ -7,7 +8,6 @@ import type { BenchTunnel } from '../tunnels.ts';
 import { Turns } from '../turns.ts';
 import { assertPathTaken, startTailnet } from './tailnet.ts';
 
-const TABLE = 'Compared with Tailscale';
 /** Transfers through Tailscale's relay are smaller, because it is several times slower. */
 const RELAYED_SIZE_DIVISOR = 6;
 
@@ -18,13 +18,13 @@ export async function benchTailscale(run: BenchRun): Promise<void> {
   if (tailnet === undefined) throw new Error('this benchmark cannot run without Tailscale');
   const node = await startNode(rig);
   const xylem = await startTunnels(run, ['xylem-forward'], { node });
-  const tunnels: BenchTunnel[] = xylem.map((tunnel) => ({ ...tunnel, table: TABLE }));
+  const tunnels: BenchTunnel[] = xylem.map((tunnel) => ({ ...tunnel, table: TAILSCALE_TABLE }));
   for (const { path, launcher, host, service } of tailnet.sites) {
     const endpoint = { host, port: node };
     const [program, ...args] = [...launcher, ...helperCommand('node', `${node}`, host)];
     await waitUntilAccepting(endpoint, rig.run(`node-${path}`, program, args));
     const processes = { server: tailnet.relay, agent: service, client: tailnet.user.service };
-    tunnels.push({ name: `tailscale-${path}`, table: TABLE, endpoint, processes });
+    tunnels.push({ name: `tailscale-${path}`, table: TAILSCALE_TABLE, endpoint, processes });
   }
   await new Turns(tunnels, options.restMs).each((tunnel) => recordMemory(run, tunnel, 'idle', 'residentMib'));
   await measureLatency(run, tunnels, node);
