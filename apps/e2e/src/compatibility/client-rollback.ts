@@ -6,7 +6,7 @@ import { REPOSITORY } from '@xylem/harness';
 
 /** Returns the commands before a rollback, those after it, and those that replace the former if it is too late. */
 export function readRollbackSteps(): { readonly before: string; readonly after: string; readonly late: string } {
-  const guide = readFileSync(join(REPOSITORY, 'docs', 'operate', 'upgrade.md'), 'utf8');
+  const guide = readFileSync(join(REPOSITORY, 'docs', 'reference', 'earlier-releases.md'), 'utf8');
   const section = guide.split(/^## /m).find((text) => text.startsWith('Roll back a client')) ?? '';
   const [before, after, late] = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, script]) => script);
   assert.ok(before && after && late, 'the upgrade guide lacks the steps');

@@ -1,4 +1,4 @@
-/** Follows "Roll back to 0.3" in docs/operate/upgrade.md with a deployment that this release created. */
+/** Follows "Roll back to 0.3" in docs/reference/earlier-releases.md with a deployment that this release created. */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { join } from 'node:path';

@@ -10,10 +10,13 @@ import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 import { REPOSITORY } from '@xylem/harness';
 import { findRelease, shippedReleaseCommand } from '@xylem/testkit';
 
-const GUIDE = readFileSync(join(REPOSITORY, 'docs/operate/upgrade.md'), 'utf8');
+const GUIDE = ['docs/operate/upgrade.md', 'docs/reference/earlier-releases.md']
+  .map((page) => readFileSync(join(REPOSITORY, page), 'utf8'))
+  .join('');
 const UPGRADE = readCommands('Upgrade a deployment');
-const ROLL_BACK = readCommands('Roll back to 0.6');
-const KEYS_TO_REMOVE = listKeys(readSection('Roll back to 0.6'));
+const ROLL_BACK = readCommands('Roll back to 0.7');
+const UNKNOWN_TO_07 = listKeys(readSection('Roll back to 0.7'));
+const UNKNOWN_TO_06 = [...UNKNOWN_TO_07, ...listKeys(readSection('Roll back to 0.6'))];
 const UNDER_SYSTEMD = { skip: systemdSkipReason() };
 
 const FUNCTIONS = `
@@ -110,7 +113,7 @@ prevents_start /var/lib/xylem/leaf-agent/leaf-agent.yaml upgrade.signersFile '"/
 sed -i -E '/ apps:|^ *(exclusive|embedOrigins|cookieDomain|title|signInTtl|email):/d' $(find access -name '*.yaml')
 xylem apply access
 for file in server/registry server/root-proxy leaf-agent/leaf-agent; do
-  configure /var/lib/xylem/$file.yaml ${KEYS_TO_REMOVE.join(',')}
+  configure /var/lib/xylem/$file.yaml ${UNKNOWN_TO_06.join(',')}
 done
 install released xylem-linux-x64
 ${ROLL_BACK}
@@ -157,13 +160,14 @@ check
 report
 `;
 
-test('the rollback steps list exactly the configuration keys that 0.6 lacks', () => {
-  const page = 'docs/reference/configuration.md';
-  const released = execFileSync('git', ['show', `${findRelease('0.6').ref}:${page}`], { cwd: REPOSITORY });
-  const known = new Set(listKeys(released.toString()));
-  const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
-  assert.deepEqual(new Set(KEYS_TO_REMOVE), current.difference(known));
-});
+for (const [release, listed] of Object.entries({ '0.7': UNKNOWN_TO_07, '0.6': UNKNOWN_TO_06 }))
+  test(`the rollback steps list exactly the configuration keys that ${release} lacks`, () => {
+    const page = 'docs/reference/configuration.md';
+    const released = execFileSync('git', ['show', `${findRelease(release).ref}:${page}`], { cwd: REPOSITORY });
+    const known = new Set(listKeys(released.toString()));
+    const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
+    assert.deepEqual(new Set(listed), current.difference(known));
+  });
 
 test('a deployment of 0.6 is upgraded, rolled back and upgraded again', UNDER_SYSTEMD, async (t) => {
   const phases = ['released', 'current', 'released', 'current'];
