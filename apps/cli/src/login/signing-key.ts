@@ -23,7 +23,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
-import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { serviceEnvironment } from '@xylem/client/terminal/config';
 
 /** The file that stores the signing key's path. Older releases would reject such a setting in client.yaml. */
 const SIGNING_KEY_FILE = 'signing-key';

@@ -13,7 +13,8 @@ import { openIdentity, proxyTo, fetchNames } from '@xylem/client/cluster/root-pr
 import { completeNodeName } from '@xylem/client/cluster/short-names';
 import { addClientCommand, append, connectionFlags } from '@xylem/client/options/common';
 import { clientFile } from '@xylem/client/profiles/client-file';
-import { loadClientConfig, loadTransportSettings, serviceEnvironment } from '@xylem/client/profiles/config';
+import { loadClientConfig, loadTransportSettings } from '@xylem/client/profiles/config';
+import { serviceEnvironment } from '@xylem/client/terminal/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { runInForeground } from '@xylem/client/terminal/foreground';

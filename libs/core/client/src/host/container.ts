@@ -5,7 +5,7 @@ import { parseArgs } from 'node:util';
 import { readTextOrEmpty } from '@xylem/platform';
 import { toEnvVariable, toFlagName } from '@xylem/service';
 import type { ConfigInput } from '@xylem/service';
-import { serviceEnvironment } from '../profiles/config.ts';
+import { serviceEnvironment } from '../terminal/config.ts';
 
 type ServiceName = 'leaf-agent' | 'root-proxy';
 

@@ -254,27 +254,3 @@ export function kubeconfigFiles(): readonly [string, ...string[]] {
 export function opsEnvironment(): string | undefined {
   return variable('XYLEM_OPS_LISTEN');
 }
-
-/** Returns the environment variables for commands that load a service's configuration. */
-export function serviceEnvironment(): NodeJS.ProcessEnv {
-  return process.env;
-}
-
-/** Internal variable through which `xylem ssh` passes its process ID to its ProxyCommand. */
-const SSH_WRAPPER_PID = '_XYLEM_SSH_PID';
-
-/** Returns the environment for the ssh process that `xylem ssh` starts. */
-export function sshEnvironment(): NodeJS.ProcessEnv {
-  return { ...process.env, [SSH_WRAPPER_PID]: String(process.pid) };
-}
-
-/** Returns the socket of the user's SSH agent, if the environment names one. */
-export function sshAgentSocket(): string | undefined {
-  return process.env['SSH_AUTH_SOCK'] || undefined;
-}
-
-/** Returns the process ID of the parent `xylem ssh` command, if this is the environment of its ProxyCommand. */
-export function sshWrapperPid(env: NodeJS.ProcessEnv = process.env): number | undefined {
-  const pid = Number(env[SSH_WRAPPER_PID]);
-  return Number.isInteger(pid) && pid > 1 ? pid : undefined;
-}

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { foldCase, formatTarget, isName } from '@xylem/base';
 import type { Endpoint } from '@xylem/connection';
 import { maxSocketPathBytes, usesNamedPipes } from '@xylem/platform';
-import { serviceEnvironment } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { listDatabases } from '@xylem/client/cluster/known-databases';
 import type { DatabaseTarget } from '@xylem/client/cluster/known-databases';
@@ -21,7 +20,7 @@ import { listenOnLoopback, listenOnUnixSocket } from '@xylem/client/local/local-
 import type { LocalListener } from '@xylem/client/local/local-port';
 import { LocalUsers } from '@xylem/client/local/local-users';
 import { PendingTasks } from '@xylem/client/local/pending-tasks';
-import { variable } from '@xylem/client/terminal/config';
+import { serviceEnvironment, variable } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import { canPrompt } from '@xylem/client/terminal/prompt';

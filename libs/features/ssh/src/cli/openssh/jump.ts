@@ -7,7 +7,7 @@
 import { spawnSync } from 'node:child_process';
 import { splitFullName } from '@xylem/client/profiles/full-names';
 import { selfCommand } from '@xylem/client/host/self-command';
-import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { serviceEnvironment } from '@xylem/client/terminal/config';
 import { prepareLauncher } from './launcher.ts';
 import { findCallingSsh } from './processes.ts';
 import { parseSshSettings, QUERY_TIMEOUT_MS, querySshSettings } from './program.ts';

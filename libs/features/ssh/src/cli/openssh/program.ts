@@ -6,9 +6,8 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findOpenSshProgram, systemSshConfig } from '@xylem/platform';
-import { variable } from '@xylem/client/terminal/config';
+import { serviceEnvironment, variable } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { serviceEnvironment } from '@xylem/client/profiles/config';
 import { errorMessage } from '@xylem/base';
 import { configDirectory } from '@xylem/client/profiles/profiles';
 

@@ -4,7 +4,7 @@ import { Socket } from 'node:net';
 import { getPriority } from 'node:os';
 import { resolve } from 'node:path';
 import type { BackgroundMode } from '@xylem/client/background/control';
-import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { serviceEnvironment } from '@xylem/client/terminal/config';
 import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { parentOf, readCommandLine, readProcessFile } from '../openssh/processes.ts';
 import { belongsToOtherJob } from './jobs.ts';
