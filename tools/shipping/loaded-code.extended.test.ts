@@ -68,7 +68,7 @@ for (const [command, maxKilobytes, absent] of [
   ['--version', 20, ['commander']],
   ['profiles ls', 900, ['grpc-js', 'wire/', 'commands/admin']],
   ['ls', 2_200, ['commands/admin', 'client/src/dial/dialler']],
-  ['ssh web.berlin true', 1_600, ['grpc-js', 'commands/admin', 'kubectl']],
+  ['ssh -S none web.berlin true', 1_600, ['grpc-js', 'commands/admin', 'kubectl']],
   ['ssh-prepare --installed web.berlin.xylem.internal:22', 1_200, ['grpc-js', 'wire/']],
   ['connect echo.berlin:7', 1_500, ['grpc-js', 'commands/admin']],
   ['whoami', 2_800, ['apps/root-proxy', 'apps/web']],
@@ -78,8 +78,14 @@ for (const [command, maxKilobytes, absent] of [
 test('beside the resident process, commands open no TLS connection of their own', async (t) => {
   const ls = async () => assert.match(await run('ls'), /web\.berlin/);
   await run('ssh web.berlin true');
-  for (const action of [ls, () => run('ssh web.berlin true')])
+  for (const action of [ls, () => run('ssh -S none web.berlin true')])
     await assertLoads(t, action, 1_500, ['grpc-js', 'mutual-tls']);
+});
+
+test('with a saved plan, xylem ssh loads no parser', async (t) => {
+  const ssh = () => run('ssh web.berlin true');
+  await ssh();
+  await assertLoads(t, ssh, 150, ['commander', 'node_modules/yaml', 'node_modules/zod']);
 });
 
 test('an agent loads no feature that it does not use', (t) =>

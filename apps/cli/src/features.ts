@@ -2,7 +2,7 @@
  * Loads the features of `xylem`. Features have smaller entry points for processes that need only part of them, because
  * loaded code stays in memory, and ssh and kubectl start `xylem` for every connection.
  */
-import type { CliFeature } from '@xylem/client/feature';
+import type { CliFeature, Shortcut } from '@xylem/client/feature';
 
 type Load = () => Promise<{ readonly FEATURE: CliFeature }>;
 
@@ -40,6 +40,11 @@ const FEATURES: readonly Parts[] = [
 
 /** The features' commands that need only the `connect` parts. */
 export const CONNECT_COMMANDS = FEATURES.flatMap(({ connectCommands = [] }) => connectCommands);
+
+/** Returns the shortcut of a command that has one. */
+export async function loadShortcut(command: string): Promise<Shortcut | undefined> {
+  return command === 'ssh' ? (await import('@xylem/ssh/cli/shortcut')).runShortcut : undefined;
+}
 
 export async function loadFeatures(
   part: 'all' | 'connect' | 'background',

@@ -15,7 +15,7 @@ import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } 
 import { honourNohup } from '@xylem/client/terminal/signals';
 import type { AddCommand } from './commands/base-program.ts';
 import { SERVICES, startService, superviseService } from './host/services.ts';
-import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
+import { CONNECT_COMMANDS, loadFeatures, loadShortcut } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
 
@@ -40,12 +40,17 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
   if (command === REPORT_READINESS_COMMAND) return (await import('./host/readiness.ts')).reportReadiness(rest);
   honourNohup();
-  const name = findCommandName([command, ...rest]);
+  const words = [command, ...rest];
+  const at = findCommandIndex(words);
+  const name = words[at] ?? '';
+  const shortcut = await loadShortcut(name);
+  process.exitCode = await shortcut?.(words.slice(0, at), words.slice(at + 1), note).catch(fail);
+  if (process.exitCode !== undefined) return;
   const own = FREQUENT_COMMANDS.get(name);
   const part = own !== undefined || CONNECT_COMMANDS.includes(name) ? 'connect' : 'all';
   // The background client loads its own part of the features.
   const features = name === 'up' ? [] : await loadFeatures(part, name);
-  const { createPartialProgram, describeFailure } = await import('./commands/base-program.ts');
+  const { createPartialProgram } = await import('./commands/base-program.ts');
   const { flushClientTraces } = await import('@xylem/client/dial/tracing');
   const { addLoginHooks } = await import('./commands/login-hooks.ts');
   const terminal: Terminal = {
@@ -71,23 +76,30 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
     await program.parseAsync();
     await flushClientTraces();
   } catch (error) {
-    const { status, text } = describeFailure(error);
-    process.exitCode = status;
-    if (hasPrinted) await writeFully(process.stdout, '');
-    await writeFully(process.stderr, nameProfile(text));
-    await flushClientTraces();
-    // A failed connection leaves standard input open, which would keep the process alive.
-    process.exit();
+    await fail(error, nameProfile);
   }
 }
 
+/** Prints a command's error, and exits with its status. */
+async function fail(error: unknown, nameProfile = (text: string): string => text): Promise<never> {
+  const { describeFailure } = await import('./commands/base-program.ts');
+  const { flushClientTraces } = await import('@xylem/client/dial/tracing');
+  const { status, text } = describeFailure(error);
+  process.exitCode = status;
+  if (hasPrinted) await writeFully(process.stdout, '');
+  await writeFully(process.stderr, nameProfile(text));
+  await flushClientTraces();
+  // A failed connection leaves standard input open, which would keep the process alive.
+  process.exit();
+}
+
 /**
- * Returns the first argument after the connection options. An unknown option is returned as is, so that the caller
- * loads the full command tree.
+ * Returns the index of the first argument after the connection options. That may be an unknown option, for which the
+ * caller loads the full command tree.
  */
-function findCommandName([first = '', ...rest]: readonly string[]): string {
-  const option = CONNECTION_OPTION.exec(first);
-  return option === null ? first : findCommandName(rest.slice(option[1] === '=' ? 0 : 1));
+function findCommandIndex(words: readonly string[], at = 0): number {
+  const option = CONNECTION_OPTION.exec(words[at] ?? '');
+  return option === null ? at : findCommandIndex(words, at + (option[1] === '=' ? 1 : 2));
 }
 
 function note(text: string): void {

@@ -9,3 +9,7 @@ export function warnOnce(text: string): void {
   shown.add(text);
   process.stderr.write(`warning: ${text}\n`);
 }
+
+export function hasWarned(): boolean {
+  return shown.size > 0;
+}

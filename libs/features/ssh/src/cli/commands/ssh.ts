@@ -1,14 +1,13 @@
-import { spawn } from 'node:child_process';
 import { renameSync, writeFileSync } from 'node:fs';
-import { constants, userInfo } from 'node:os';
+import { userInfo } from 'node:os';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { escapeUnprintable } from '@xylem/base';
-import { forwardSignal, windowsSshCommand } from '@xylem/platform';
-import { makePrivateDirectory } from '@xylem/pki';
+import { windowsSshCommand } from '@xylem/platform';
+import { makePrivateDirectory, readIdentityMetadata } from '@xylem/pki';
 import type { Command } from 'commander';
 import { openIdentity } from '@xylem/client/cluster/root-proxy-client';
 import { loadProfileConfig } from '@xylem/client/profiles/config';
-import { sshAgentSocket, sshEnvironment } from '@xylem/client/terminal/config';
+import { sshAgentSocket } from '@xylem/client/terminal/config';
 import { completeNodeName } from '@xylem/client/cluster/short-names';
 import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -20,22 +19,13 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { installedCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import { readCachedNames } from '@xylem/client/cluster/name-cache';
-import { inheritNohup } from '@xylem/client/terminal/signals';
 import { findPortBound } from '../openssh/certificate-file.ts';
 import type { CachedSshLogin } from '../openssh/certificate-file.ts';
 import { createSignerPath } from '../openssh/signer.ts';
-import {
-  findSshProgram,
-  isOpenSshBefore,
-  querySshSettings,
-  readUserSshSettings,
-  SSH_FAILED,
-  withoutGeneratedConfig,
-} from '../openssh/program.ts';
+import { findSshProgram, isOpenSshBefore, querySshSettings, readUserSshSettings } from '../openssh/program.ts';
 import type { SshSettings } from '../openssh/program.ts';
-import { assertLoginAllowed, sshLogin } from '../openssh/certificates.ts';
-import { displayName, hostKeyModifiedAt, normalizeTarget, sshFilePath } from '../openssh/node-files.ts';
-import { loggedInCommand, watchSshNotification } from '../openssh/notifications.ts';
+import { assertLoginAllowed, renewalTimeMs, sshLogin } from '../openssh/certificates.ts';
+import { displayName, normalizeTarget, sshFilePath } from '../openssh/node-files.ts';
 import {
   certificateFirstOptions,
   certificateOptions,
@@ -47,9 +37,9 @@ import {
 import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
 import { stopOutdatedSharing } from '../openssh/sharing.ts';
-import { withoutJumpOption } from '../openssh/jump.ts';
 import { prepareLauncher, preconnectResident } from '../openssh/launcher.ts';
-import { readProcessFile } from '../openssh/processes.ts';
+import { runPlan, runProgram } from '../openssh/plan.ts';
+import { findOpenPlanCache } from '../openssh/plan-cache.ts';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [
@@ -77,13 +67,15 @@ function selectSetup(self: Command, host: string): { readonly setup: SshSetup; r
 }
 
 /**
- * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
- * login name.
+ * Plans the connection, runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the
+ * policy does not allow the login name.
  */
 async function runSsh(self: Command, args: readonly string[], note: (text: string) => void): Promise<number> {
-  const asked = resolveDestination(args);
-  if (typeof asked === 'number') return asked;
-  const { port, hasLocalCommand } = asked;
+  const cache = findOpenPlanCache();
+  const settings = cache?.settings ?? querySshSettings(args, 'inherit');
+  if (typeof settings === 'number') return settings;
+  const asked = readDestination(settings);
+  const { port } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
   preconnectResident(setup.xylem);
   await stopOutdatedSharing(setup.config.identityDir);
@@ -97,36 +89,21 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
   const options = [
     ...loginOptions,
-    ...hostKeyOptions(asked.settings),
+    ...hostKeyOptions(settings),
     ...(login === undefined || login.portBound !== undefined
       ? []
-      : certificateFirstOptions(setup.config, target, asked.settings)),
-    ...(hasLiteralControlPath ? [] : controlOptions(setup.config, target, asked.settings('controlpath'))),
+      : certificateFirstOptions(setup.config, target, settings)),
+    ...(hasLiteralControlPath ? [] : controlOptions(setup.config, target, settings('controlpath'))),
     ...(host === typed ? [] : [['HostName', host]]),
-    // ssh runs LocalCommand after successful authentication.
-    ...(hasLocalCommand
-      ? []
-      : [
-          ['PermitLocalCommand', 'yes'],
-          ['LocalCommand', loggedInCommand()],
-        ]),
-  ];
-  const isLoggedIn = watchSshNotification('logged-in');
-  const isFailureReported = watchSshNotification('connect-failed');
-  const before = hostKeyModifiedAt(setup.config, target);
-  const flags = options.flatMap(([name, value]) => ['-o', `${name}=${value}`]);
-  const status = await runProgram('ssh', [...flags, ...withoutJumpOption(args, asked.settings)]);
-  // The node was reached but authentication failed, or the user cancelled the password prompt.
-  if (
-    status !== 0 &&
-    !hasLocalCommand &&
-    !isLoggedIn() &&
-    !isFailureReported() &&
-    login !== undefined &&
-    hostKeyModifiedAt(setup.config, target) !== before
-  ) {
-    note(formatLoginRejected(target, as, login));
-  }
+  ].map(([name, value]) => `${name}=${value}`);
+  const rejection = login === undefined ? '' : formatLoginRejected(target, as, login);
+  const plan = { identityDir: setup.config.identityDir, target, options, rejection };
+  const expiresAtMs =
+    login === undefined ? 0 : Math.min(renewalTimeMs(login), readIdentityMetadata(plan.identityDir)?.notAfterMs ?? 0);
+  const status = runPlan(plan, args, settings, note);
+  // Save the plan while ssh connects. A name without a site must be looked up every time, and a port-bound login
+  // needs a new socket for its signer.
+  if (host === typed && login !== undefined && login.portBound === undefined) cache?.save(plan, expiresAtMs);
   return status;
 }
 
@@ -287,40 +264,11 @@ async function runScp(self: Command, args: readonly string[]): Promise<number> {
   return runProgram('scp', ['-S', program, ...args]);
 }
 
-/** Runs a program and resolves with its exit status, or with 128 plus the signal number if it was killed. */
-async function runProgram(program: 'ssh' | 'scp', args: readonly string[]): Promise<number> {
-  const [command = '', ...words] = inheritNohup([findSshProgram(program), ...args]);
-  const child = spawn(command, words, {
-    stdio: 'inherit',
-    env: withoutGeneratedConfig(sshEnvironment()),
-  });
-  // On SIGTERM, ssh restores the terminal settings and exits without a message.
-  const hasConnectFailed = watchSshNotification('connect-failed', () => child.kill('SIGTERM'));
-  // A Windows console sends Ctrl-C to the child as well, and passing it on would terminate the child.
-  process.on('SIGINT', () => process.platform === 'win32' || child.kill('SIGINT'));
-  for (const signal of ['SIGTERM', 'SIGHUP', 'SIGQUIT'] as const)
-    process.on(signal, () => forwardSignal(child, signal));
-  // When the escape `~^Z` suspends ssh, suspend this process too, because the shell is waiting for it.
-  process.on('SIGCHLD', () => {
-    if (/^State:\s*T/m.test(readProcessFile(child.pid ?? 0, 'status'))) process.kill(process.pid, 'SIGTSTP');
-  });
-  return new Promise<number>((resolve, reject) => {
-    child.once('error', reject);
-    child.once('exit', (code, signal) => {
-      // Raise SIGINT again, because a shell ends a loop after Ctrl-C only if the signal has killed the command.
-      if (signal === 'SIGINT') process.once('exit', () => process.removeAllListeners(signal).kill(process.pid, signal));
-      resolve(hasConnectFailed() ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
-    });
-  });
-}
-
 interface Destination {
   readonly host: string;
   readonly port: string;
   /** Login name, or undefined if none was specified. */
   readonly user: string | undefined;
-  /** Whether the user's ssh configuration sets a LocalCommand to run after logging in. */
-  readonly hasLocalCommand: boolean;
   /** Whether the user has told ssh never to prompt. */
   readonly isBatchMode: boolean;
   /** The socket of the SSH agent that ssh would use. */
@@ -328,10 +276,8 @@ interface Destination {
   readonly settings: SshSettings;
 }
 
-/** Resolves the destination with `ssh -G`. Returns ssh's exit status if it rejects the arguments. */
-function resolveDestination(args: readonly string[]): Destination | number {
-  const settings = querySshSettings(args, 'inherit');
-  if (typeof settings === 'number') return settings;
+/** Reads the destination from the output of `ssh -G`. Throws a CommandError if the host name includes a port. */
+function readDestination(settings: SshSettings): Destination {
   const valueOf = (keyword: string): string => settings(keyword) ?? '';
   const host = valueOf('hostname');
   const [, name, port] = /^([^:]+):(\d+)$/.exec(host) ?? [];
@@ -349,7 +295,6 @@ function resolveDestination(args: readonly string[]): Destination | number {
     user: settings('user'),
     settings,
     isBatchMode: valueOf('batchmode') === 'yes',
-    hasLocalCommand: valueOf('permitlocalcommand') === 'yes',
   };
 }
 

@@ -17,6 +17,11 @@ import { displayName, linkKey, normalizeTarget, sshFilePath } from './node-files
 /** A certificate with less remaining validity than this is renewed before use. */
 const FRESH_MS = 90_000;
 
+/** Returns the time from which `sshLogin` asks for a new certificate. */
+export function renewalTimeMs({ notAfterMs }: CachedSshLogin): number {
+  return notAfterMs - FRESH_MS;
+}
+
 /**
  * Returns the user's SSH logins for a node, and caches the certificate in a file. Returns undefined if no registry can
  * issue one, in which case the server may still accept the user's own key. Rejects with a CommandError if access is
@@ -40,7 +45,7 @@ export async function sshLogin(
   const isOurs = cached?.issuedAtMs === issuedAtMs;
   // The requested login may have been granted after the certificate was issued, for example by an access request.
   const hasLogin = wanted === undefined || cached?.logins.includes(wanted) === true;
-  if (isOurs && hasLogin && cached.notAfterMs > Date.now() + FRESH_MS) return reuse(cached);
+  if (isOurs && hasLogin && renewalTimeMs(cached) > Date.now()) return reuse(cached);
   let answer: SshCertificateResponse;
   try {
     answer = await requestSshCertificate(identityDir, target, proxyTo);

@@ -81,7 +81,7 @@ function formatFingerprint(key: Buffer): string {
  * Returns the modification time of the node's known_hosts file, which changes whenever `xylem connect` reaches the
  * node.
  */
-export function hostKeyModifiedAt(config: ClientConfig, target: string): number {
+export function hostKeyModifiedAt(config: Pick<ClientConfig, 'identityDir'>, target: string): number {
   return statSync(sshFilePath(config, target, '.known_hosts'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
 }
 

@@ -122,6 +122,12 @@ function keyTypeOptions(settings: SshSettings): readonly SshOption[] {
   return [['PubkeyAcceptedKeyTypes', [accepted, ...missing].join()]];
 }
 
+/** Returns the paths at which the user may have keys. Only a leading `~/` is expanded. */
+export function listOwnKeys(settings: SshSettings): readonly string[] {
+  const keys = [...OWN_KEYS.map((path) => `~/${path}`), ...(settings('identityfile')?.split('\n') ?? [])];
+  return [...new Set(keys)].map((path) => path.replace(/^~(?=\/)/, () => homedir()));
+}
+
 /**
  * Makes ssh offer the certificate before the bare key, which saves a round trip. Returns no options if the user's own
  * keys may have certificates, because CertificateFile stops ssh from finding them.
@@ -131,10 +137,9 @@ export function certificateFirstOptions(
   target: string,
   settings: SshSettings,
 ): readonly SshOption[] {
-  const keys = [...OWN_KEYS.map((path) => `~/${path}`), ...(settings('identityfile')?.split('\n') ?? [])];
-  const mayHaveCertificate = keys
-    .map((path) => path.replace(/^~(?=\/)/, () => homedir()))
-    .some((path) => /[~%$]/.test(path) || existsSync(`${path}-cert.pub`) || existsSync(`${path}-cert`));
+  const mayHaveCertificate = listOwnKeys(settings).some(
+    (path) => /[~%$]/.test(path) || existsSync(`${path}-cert.pub`) || existsSync(`${path}-cert`),
+  );
   if (mayHaveCertificate || settings('certificatefile') !== undefined) return [];
   return [['CertificateFile', sshConfigPath(resolve(identityDir, 'ssh'), `${sshFileName(target)}-cert.pub`)]];
 }

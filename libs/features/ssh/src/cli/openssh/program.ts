@@ -88,6 +88,12 @@ export function writeQueryConfiguration(): string {
 
 /** Returns what the arguments and the user's own configuration set, or ssh's exit status if it would not connect. */
 export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'ignore'): SshSettings | number {
+  const text = querySshConfiguration(args, stderr);
+  return typeof text === 'number' ? text : parseSshSettings(text);
+}
+
+/** Like `querySshSettings`, but returns the output of `ssh -G` unparsed. */
+export function querySshConfiguration(args: readonly string[], stderr: 'inherit' | 'ignore'): string | number {
   const program = findSshProgram('ssh');
   const file = writeQueryConfiguration();
   let asked: SpawnSyncReturns<string>;
@@ -113,8 +119,7 @@ export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'i
     if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
     return asked.status ?? SSH_FAILED;
   }
-  const settings = parseSshSettings(asked.stdout);
-  if (settings('hostname') !== undefined) return settings;
+  if (parseSshSettings(asked.stdout)('hostname') !== undefined) return asked.stdout;
   // With an option such as -V or -Q, ssh has answered and exited before it looked for a destination.
   if (stderr === 'inherit') process.stdout.write(asked.stdout);
   return 0;
