@@ -126,6 +126,7 @@ async function measureDistance(
   const warm = [
     ...listRows('ssh, warm', ([host = '']) => ['ssh', host, 'true']),
     ...listRows('ssh, shared', ([host = '']) => ['ssh', ...SHARED, host, 'true']),
+    ['xylem ssh NODE.SITE, warm', ['xylem', 'ssh', 'n0.office', 'true']] as const,
     ['xylem ssh NODE (site omitted), warm', wrapper] as const,
   ];
   const runs = options.rounds * (ms === 0 ? NEAR_REPEATS : 1);
