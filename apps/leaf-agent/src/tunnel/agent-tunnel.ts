@@ -258,7 +258,7 @@ export class AgentTunnel implements PingHost {
     if (kind === undefined) return;
     switch (kind.$case) {
       case 'laneWanted':
-        return this.#lanes.wanted(this.attached.proxy, kind.value.sealed);
+        return this.#lanes.wanted(this.attached.proxy, kind.value.sealed, kind.value.nextRegionMs);
       case 'goodbye':
       case 'refused':
         this.#goodbye ??= readGoodbye(kind.value, this.#claimed);

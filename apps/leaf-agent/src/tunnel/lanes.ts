@@ -13,8 +13,15 @@ import {
   chargeMemoryDuring,
 } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
-import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { ConnectError, HandshakeWindow, Preconnector, checkDescriptorReserve } from '@xylem/net';
+import type { HedgePlan, HttpProxy, TransportSelector } from '@xylem/net';
+import {
+  ConnectError,
+  HandshakeTimes,
+  HandshakeWindow,
+  Preconnector,
+  checkDescriptorReserve,
+  planHedge,
+} from '@xylem/net';
 import { parseIdentity, isLogin } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
@@ -63,6 +70,9 @@ interface ProxyLanes {
   wantedSealed: number;
   /** When a failure to open a lane was last reported. */
   reportedAt: number;
+  /** The root proxy's distance from the next region, or 0 if there is only one. */
+  nextRegionMs: number;
+  readonly handshakes: HandshakeTimes;
 }
 
 const OPEN_TIMEOUT_MS = 5_000;
@@ -115,6 +125,8 @@ export class SpareLanePool {
       wanted: 0,
       wantedSealed: 0,
       reportedAt: -Infinity,
+      nextRegionMs: 0,
+      handshakes: new HandshakeTimes(),
     };
     reached.tunnels.set(tunnelId, dials);
     this.#reached.set(proxy, reached);
@@ -142,9 +154,10 @@ export class SpareLanePool {
   }
 
   /** Handles a root proxy's request for one more lane. */
-  wanted(proxy: string, isSealed = false): void {
+  wanted(proxy: string, isSealed = false, nextRegionMs = 0): void {
     const reached = this.#reached.get(proxy);
     if (reached === undefined) return;
+    reached.nextRegionMs = nextRegionMs;
     if (reached.opening.size === 0 && performance.now() - reached.measuredAt > WINDOW_VALID_MS)
       reached.window = new HandshakeWindow();
     reached.wanted += 1;
@@ -175,6 +188,7 @@ export class SpareLanePool {
       preconnector: this.#preconnector,
       timeoutMs: TICKET_TTL_MS,
       silentMs: this.#reached.get(proxy)?.window.silentMs,
+      hedge: this.#planHedge(proxy),
     };
     const options = { ...route, serverName: `${proxy}.${domain}`, ticket };
     // The client tries again.
@@ -187,6 +201,13 @@ export class SpareLanePool {
     if (isLogin(identity) && identity.user === user) return accepted;
     accepted.lane.fail('denied', 'this sealed lane was set up for another user');
     return undefined;
+  }
+
+  /** Returns how to hedge a connection that names the root proxy, and may therefore be relayed by another region. */
+  #planHedge(proxy: string): HedgePlan | undefined {
+    const reached = this.#reached.get(proxy);
+    if (reached === undefined || this.#options.metered === true) return undefined;
+    return planHedge(reached.nextRegionMs, reached.handshakes.fastestMs);
   }
 
   #openWanted(proxy: string, reached: ProxyLanes): void {
@@ -234,6 +255,8 @@ export class SpareLanePool {
       try {
         if ((await this.#openOne(usesName ? proxy : undefined, leftMs, silentMs)) === proxy) return true;
       } catch (error) {
+        // The link may have become too slow for hedging.
+        this.#reached.get(proxy)?.handshakes.clear();
         // The last attempt may have had almost no time, so its timeout must not hide the cause.
         if (attempt === 0 || leftMs > 2 * RETRY_MS) failure = errorMessage(error);
         // During a rolling replacement, the load balancer may briefly have no healthy backend.
@@ -275,7 +298,12 @@ export class SpareLanePool {
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };
     const isSameServer = named !== undefined || (this.#reached.size === 1 && !this.hasTunnelLimit);
     const route = { preconnector: this.#preconnector, transport, silentMs, isSameServer };
-    const { lane, peer } = await openLane({ ...options, ...route });
+    const hedge = named === undefined ? undefined : this.#planHedge(named);
+    const onConnected = (_address: string, handshakeMs: number): void => {
+      const reached = named === undefined ? undefined : this.#reached.get(named);
+      if (reached !== undefined && reached.nextRegionMs > 0) reached.handshakes.record(handshakeMs);
+    };
+    const { lane, peer } = await openLane({ ...options, ...route, hedge, onConnected });
     const identity = parseIdentity(peer.uris, domain);
     if (identity.kind !== 'proxy' || refusal(peer) !== undefined) {
       lane.close();

@@ -54,7 +54,15 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
   const { clientTimeoutMs } = config.limits;
   const servers = makeServers(context, services.methods, security);
   const { guard, features } = services;
-  const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked: security.revoked, lifetime, clientTimeoutMs });
+  const lanes = new ProxyLaneServer({
+    guard,
+    dials,
+    lanePool,
+    peers,
+    revoked: security.revoked,
+    lifetime,
+    clientTimeoutMs,
+  });
   const frontDoor = makeHttpServer(context, dials, security, services);
   const handshakes = new HandshakeLimiter(config.limits.handshakesPerSecond);
   const acceptor = new MtlsAcceptor({

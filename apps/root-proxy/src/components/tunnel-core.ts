@@ -47,7 +47,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   recorder.dialContext = authorizer;
   const peers = new PeerPool({ self: proxy, domain, tls, revoked, recorder });
   const leaves = new Map<string, Set<Tunnel>>();
-  const lanePool = new AgentLanePool();
+  const lanePool = new AgentLanePool(peers);
   const history = new MachineHistory();
   const onTraffic = history.addTraffic.bind(history);
   const tunnelServer = new TunnelServer(

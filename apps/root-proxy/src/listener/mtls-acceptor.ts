@@ -2,7 +2,7 @@ import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { isProxyId } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
-import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, findTicket } from '@xylem/connection';
+import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, findTicket, isAbandonedHandshake } from '@xylem/connection';
 import type { SecuredConnection, StreamPeer } from '@xylem/connection';
 import type { GrpcServer } from '@xylem/grpc';
 import { MAX_CLIENT_HELLO_BYTES, peek, peekClientHello } from '@xylem/net';
@@ -68,6 +68,9 @@ export class MtlsAcceptor {
         port === 'public' ? refuseGrpcCalls : undefined,
       );
     } catch (cause) {
+      // With several regions, clients and agents abandon the slower attempts of a hedged handshake.
+      if (port === 'public' && peers.nextRegionMs !== undefined && isAbandonedHandshake(cause))
+        return recorder.connectionRejected(incoming.source, 'gone', 'the client abandoned the TLS handshake');
       return recorder.fault(port, { kind: 'handshake', where: incoming.source, cause });
     }
     const { socket, peer } = secured;
@@ -79,7 +82,7 @@ export class MtlsAcceptor {
     if (socket.alpnProtocol === LANE_PROTOCOL) {
       const lane = new Lane(socket);
       if (via !== undefined) peers.get(via)?.carries(lane);
-      const relayed = await lanes.serve(lane, peer, via !== undefined);
+      const relayed = await lanes.serve(lane, peer, via);
       return relayed && this.#acceptRelayed(relayed);
     }
     const localPort = via === undefined ? incoming.socket.localPort : undefined;

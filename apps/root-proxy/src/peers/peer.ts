@@ -42,6 +42,9 @@ const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
  */
 const STALL = { afterMs: 500, deadlineMs: 1_000 } as const;
 
+/** Root proxies that are at least this far apart are in different regions. */
+const REGION_DISTANCE_MS = 20;
+
 /** Lanes to peers can switch to raw bytes at any time, so TCP keeps them alive in firewalls, instead of pings. */
 const LANE_KEEPALIVE_MS = 20_000;
 
@@ -102,6 +105,11 @@ export class Peer {
   /** The minimum round-trip time of the last four health checks. The minimum filters out event loop delays. */
   get roundTripMs(): number | undefined {
     return this.#roundTripsMs.length === 0 ? undefined : Math.min(...this.#roundTripsMs);
+  }
+
+  /** The round-trip time to the peer if that puts it in another region, and otherwise undefined. */
+  get regionDistanceMs(): number | undefined {
+    return this.isConnected ? findRegionDistance(this.#roundTripsMs) : undefined;
   }
 
   /** While there is no connection, the monotonic time of the first failure and the cause of the latest one. */
@@ -313,6 +321,12 @@ export class Peer {
     this.#failures += 1;
     this.#retry = setTimeout(() => this.#connect(), Math.random() * ceilingMs);
   }
+}
+
+/** One slow health check proves nothing, because either root proxy may have been busy. */
+export function findRegionDistance(roundTripsMs: readonly number[]): number | undefined {
+  const fastestMs = Math.min(...roundTripsMs);
+  return roundTripsMs.length > 1 && fastestMs >= REGION_DISTANCE_MS ? Math.round(fastestMs) : undefined;
 }
 
 function responds(channel: GrpcChannel, deadlineMs: number): Promise<boolean> {

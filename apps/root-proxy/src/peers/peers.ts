@@ -70,6 +70,12 @@ export class PeerPool {
     return this.#peers.get(proxy);
   }
 
+  /** The round-trip time to the nearest root proxy of another region, or undefined if all are in this region. */
+  get nextRegionMs(): number | undefined {
+    const distancesMs = [...this.#peers.values()].flatMap(({ regionDistanceMs }) => regionDistanceMs ?? []);
+    return distancesMs.length === 0 ? undefined : Math.min(...distancesMs);
+  }
+
   /** Returns the sorted names of all other live members. */
   names(): readonly string[] {
     return [...this.#peers.keys()].toSorted();

@@ -18,12 +18,14 @@ import { authorizeLane } from '@xylem/proxy/operations/callers';
 import type { RoleGuard } from '@xylem/proxy/operations/callers';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';
 import { CLIENT_TIMEOUT_MS, createClientTimeoutError } from '../net/client-timeout.ts';
+import type { PeerPool } from '../peers/peers.ts';
 import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 
 export interface ProxyLaneServerDeps {
   readonly guard: RoleGuard;
   readonly dials: DialRouter;
   readonly lanePool: AgentLanePool;
+  readonly peers: Pick<PeerPool, 'nextRegionMs'>;
   readonly revoked: RevocationChecker;
   readonly lifetime: SessionLifetimeOptions;
   /** The value of `limits.clientTimeoutMs`. */
@@ -117,12 +119,12 @@ export class ProxyLaneServer {
     this.#deps = deps;
   }
 
-  /** Takes ownership of a lane. Returns its stream if the peer uses the lane to relay a client's connection. */
-  async serve(
-    lane: Lane,
-    peer: SecuredConnection['peer'],
-    arrivedViaPeer: boolean,
-  ): Promise<RelayedStream | undefined> {
+  /**
+   * Takes ownership of a lane. Returns its stream if the peer uses the lane to relay a client's connection.
+   *
+   * @param via The root proxy that relays this lane, if any.
+   */
+  async serve(lane: Lane, peer: SecuredConnection['peer'], via?: string): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
     if (refusal !== undefined) {
@@ -137,8 +139,8 @@ export class ProxyLaneServer {
       return undefined;
     }
     this.#keep(lane, peer, holder.kind === 'delegate' ? 'user' : holder.kind);
-    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, arrivedViaPeer);
-    lanePool.opened(holder.leaf, holder.agent, lane, arrivedViaPeer);
+    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, via !== undefined);
+    lanePool.opened(holder.leaf, holder.agent, lane, via);
     return undefined;
   }
 
@@ -197,6 +199,7 @@ export class ProxyLaneServer {
     };
     const life = new SessionLifetime(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
     this.#served.set(lane, { peer, kind, life });
+    if (kind === 'user') lane.heartbeatFields = () => ({ nextRegionMs: this.#deps.peers.nextRegionMs });
     if (kind === 'user') this.#beats ??= setInterval(() => this.#beat(), BEAT_MS).unref();
     void lane.closed.then(() => {
       this.#served.delete(lane);

@@ -3,6 +3,7 @@ import { isName, isPort, isTargetHost } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { DeploymentOverview } from './overview.ts';
 import { operation } from '@xylem/proxy/operations/operation';
@@ -17,6 +18,7 @@ export interface PathServices {
   readonly authorizer: Pick<DialAuthorizer, 'denial'>;
   readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   readonly overview: Pick<DeploymentOverview, 'findHolders'>;
+  readonly peers: Pick<PeerPool, 'get'>;
 }
 
 export const FIND_PATH: Operation<PathServices> = operation(AccessService.findPath, {
@@ -25,8 +27,8 @@ export const FIND_PATH: Operation<PathServices> = operation(AccessService.findPa
   handle: (request, context) => findPath(context, context.caller, request),
 });
 
-function findPath(
-  { authorizer, leaves, overview }: PathServices,
+export function findPath(
+  { authorizer, leaves, overview, peers }: PathServices,
   { user, delegation }: LoginIdentity,
   { target }: access.FindPathRequest,
 ): access.FindPathResponse {
@@ -38,5 +40,9 @@ function findPath(
   const tunnels = [...(leaves.get(leaf) ?? [])].filter((each) => !each.isDraining && !each.isUnresponsive);
   const tunnel = tunnels.find(({ hasClaim }) => hasClaim) ?? tunnels[0];
   tunnel?.measureRoundTrip(MEASURE_INTERVAL_MS);
-  return { hasTunnel: tunnel !== undefined, tunnelRoundTripMs: tunnel?.roundTripMs, ...overview.findHolders(leaf) };
+  // Lanes avoid a detour through another region even if the tunnel makes one.
+  const via = tunnel?.connection.via;
+  const isDetour = via !== undefined && peers.get(via)?.regionDistanceMs !== undefined;
+  const tunnelRoundTripMs = isDetour ? undefined : tunnel?.roundTripMs;
+  return { hasTunnel: tunnel !== undefined, tunnelRoundTripMs, ...overview.findHolders(leaf) };
 }

@@ -1,6 +1,7 @@
 import { IdleLanePool } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import type { Peer } from '../peers/peer.ts';
+import type { PeerPool } from '../peers/peers.ts';
 import { AgentLaneWatch } from './lane-watch.ts';
 import type { Tunnel } from './tunnel.ts';
 
@@ -14,6 +15,8 @@ interface Agent {
   requestedAt: number;
   /** Until this time no spare lanes are requested, because their handshakes would congest the link. */
   slowUntil: number;
+  /** When a lane last arrived without a detour through another region. */
+  shortPathAt: number;
   /**
    * Dials that are waiting for a lane, in one queue per user or publication. The queues are served round-robin, so that
    * a long queue does not delay the others.
@@ -27,6 +30,8 @@ const MAX_FREE = 256;
 const REQUEST_MS = 1_500;
 /** How long an agent counts as slow after such a delay. */
 const SLOW_AGENT_MS = 600_000;
+/** For this long after a lane without a detour, the agent is expected to be able to open another. */
+const SHORT_PATH_MS = 600_000;
 const WATCH_INTERVAL_MS = 250;
 /** How long an agent's failure to open a lane is reported, and for how many agents. */
 const FAILURES = { ms: 600_000, agents: 10 } as const;
@@ -42,11 +47,16 @@ interface LaneDemand {
 export class AgentLanePool {
   /** Keyed by `leaf/agent`. */
   readonly #agents = new Map<string, Agent>();
-  /** Lanes that are relayed through another root proxy. */
-  readonly #viaPeer = new WeakSet<Lane>();
+  /** The root proxy that relays each relayed lane. */
+  readonly #relays = new WeakMap<Lane, string>();
+  readonly #peers: Pick<PeerPool, 'get' | 'nextRegionMs'>;
   /** The agents that have lanes. */
   readonly #watched = new Set<Agent>();
   #timer: NodeJS.Timeout | undefined;
+
+  constructor(peers: Pick<PeerPool, 'get' | 'nextRegionMs'>) {
+    this.#peers = peers;
+  }
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
@@ -57,6 +67,7 @@ export class AgentLanePool {
       requested: 0,
       requestedAt: 0,
       slowUntil: 0,
+      shortPathAt: -Infinity,
       waiting: new Map(),
     };
     agent.tunnels = [...agent.tunnels, tunnel];
@@ -90,7 +101,8 @@ export class AgentLanePool {
     const request = (): void => {
       agent.requested += 1;
       agent.requestedAt = performance.now();
-      tunnel.send({ $case: 'laneWanted', value: isSealed ? { sealed: true } : {} });
+      const { nextRegionMs } = this.#peers;
+      tunnel.send({ $case: 'laneWanted', value: { ...(isSealed && { sealed: true }), nextRegionMs } });
     };
     expireRequests(agent);
     if (spareLanes !== undefined) agent.idle.keepWarm(() => tunnel.allowsIdle);
@@ -130,13 +142,18 @@ export class AgentLanePool {
     this.#put(agentOf(tunnel), lane);
   }
 
-  /** Adds a lane that an agent has opened. */
-  opened(leaf: string, agent: string, lane: Lane, arrivedViaPeer: boolean): void {
+  /**
+   * Adds a lane that an agent has opened.
+   *
+   * @param via The root proxy that relays the lane, if any.
+   */
+  opened(leaf: string, agent: string, lane: Lane, via?: string): void {
     const known = this.#agents.get(`${leaf}/${agent}`);
     if (known === undefined) return lane.close();
     expireRequests(known);
     if (known.requested > 0) known.requested -= 1;
-    if (arrivedViaPeer) this.#viaPeer.add(lane);
+    if (via !== undefined) this.#relays.set(lane, via);
+    if (!this.#isDetour(lane)) known.shortPathAt = performance.now();
     for (const tunnel of known.tunnels) tunnel.laneFailure = undefined;
     known.watch.add(lane);
     void lane.closed.then(() => known.watch.delete(lane));
@@ -158,6 +175,11 @@ export class AgentLanePool {
     return details;
   }
 
+  #isDetour(lane: Lane): boolean {
+    const via = this.#relays.get(lane);
+    return via !== undefined && this.#peers.get(via)?.regionDistanceMs !== undefined;
+  }
+
   #checkLanes(): void {
     for (const agent of this.#watched) {
       const tunnel = agent.tunnels.at(-1);
@@ -173,7 +195,10 @@ export class AgentLanePool {
     const agent = this.#agents.get(name);
     if (agent === undefined || agent.idle.size >= MAX_FREE) return lane.close();
     const [turn] = agent.waiting;
-    if (turn === undefined || !lane.isOpen) return agent.idle.put(lane, !this.#viaPeer.has(lane));
+    // A waiting dial takes any lane, but a later dial is better served by a new lane than by a detour.
+    if (turn === undefined && this.#isDetour(lane) && performance.now() - agent.shortPathAt < SHORT_PATH_MS)
+      return lane.close();
+    if (turn === undefined || !lane.isOpen) return agent.idle.put(lane, !this.#relays.has(lane));
     const [principal, queue] = turn;
     agent.waiting.delete(principal);
     agent.waiting.set(principal, queue);

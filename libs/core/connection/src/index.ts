@@ -41,6 +41,7 @@ export {
   LANE_PROTOCOL,
   USER_HINT,
   TlsServer,
+  isAbandonedHandshake,
   openLane,
   openMutualTls,
 } from './mutual-tls.ts';

@@ -96,6 +96,10 @@ export class Lane implements DialTransport {
   onClosed: (() => void) | undefined;
   /** Called after each `open` message that this end sends. */
   onRequest: (() => void) | undefined;
+  /** Called with each heartbeat from the peer, including pings and their answers. */
+  onHeartbeat: ((heartbeat: carry.Alive) => void) | undefined;
+  /** Returns further fields for this end's periodic heartbeats and its answers to pings. */
+  heartbeatFields: (() => carry.Alive) | undefined;
   /** Resolves with the reason when the lane closes. */
   readonly closed: Promise<string>;
   /** Payload bytes of all connections that the lane has carried. */
@@ -204,7 +208,7 @@ export class Lane implements DialTransport {
 
   /** Sends a heartbeat unless something else was sent since the last call. Call it periodically. */
   beat(): void {
-    if (!this.#hasSent) this.send({ $case: 'alive', value: {} });
+    if (!this.#hasSent) this.send({ $case: 'alive', value: { ...this.heartbeatFields?.() } });
     this.#hasSent = false;
   }
 
@@ -494,10 +498,11 @@ export class Lane implements DialTransport {
     if (this.#held) return this.#failProtocol('malformed early data');
     if (message.$case === 'alive') {
       this.#peerSendsHeartbeats ||= message !== UNKNOWN_MESSAGE;
+      if (message !== UNKNOWN_MESSAGE) this.onHeartbeat?.(message.value);
       this.peerAnswersPings ||= message.value.pong === true;
       // Answers would pile up in memory if the peer does not read them.
       if (message.value.ping === true && !this.#stream.writableNeedDrain)
-        this.send({ $case: 'alive', value: { pong: true } });
+        this.send({ $case: 'alive', value: { ...this.heartbeatFields?.(), pong: true } });
       return;
     }
     if (this.#listener !== undefined) return this.#receiveInConnection(message);

@@ -208,9 +208,9 @@ export class TlsServer {
   async #handshake(raw: Socket): Promise<TLSSocket | Error> {
     const key = connectionKey(raw);
     if (this.#isClosed || raw.remoteAddress === undefined || this.#handshakes.has(key))
-      return new Error(HANDSHAKE_CLOSED);
+      return new HandshakeClosedError();
     const { promise, resolve } = Promise.withResolvers<TLSSocket | Error>();
-    const gone = (): void => resolve(new Error(HANDSHAKE_CLOSED));
+    const gone = (): void => resolve(new HandshakeClosedError());
     const cancelTimer = setSilenceTimer(() => resolve(new Error('the TLS handshake timed out')), this.#timeoutMs);
     this.#handshakes.set(key, { raw, done: resolve });
     raw.once('close', gone);
@@ -260,7 +260,17 @@ function identifyClient(
 
 class NoCertificateError extends Error {}
 
-const HANDSHAKE_CLOSED = 'the connection ended during the TLS handshake';
+class HandshakeClosedError extends Error {
+  constructor() {
+    super('the connection ended during the TLS handshake');
+  }
+}
+
+/** Reports whether `TlsServer.accept` failed because the client closed the connection. */
+export function isAbandonedHandshake(error: unknown): boolean {
+  if (error instanceof HandshakeClosedError) return true;
+  return error instanceof Error && 'code' in error && (error.code === 'ECONNRESET' || error.code === 'EPIPE');
+}
 
 /** Prevents an unhandled socket error from crashing the process (CVE-2025-59465). Owners observe 'close' instead. */
 function ignoreError(): void {}

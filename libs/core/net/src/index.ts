@@ -19,6 +19,8 @@ export {
   recentSocketRefusal,
   refreshDescriptorLimit,
 } from './file-descriptors.ts';
+export { HandshakeTimes, isShortPath, planHedge } from './hedge.ts';
+export type { HedgePlan } from './hedge.ts';
 export { raceConnections } from './race-connections.ts';
 export { SilentEndpoints } from './silent-endpoints.ts';
 export { readBody } from './read-body.ts';

@@ -12,6 +12,8 @@ import {
 } from './connect-error.ts';
 import type { ConnectReason } from './connect-error.ts';
 import { systemResolver } from './dns/resolve.ts';
+import { hedge } from './hedge.ts';
+import type { HedgePlan } from './hedge.ts';
 import { KnownAddresses } from './known-addresses.ts';
 import { packetLossError, PathProbes, probePacketLoss } from './path-mtu.ts';
 import type { PathDial } from './path-mtu.ts';
@@ -52,8 +54,10 @@ export interface TlsDialOptions {
   readonly timeoutMs?: number | undefined;
   /** Delay before the next address is tried in parallel, in case the server is frozen. Default 1 s. */
   readonly silentMs?: number | undefined;
-  /** Called with each address (host:port) whose handshake succeeded. */
-  readonly onConnected?: (address: string) => void;
+  /** Repeats a slow attempt at the same address, in case a load balancer has sent it to another region. */
+  readonly hedge?: HedgePlan | undefined;
+  /** Called with each address (host:port) whose handshake succeeded, and the duration of the successful attempt. */
+  readonly onConnected?: (address: string, handshakeMs: number) => void;
   /**
    * Records the address at which this dial succeeds. A single-use dial also uses a TCP connection that the preconnector
    * opened in advance.
@@ -95,6 +99,8 @@ const NOT_REACHED: ReadonlySet<unknown> = new Set([
 const STALLED: ReadonlySet<ConnectReason> = new Set(['timeout', 'server-closed', 'not-tls']);
 const LOOPBACK = /^(?:127\.|::1$)/;
 
+/** How long it took to open each socket, from the start of its own attempt. */
+const handshakeDurations = new WeakMap<Socket, number>();
 const pathProbes = new PathProbes();
 const knownAddresses = new KnownAddresses();
 const silentAddresses = new SilentEndpoints<HostPort>(formatHostPort);
@@ -147,7 +153,7 @@ export async function openTls<Started extends Socket>(
           websocket: transport === 'websocket' ? { onUpgraded } : undefined,
         };
         const attempt = async (route: Route): Promise<Started> => {
-          const started = await dialRoute(route, handshake, signal);
+          const started = await hedge(options.hedge, (until) => dialRoute(route, handshake, until), signal);
           pathProbes.markWorking(formatHostPort(route.at));
           knownAddresses.remember((proxy ?? named).host, route.at.host);
           preconnector?.remember({ at: route.at, connect: connectTcp.bind(undefined, route.at) });
@@ -159,7 +165,7 @@ export async function openTls<Started extends Socket>(
       const socket = await (options.transport?.open(name, open, options.isSingleUse, graceMs) ??
         open('direct', () => undefined));
       answered ??= name;
-      options.onConnected?.(name);
+      options.onConnected?.(name, handshakeDurations.get(socket) ?? 0);
       return socket;
     };
     return await raceConnections(addresses, silentMs, dialAddress, undefined, silentAddresses, graceMs);
@@ -294,7 +300,10 @@ function dial<Started extends Socket>(
     let address = via === undefined ? formatHostPort(at) : `${target} through ${via.proxy.name}`;
     const settle = (error?: Error): void => {
       signal.removeEventListener('abort', late);
-      if (error === undefined && socket !== undefined) return resolve(socket);
+      if (error === undefined && socket !== undefined) {
+        handshakeDurations.set(socket, performance.now() - startedAt);
+        return resolve(socket);
+      }
       tcp.destroy();
       const failure = toConnectError(stage, address, error ?? new Error('closed'));
       reject(

@@ -9,6 +9,7 @@ import type { FileTlsSource, TlsMaterial } from '@xylem/pki';
 import { toRootProxyError, proxyTo, rootProxies } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import type { Exchange } from './dial-exchange.ts';
+import { Regions } from './regions.ts';
 import { ReuseWatch } from './reuse-watch.ts';
 import { ClientSealedLanes } from './sealed-lanes.ts';
 import { withProgress } from '../terminal/progress.ts';
@@ -37,6 +38,7 @@ interface LaneEntry {
   /** Equals `address` if that was chosen as the shortest path to a site, and is otherwise undefined. */
   readonly path: string | undefined;
   readonly login: TlsMaterial;
+  readonly handshakeMs: number;
 }
 
 /** Opens and pools a client's lanes, and fails those that go silent. */
@@ -51,6 +53,7 @@ export class ClientLanes {
   });
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
+  readonly #regions: Regions;
   readonly #idle = new Map<LaneEntry['path'], IdleLanePool>();
   readonly #pacer = new HandshakePacer();
   /** One pacer per site, because a sealed lane's handshake also crosses the network link of that site's agent. */
@@ -60,6 +63,8 @@ export class ClientLanes {
   readonly #looks = setInterval(() => this.#closeSilent(), LIVENESS_INTERVAL_MS).unref();
   /** How long it took to open the last lane. */
   #latestOpenMs = 0;
+  /** The root proxy that the last lane reached. */
+  #latestProxy = '';
   /** When a root proxy last missed its heartbeats. */
   #silenceSeenAt = -Infinity;
   #isClosed = false;
@@ -68,15 +73,18 @@ export class ClientLanes {
     this.#config = config;
     this.#tls = tls;
     this.paths = new ShortestPaths(config, tls);
+    this.#regions = new Regions(config.identityDir);
     this.sealed = new ClientSealedLanes({
       domain: config.domain,
       tls,
+      regions: this.#regions,
       poolKey: (target) => `${formatTarget(target)} ${this.paths.find(target.leaf)}`,
       // Each address is tried again, because the load balancer may pick an unresponsive root proxy more than once.
       dialOptions: (control, grantMs) => ({
         ...this.#dialOptions(this.#entries.get(control)?.address, [...rootProxies(config), ...rootProxies(config)]),
         // The handshake travels the same path as the request that granted the lane, but needs a few more round trips.
         silentMs: Math.min(TICKET_TTL_MS / 2, Math.max(BUSY_SILENT_MS, 4 * grantMs)),
+        hedge: this.#entries.get(control)?.path === undefined ? this.#regions.planHedge() : undefined,
       }),
       release: (lane) => this.put(lane),
     });
@@ -104,9 +112,16 @@ export class ClientLanes {
     );
   }
 
-  /** Skips the lanes of an earlier login, on which a root proxy would refuse the dials of another user. */
+  /**
+   * Skips the lanes of an earlier login, on which a root proxy would refuse the dials of another user, and those that
+   * the load balancer may have sent to another region.
+   */
   #takeIdle(path: LaneEntry['path']): Lane | undefined {
-    return this.#idle.get(path)?.take((lane) => this.#entries.get(lane)?.login === this.#tls.current());
+    return this.#idle.get(path)?.take((lane) => {
+      const entry = this.#entries.get(lane);
+      if (entry?.login !== this.#tls.current()) return false;
+      return path !== undefined || this.#regions.isShortPath(entry.handshakeMs);
+    });
   }
 
   /** Runs a sealed lane's set-up through the site's pacer, which limits concurrent handshakes. */
@@ -186,21 +201,30 @@ export class ClientLanes {
     const startedAt = performance.now();
     const { domain } = this.#config;
     const login = this.#tls.current();
-    let address = '';
-    const onConnected = (answered: string): void => void (address ||= answered);
-    const options = { ...this.#dialOptions(path, rootProxies(this.#config)), silentMs, onConnected };
+    let [address, handshakeMs] = ['', 0];
+    const onConnected = (answered: string, ms: number): void => {
+      if (address === '') [address, handshakeMs] = [answered, ms];
+    };
+    const hedge = path === undefined ? this.#regions.planHedge() : undefined;
+    const options = { ...this.#dialOptions(path, rootProxies(this.#config)), silentMs, hedge, onConnected };
     const { lane, peer } = await openLane({ ...options, tls: this.#tls, serverName: domain }).catch(
       (error: unknown) => {
+        // The link may have become too slow for hedging.
+        this.#regions.forgetHandshakes();
         throw toRootProxyError(error);
       },
     );
     this.#latestOpenMs = performance.now() - startedAt;
     if (path !== undefined && address !== path) this.paths.forget(path);
+    if (path === undefined) this.#regions.recordHandshake(handshakeMs);
     // The root proxy learns to expect heartbeats on this lane, and this client learns whether it answers pings.
     lane.ping();
     const identity = parseIdentity(peer.uris, domain);
     const proxy = identity.kind === 'proxy' ? identity.proxy : '';
-    this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined, login });
+    this.#latestProxy = proxy;
+    // Root proxies of different regions or releases report different distances, so follow one at a time.
+    lane.onHeartbeat = ({ nextRegionMs = 0 }) => proxy === this.#latestProxy && this.#regions.update(nextRegionMs);
+    this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined, login, handshakeMs });
     return this.#watch(lane);
   }
 

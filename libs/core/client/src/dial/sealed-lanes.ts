@@ -13,6 +13,7 @@ import type { TlsMaterial, TlsSource } from '@xylem/pki';
 import type { SshSignature } from '@xylem/pki/signers';
 import { VerifiedCertificateCache } from '@xylem/pki/statements';
 import type { carry } from '@xylem/wire';
+import type { Regions } from './regions.ts';
 
 /** The root proxy refused or lost a sealed lane before it was established. */
 export class SealedLaneLostError extends Error {
@@ -27,6 +28,7 @@ export class SealedLaneLostError extends Error {
 export interface ClientSealedLanesOptions {
   readonly domain: string;
   readonly tls: TlsSource;
+  readonly regions: Regions;
   /** Returns a key that identifies the target and the path to it. A lane is reused only for dials with the same key. */
   readonly poolKey: (target: Target) => string;
   /** Returns the options for connecting to the root cluster, starting with the address of a control lane. */
@@ -41,6 +43,8 @@ interface OpenLane {
   readonly proof: SshSignature | undefined;
   readonly login: TlsMaterial;
   readonly controlLane: Lane;
+  /** Includes the agent's half of the lane. */
+  readonly handshakeMs: number;
 }
 
 /**
@@ -84,12 +88,16 @@ export class ClientSealedLanes {
     return this.#open.get(lane)?.proof;
   }
 
-  /** Returns an idle lane to the target that was opened under the current login, and whose proof is acceptable. */
+  /**
+   * Returns an idle lane to the target that was opened under the current login, makes no detour through another region,
+   * and whose proof is acceptable.
+   */
   take(target: Target, accepts: (proof: SshSignature | undefined) => boolean): Lane | undefined {
-    const key = this.#options.poolKey(target);
-    const isUsable = (lane: Lane): boolean =>
-      this.#open.get(lane)?.login === this.#options.tls.current() && accepts(this.proofOf(lane));
-    return this.#idle.get(key)?.take(isUsable);
+    const { poolKey, tls, regions } = this.#options;
+    return this.#idle.get(poolKey(target))?.take((lane) => {
+      const open = this.#open.get(lane);
+      return open?.login === tls.current() && regions.isShortPath(open.handshakeMs, target.leaf) && accepts(open.proof);
+    });
   }
 
   put(lane: Lane): void {
@@ -115,7 +123,7 @@ export class ClientSealedLanes {
     { via, siteProof }: carry.Outcome,
     grantMs: number,
   ): Promise<Lane> {
-    const { domain, tls, dialOptions, release } = this.#options;
+    const { domain, tls, regions, dialOptions, release } = this.#options;
     const key = this.#options.poolKey(target);
     const control = new ControlLane(controlLane);
     const issued = Promise.withResolvers<string>();
@@ -144,6 +152,7 @@ export class ClientSealedLanes {
       cancel.signal.throwIfAborted();
       const login = tls.current();
       const peer = { serverName: `${entry}.${domain}`, ticket, leaf: target.leaf, certificates: this.#certificates };
+      const startedAt = performance.now();
       const opened = await openSealedLane({
         ...dialOptions(controlLane, grantMs),
         ...peer,
@@ -154,7 +163,9 @@ export class ClientSealedLanes {
       });
       lane = opened.lane;
       cancel.signal.throwIfAborted();
-      this.#open.set(lane, { key, agent: opened.agent, proof: opened.proof, login, controlLane });
+      const handshakeMs = performance.now() - startedAt;
+      regions.recordHandshake(handshakeMs, target.leaf);
+      this.#open.set(lane, { key, agent: opened.agent, proof: opened.proof, login, controlLane, handshakeMs });
     } catch (error) {
       lane?.close();
       control.reset('tunnel-lost', 'the end-to-end TLS handshake failed');

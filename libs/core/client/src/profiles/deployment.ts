@@ -25,6 +25,7 @@ const DEPLOYMENT_FILES = [
   'kubernetes',
   'logouts',
   'networks',
+  'next-region-ms',
   'nodes',
   'paths.json',
   'root-proxies',

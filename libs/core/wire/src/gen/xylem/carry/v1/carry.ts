@@ -250,7 +250,11 @@ export interface Alive {
     | boolean
     | undefined;
   /** Marks the answer to a `ping`. */
-  pong?: boolean | undefined;
+  pong?:
+    | boolean
+    | undefined;
+  /** From a root proxy to a client: the round-trip time to the nearest root proxy of another region, if there is one. */
+  nextRegionMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1583,7 +1587,7 @@ export const Confirmed: MessageFns<Confirmed> = {
 };
 
 function createBaseAlive(): Alive {
-  return { ping: undefined, pong: undefined, _unknownFields: {} };
+  return { ping: undefined, pong: undefined, nextRegionMs: undefined, _unknownFields: {} };
 }
 
 export const Alive: MessageFns<Alive> = {
@@ -1593,6 +1597,9 @@ export const Alive: MessageFns<Alive> = {
     }
     if (message.pong !== undefined) {
       writer.uint32(16).bool(message.pong);
+    }
+    if (message.nextRegionMs !== undefined) {
+      writer.uint32(24).uint32(message.nextRegionMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1634,6 +1641,14 @@ export const Alive: MessageFns<Alive> = {
             message.pong = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.nextRegionMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1661,6 +1676,7 @@ export const Alive: MessageFns<Alive> = {
     const message = createBaseAlive();
     message.ping = object.ping ?? undefined;
     message.pong = object.pong ?? undefined;
+    message.nextRegionMs = object.nextRegionMs ?? undefined;
     return message;
   },
 };

@@ -472,7 +472,11 @@ export interface ProxyInfo {
 /** Asks the agent to open another lane to this root proxy. Dials are requested on lanes (xylem.carry.v1.Open). */
 export interface LaneWanted {
   /** Set if the dial asks for a sealed lane, which needs a second TCP connection. */
-  sealed?: boolean | undefined;
+  sealed?:
+    | boolean
+    | undefined;
+  /** The round-trip time to the nearest root proxy of another region, if there is one. */
+  nextRegionMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4619,13 +4623,16 @@ export const ProxyInfo: MessageFns<ProxyInfo> = {
 };
 
 function createBaseLaneWanted(): LaneWanted {
-  return { sealed: undefined, _unknownFields: {} };
+  return { sealed: undefined, nextRegionMs: undefined, _unknownFields: {} };
 }
 
 export const LaneWanted: MessageFns<LaneWanted> = {
   encode(message: LaneWanted, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.sealed !== undefined) {
       writer.uint32(8).bool(message.sealed);
+    }
+    if (message.nextRegionMs !== undefined) {
+      writer.uint32(16).uint32(message.nextRegionMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4659,6 +4666,14 @@ export const LaneWanted: MessageFns<LaneWanted> = {
             message.sealed = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.nextRegionMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4685,6 +4700,7 @@ export const LaneWanted: MessageFns<LaneWanted> = {
   fromPartial<I extends Exact<DeepPartial<LaneWanted>, I>>(object: I): LaneWanted {
     const message = createBaseLaneWanted();
     message.sealed = object.sealed ?? undefined;
+    message.nextRegionMs = object.nextRegionMs ?? undefined;
     return message;
   },
 };
