@@ -1,5 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import type { Rig, Service } from '@xylem/harness';
 import { LoadConnection, timeDial, timeEchoes } from './load.ts';
@@ -107,6 +108,13 @@ export async function startDelayedLink(
   ip(`link set ${DEVICE} mtu 65535 txqueuelen 10000 up`);
   ip(`route add ${DISTANT_HOST}/32 dev ${DEVICE} src 127.0.0.1 table local`);
   return link;
+}
+
+/** Returns the bytes that have entered the delayed link, in both directions. */
+export function countLinkBytes(): number {
+  const [, received] = new RegExp(`${DEVICE}: *(\\d+)`).exec(readFileSync('/proc/net/dev', 'utf8')) ?? [];
+  if (received === undefined) throw new Error('the delayed link has not been started');
+  return Number(received);
 }
 
 /** Gives the link another round trip, Ethernet's MTU, and a rate limit to and from one port. */

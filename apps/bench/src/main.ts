@@ -28,6 +28,7 @@ import { benchPostgres } from './pgbench.ts';
 import { benchPolicy } from './policy.ts';
 import { benchRecordedSsh } from './recorded-ssh.ts';
 import { benchRecordings } from './recordings.ts';
+import { benchRegions } from './regions/measure.ts';
 import { benchRegistry } from './registry/measure.ts';
 import { Report } from './report.ts';
 import { benchRoundTrips } from './round-trips.ts';
@@ -48,6 +49,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   distance: benchDistance,
   tailscale: benchTailscale,
   trips: benchRoundTrips,
+  regions: benchRegions,
   names: benchNames,
   memory: benchMemory,
   fleet: benchFleet,
@@ -83,6 +85,9 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--rest 12] [--mib 192] [--dials 1000]
   trips       round trips of a cold xylem ssh and a first sealed dial on each link, and 60 connections at once on a
               slow link (needs sshd, and the same as distance)
+  regions     round trips of xylem forward, xylem ssh and a page between neighbours, with a second region 150 ms away
+              (needs haproxy, sshd, and the same as distance)
+              [--rounds 3]
   names       dials by name and through xylem forward, and the idle cost of xylem up (needs root, unshare, ip and nft)
               [--rounds 3] [--rest 15] [--dials 1000]
   fleet       cost of many agents when idle, on a policy change, and when a root proxy is added or replaced
@@ -207,7 +212,7 @@ async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Pr
   if (['ssh', 'start', 'tailscale'].includes(name)) buildTailscale();
   if (name === 'ssh') await findOpenSsh10();
   if (name === 'web') await requirePackages('nginx-light', 'nghttp2-client');
-  if (['distance', 'idle', 'trips', 'names', 'ssh', 'start', 'tailscale', 'web'].includes(name)) {
+  if (['distance', 'idle', 'trips', 'regions', 'names', 'ssh', 'start', 'tailscale', 'web'].includes(name)) {
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }

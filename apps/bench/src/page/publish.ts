@@ -15,6 +15,7 @@ const PUBLISHED = [
   'ssh',
   'web',
   'trips',
+  'regions',
   'names',
   'memory',
   'idle',

@@ -64,9 +64,13 @@ export interface RigAgentOptions {
   readonly ignoresStdin?: boolean;
   /** A command that runs the agent, such as nsenter. */
   readonly launcher?: Command;
+  /** The `xylem` program, such as an earlier release. */
+  readonly xylem?: Command | undefined;
   /** Additional configuration. */
   readonly config?: object;
 }
+
+type Advertise = string | ((peerAddress: string) => string);
 
 interface RegistryAddresses {
   readonly listen: string;
@@ -166,8 +170,9 @@ export class Rig {
    * Starts or restarts a root proxy and waits until it is registered.
    *
    * @param advertise Address to advertise. If it is unreachable, agents can reach the proxy only via the balancer.
+   *   A function derives it from the address of the peer port.
    */
-  async startProxy(id: string, advertise?: string): Promise<ProxyInstance> {
+  async startProxy(id: string, advertise?: Advertise): Promise<ProxyInstance> {
     const { component, addresses } = this.#proxies.get(id) ?? (await this.#prepareProxy(id, advertise));
     this.#proxies.set(id, { component, addresses });
     const service = this.#start(id, 'root-proxy', component);
@@ -185,19 +190,23 @@ export class Rig {
   async #prepareAgent(leaf: string, agent: string, options: RigAgentOptions): Promise<ComponentFiles> {
     const { root, echo, transport } = options;
     const component = await this.#files.issueCertificate(`${leaf}-${agent}`, { kind: 'agent', leaf, agent });
-    // A listening TCP server always has an AddressInfo.
-    const { port } = this.#echo.address() as AddressInfo;
     this.#write(component, {
       identity: { dir: component.path },
       leaf,
       agent,
       root,
       ...(transport !== undefined && { transport }),
-      nodes: [{ name: 'echo', ports: [{ port: ECHO_PORT, address: echo ?? `127.0.0.1:${port}` }] }],
+      nodes: [{ name: 'echo', ports: [{ port: ECHO_PORT, address: echo ?? this.echoAddress }] }],
       ops: { listen: await this.freeAddress() },
       ...options.config,
     });
     return component;
+  }
+
+  /** The address of the in-process echo server, as host:port. */
+  get echoAddress(): string {
+    // A listening TCP server always has an AddressInfo.
+    return `127.0.0.1:${(this.#echo.address() as AddressInfo).port}`;
   }
 
   /** Returns the file that holds the output of a process. */
@@ -325,7 +334,7 @@ export class Rig {
 
   async #prepareProxy(
     id: string,
-    advertise?: string,
+    advertise?: Advertise,
   ): Promise<{ component: ComponentFiles; addresses: ProxyAddresses }> {
     const component = await this.#files.issueCertificate(id, { kind: 'proxy', proxy: id });
     const [publicAddress = '', peer = '', ops = ''] = await Promise.all(
@@ -338,7 +347,10 @@ export class Rig {
       registries: registries.map(({ listen }) => listen),
       listen: publicAddress,
       balancers: [`${BALANCER_SOURCE_IP}/32`],
-      peer: { listen: peer, ...(advertise === undefined ? {} : { advertise }) },
+      peer: {
+        listen: peer,
+        ...(advertise === undefined ? {} : { advertise: typeof advertise === 'string' ? advertise : advertise(peer) }),
+      },
       drain: DRAIN,
       ops: { listen: ops },
       ...this.#options.proxy,
@@ -362,11 +374,12 @@ export class Rig {
       handoverSocket,
       ignoresStdin,
       launcher,
-    }: Pick<RigAgentOptions, 'launcher' | 'handoverSocket' | 'ignoresStdin'> = {},
+      xylem = xylemCommand(),
+    }: Pick<RigAgentOptions, 'xylem' | 'launcher' | 'handoverSocket' | 'ignoresStdin'> = {},
   ): Service {
     const own = ignoresStdin
-      ? (['setpriv', '--pdeathsig', 'TERM', ...xylemCommand(), app, '--config', component.config] as const)
-      : serviceCommand(app, component.config);
+      ? (['setpriv', '--pdeathsig', 'TERM', ...xylem, app, '--config', component.config] as const)
+      : serviceCommand(app, component.config, xylem);
     const plain: Command = launcher === undefined ? own : [...launcher, ...own];
     const limit = this.#options.descriptorLimits?.[name];
     const [command, ...args] = limit === undefined ? plain : (['prlimit', `--nofile=${limit}`, ...plain] as const);

@@ -23,6 +23,8 @@ export interface HaproxyServer {
   readonly address: string;
   /** Address for `GET /readyz` health checks, as host:port. Defaults to a TCP connection check. */
   readonly ops?: string;
+  /** Whether the server is used only while all others are down. */
+  readonly isBackup?: boolean;
 }
 
 export interface HaproxyOptions {
@@ -222,9 +224,9 @@ function configuration(
   servers: readonly HaproxyServer[],
 ): string {
   const proxied = source === undefined ? '' : ` source ${source} send-proxy-v2`;
-  const lines = servers.map(({ name, address: to, ops }) => {
+  const lines = servers.map(({ name, address: to, ops, isBackup }) => {
     const health = ops === undefined ? '' : ` addr ${ops.replace(':', ' port ')}`;
-    return `server ${name} ${to} check${health} inter 1s fastinter 200ms fall 2 rise 1${proxied}`;
+    return `server ${name} ${to} check${health} inter 1s fastinter 200ms fall 2 rise 1${proxied}${isBackup === true ? ' backup' : ''}`;
   });
   const hasHttpChecks = servers.some(({ ops }) => ops !== undefined);
   const checks = hasHttpChecks ? ['option httpchk GET /readyz', 'timeout check 1s'] : [];
