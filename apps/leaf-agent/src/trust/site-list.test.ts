@@ -19,7 +19,7 @@ for (const [name, verdict, leaf, expected] of [
     'cannot verify the signed list of site proxies: forged',
   ],
 ] as const) {
-  test(`a list of site proxies that is ${name}`, async () => {
+  test(`A290: a list of site proxies that is ${name}`, async () => {
     assert.equal(await verifySiteList({ siteProxies: async () => verdict }, '', leaf), expected);
   });
 }

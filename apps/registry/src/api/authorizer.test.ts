@@ -125,7 +125,7 @@ test('a registry that has not loaded its users is unavailable, and does not call
   assert.throws(call, { code: 'unavailable' });
 });
 
-test('a site proxy may call only what serving apps needs', () => {
+test('A289: a site proxy may call only what serving apps needs', () => {
   const siteProxy = peer(identityUri({ kind: 'proxy', proxy: 'attic' }, DOMAIN));
   const allowed = METHODS.filter((method) => {
     const entries = [];

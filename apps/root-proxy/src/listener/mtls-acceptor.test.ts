@@ -43,7 +43,9 @@ async function relayedLane(t: TestContext, holder: Identity): Promise<Lane> {
 
 test('A26: rejects a relay nested inside another relay', async (t) => {
   const lane = await relayedLane(t, { kind: 'proxy', proxy: 'p2' });
-  assert.equal((await dialForOutcome(lane, RELAY)).code, carry.OutcomeCode.OUTCOME_CODE_INVALID);
+  lane.send(RELAY);
+  const answer = await lane.next(10_000);
+  assert.equal(answer?.$case === 'reset' && answer.value.reason, carry.Reason.REASON_DENIED);
 });
 
 test('a relayed lane fails when its relaying root proxy does, even though its own connection stays open', async (t) => {

@@ -82,7 +82,7 @@ export class MtlsAcceptor {
     if (socket.alpnProtocol === LANE_PROTOCOL) {
       const lane = new Lane(socket);
       if (via !== undefined) peers.get(via)?.carries(lane);
-      const relayed = await lanes.serve(lane, peer, via);
+      const relayed = await lanes.serve(lane, peer, port, via);
       return relayed && this.#acceptRelayed(relayed);
     }
     const localPort = via === undefined ? incoming.socket.localPort : undefined;

@@ -55,7 +55,7 @@ test('sends heartbeats to users but never to peers, whose lanes may switch to ra
   const [user, proxy] = ['user/alice', 'proxy/p2'].map((name) => {
     const [near, far] = duplexPair();
     const peer = { uris: [`spiffe://${DOMAIN}/${name}`], address: 'test' } as unknown as SecuredConnection['peer'];
-    void lanes.serve(new Lane(near), peer);
+    void lanes.serve(new Lane(near), peer, 'peer');
     return far;
   });
   t.mock.timers.tick(10_000);

@@ -124,7 +124,12 @@ export class ProxyLaneServer {
    *
    * @param via The root proxy that relays this lane, if any.
    */
-  async serve(lane: Lane, peer: SecuredConnection['peer'], via?: string): Promise<RelayedStream | undefined> {
+  async serve(
+    lane: Lane,
+    peer: SecuredConnection['peer'],
+    port: 'public' | 'peer',
+    via?: string,
+  ): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
     if (refusal !== undefined) {
@@ -133,13 +138,13 @@ export class ProxyLaneServer {
       lane.close();
       return undefined;
     }
-    const holder = authorizeLane(peer, guard);
+    const holder = authorizeLane(peer, guard, port);
     if (holder.kind === 'problem') {
       lane.fail('denied', holder.detail);
       return undefined;
     }
     this.#keep(lane, peer, holder.kind === 'delegate' ? 'user' : holder.kind);
-    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, via !== undefined);
+    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder);
     lanePool.opened(holder.leaf, holder.agent, lane, via);
     return undefined;
   }
@@ -149,12 +154,11 @@ export class ProxyLaneServer {
     lane: Lane,
     peer: StreamPeer,
     holder: Extract<Identity, { kind: 'user' | 'delegate' | 'proxy' }>,
-    arrivedViaPeer: boolean,
   ): Promise<RelayedStream | undefined> {
     const name = peer.uris.join();
     for (let message = await this.#whileFree(lane, name); message; message = await this.#whileFree(lane, name)) {
-      // Reject nested relays, which could otherwise stack TLS layers without limit.
-      if (holder.kind === 'proxy' && message.$case === 'relay' && !arrivedViaPeer)
+      // Relays cannot be nested, because a relayed connection counts as one to the public port.
+      if (holder.kind === 'proxy' && message.$case === 'relay')
         return { stream: lane.release(), via: holder.proxy, relay: message.value };
       const done = lane.done();
       const open = readOpenRequest(lane, message);

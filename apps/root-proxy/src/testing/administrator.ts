@@ -1,6 +1,6 @@
 import { GrpcChannel } from '@xylem/grpc';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
-import { AdminService } from '@xylem/wire/admin';
+import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN } from './credentials.ts';
 import type { World } from './world.ts';
 
@@ -20,6 +20,11 @@ export class Administrator {
 
   async revoke(identity: string): Promise<void> {
     await this.#channel.unary(AdminService.revoke, { identity, reason: 'key lost' }, WAIT_MS);
+  }
+
+  async addSiteProxyToken(leaf: string): Promise<string> {
+    const request = admin.AddTokenRequest.fromPartial({ role: admin.Role.ROLE_PROXY, leaf });
+    return (await this.#channel.unary(AdminService.addToken, request, WAIT_MS)).token;
   }
 
   close(): void {

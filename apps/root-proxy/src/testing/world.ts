@@ -50,6 +50,7 @@ export interface ProxyChanges {
   readonly ports?: Partial<Record<'public' | 'peer', number>>;
   /** Address at which the root proxy reaches the registry. Defaults to the registry's own address. */
   readonly registryPort?: number;
+  readonly siteProxy?: ProxyConfig['siteProxy'];
 }
 
 /** Options for a root proxy that rejects all agents, so that its users' dials are forwarded. */
@@ -191,7 +192,8 @@ export class World {
       ...COMMON,
       identity,
       id,
-      registries: [`127.0.0.1:${changes.registryPort ?? this.registryPort}`],
+      registries: changes.siteProxy ? [] : [`127.0.0.1:${changes.registryPort ?? this.registryPort}`],
+      siteProxy: changes.siteProxy,
       listen: `127.0.0.1:${changes.ports?.public ?? 0}`,
       extraListen: [],
       sshGreetingDelayMs: 3_000,
@@ -207,7 +209,7 @@ export class World {
     };
     const telemetry = await telemetryTo('root-proxy', id, log, changes.otlpEndpoint);
     const running = await startProxy(config, { telemetry, ...changes.overrides });
-    this.balancer.backends.push(running.ports.public);
+    if (changes.siteProxy === undefined) this.balancer.backends.push(running.ports.public);
     let over = false;
     const end = async (how: () => Promise<void>): Promise<void> => {
       over = true;

@@ -18,7 +18,7 @@ for (const [site, isSiteProxy, expected] of [
   [undefined, true, /not bound to a site.*--role proxy --site SITE --name p1$/],
   ['home', undefined, /bound to site home; set siteProxy\.root/],
 ] as const) {
-  test(`the identity's site (${site}) must agree with the configuration (site proxy: ${isSiteProxy})`, () => {
+  test(`A291: the identity's site (${site}) must agree with the configuration (site proxy: ${isSiteProxy})`, () => {
     const checked = checkHello(
       { ...HELLO, isSiteProxy, site: 'claimed-by-itself' },
       { kind: 'proxy', proxy: 'p1', site },

@@ -93,14 +93,19 @@ export function isAgent({ uris }: Pick<StreamPeer, 'uris'>, domain: string): boo
   return parseIdentity(uris, domain).kind === 'agent';
 }
 
-/** Identifies the agent, user or root proxy that opened a lane, and rejects all other identities. */
+/**
+ * Identifies the agent, user or root proxy that opened a lane, and rejects all other identities. A root proxy needs the
+ * peer port, so that its key cannot forward a dial from outside the private network, where a site proxy keeps it.
+ */
 export function authorizeLane(
   peer: Peer,
   { domain, denied }: RoleGuard,
+  port: 'public' | 'peer',
 ): Exclude<Identity, { kind: 'registry' }> | { readonly kind: 'problem'; readonly detail: string } {
   const identity = parseIdentity(peer.uris, domain);
-  if (identity.kind === 'agent' || isLogin(identity) || identity.kind === 'proxy') return identity;
-  const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} may not open a lane`;
+  if (identity.kind === 'agent' || isLogin(identity) || (identity.kind === 'proxy' && port === 'peer')) return identity;
+  const rule = identity.kind === 'proxy' ? 'may open a lane only on the peer port' : 'may not open a lane';
+  const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} ${rule}`;
   denied({ actor: formatActor(identity, domain), subject: 'lane', source: peer.address, detail });
   return { kind: 'problem', detail };
 }
