@@ -131,7 +131,7 @@ async function openContext({
 /** Opens the enrolment, operations and gRPC listeners, and returns the ports that they are bound to. */
 async function listen(
   { settings, telemetry, maintenance, replica, caService, activePolicy }: RegistryServices,
-  { grpc, enrolment }: RegistryServers,
+  { grpc, admin, enrolment }: RegistryServers,
   closers: Closer[],
 ): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
   const usesBuiltInCa = settings.tls === undefined;
@@ -141,7 +141,7 @@ async function listen(
     if (!replica.status().ready) return [replica.status().why];
     return activePolicy.known ? [] : ['the records have not been loaded from the store yet'];
   };
-  grpc.reportReadiness(() => ready().length === 0);
+  for (const server of [grpc, admin]) server.reportReadiness(() => ready().length === 0);
   const ops = await serveOps({
     listen: settings.ops.listen,
     ready,

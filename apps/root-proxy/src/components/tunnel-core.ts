@@ -64,7 +64,13 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
   telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
   runner.serve(tunnelServer);
-  const registryMonitor = new RegistryMonitor({ addresses: config.registries, domain, tls, link });
+  const registryMonitor = new RegistryMonitor({
+    addresses: config.registries,
+    root: config.siteProxy?.root,
+    domain,
+    tls,
+    link,
+  });
   telemetry.metrics.observe(METRIC.registryDown, () =>
     registryMonitor.listFailed().map((address) => ({ labels: { address }, value: 1 })),
   );

@@ -12,6 +12,8 @@ import type { RegistrySession } from './session.ts';
 
 interface RegistryMonitorOptions {
   readonly addresses: readonly string[];
+  /** Set for a site proxy: the public address, at which a new connection reaches a root proxy's current registry. */
+  readonly root?: string | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
   readonly link: Pick<RegistryChannel, 'session'>;
@@ -103,17 +105,19 @@ export class RegistryMonitor {
   }
 
   async #isAnyReady(): Promise<boolean> {
-    return (await Promise.all(this.#options.addresses.map((address) => this.#probe(address)))).includes('ready');
+    const { root, addresses } = this.#options;
+    const candidates = root === undefined ? addresses : [root];
+    return (await Promise.all(candidates.map((address) => this.#probe(address)))).includes('ready');
   }
 
   /** Reports whether a new connection reaches a ready registry, and reads that registry's clock. */
   async #probe(address: string): Promise<'ready' | 'not ready' | 'unreachable'> {
-    const { tls, domain } = this.#options;
+    const { tls, domain, root } = this.#options;
     const channel = new GrpcChannel({
       address,
       resolve: systemResolver,
       tls,
-      serverName: `registry.${domain}`,
+      serverName: `${root === undefined ? 'registry' : 'enrol'}.${domain}`,
       timeoutMs: PROBE_TIMEOUT_MS,
     });
     try {

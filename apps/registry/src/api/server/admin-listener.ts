@@ -49,6 +49,11 @@ export class RemoteAdminServer {
     return identity.kind === 'proxy' ? 'proxy' : 'user';
   }
 
+  /** See `GrpcServer.reportReadiness`. */
+  reportReadiness(isReady: () => boolean): void {
+    this.#server.reportReadiness(isReady);
+  }
+
   /** See `GrpcServer.terminate`. */
   terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
     return this.#server.terminate(matches, detail);
