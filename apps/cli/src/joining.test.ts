@@ -108,6 +108,17 @@ describe('tokens, joining and identities', () => {
     assert.equal((await joinProxy('p1', await token('--role', 'proxy', '--name', 'p1'))).status, 0);
   });
 
+  it('a site proxy joins without the HTTP proxy that it cannot use, and its name stays bound', async () => {
+    const flags = ['--name', 'attic', '--dir', join(folder, 'attic'), '--root', enrol, '--no-start'];
+    const env = { HOME: folder, HTTPS_PROXY: `http://${await freeAddress()}`, NO_PROXY: '' };
+    const line = await token('--role', 'proxy', '--site', 'home');
+    const joined = await runXylem(['join', ...flags], env, line);
+    assert.equal(joined.status, 0, joined.err);
+    const unbound = await administer('tokens', 'add', '--role', 'proxy', '--name', 'attic');
+    assert.match(unbound.err, /attic is a site proxy.* add --site home/);
+    assert.match(await token('--role', 'proxy', '--name', 'attic', '--site', 'office'), /site-proxy/);
+  });
+
   it('does not overwrite another identity, and leaves the token unused', async () => {
     const line = await token('--leaf', 'berlin');
     const into = ['join', '--node', 'web=127.0.0.1:22', '--root', enrol, '--name', 'a8', '--no-start', '--dir'];

@@ -4,10 +4,11 @@ import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { Uplink } from './uplink.ts';
 
-async function listen(t, onConnection) {
-  const server = createServer({ allowHalfOpen: true }, onConnection).listen(0, '127.0.0.1');
+async function listen(t, onConnection, host = '127.0.0.1', port = 0) {
+  const server = createServer({ allowHalfOpen: true }, onConnection).listen(port, host);
   t.after(() => server.close());
   await once(server, 'listening');
   return server.address().port;
@@ -39,4 +40,17 @@ test('a server that is down is named', async (t) => {
 
 test("a server's name that resolves to the site proxy is refused, with the remedy", async (t) => {
   assert.match(await pass(t, (own) => `127.0.0.1:${own}`), /resolves to this site proxy; in local DNS, point only/);
+});
+
+const skip = await withoutAddress('127.0.0.3');
+test('a server on the same machine and port, at another address, is reached', { skip }, async (t) => {
+  const port = await listen(
+    t,
+    (socket) => socket.pipe(socket),
+    '127.0.0.1',
+    Number((await freeAddress()).split(':')[1]),
+  );
+  const uplink = new Uplink(`127.0.0.1:${port}`, { connectionRejected: () => undefined });
+  await listen(t, (socket) => void uplink.pass({ socket, source: '', leave: () => undefined }), '127.0.0.3', port);
+  assert.equal(await text(connect(port, '127.0.0.3').end('hello')), 'hello');
 });

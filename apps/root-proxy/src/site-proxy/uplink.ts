@@ -5,6 +5,7 @@ import { errorMessage } from '@xylem/base';
 import { Connection, SocketEndpoint } from '@xylem/connection';
 import { readHostPort } from '@xylem/net';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
+import { unmapIpv4Address } from '@xylem/service';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 const CONNECT_MS = 5_000;
@@ -43,7 +44,11 @@ export class Uplink {
     const server = connect({ ...readHostPort(this.#root), ...options }).on('error', () => undefined);
     try {
       await once(server, 'connect', { signal: AbortSignal.timeout(CONNECT_MS) });
-      if (server.remoteAddress === server.localAddress && server.remotePort === socket.localPort)
+      // If the name resolves to another of this listener's addresses, the connection is refused on its second pass.
+      if (
+        server.remoteAddress === unmapIpv4Address(socket.localAddress ?? '') &&
+        server.remotePort === socket.localPort
+      )
         throw new Error("it resolves to this site proxy; in local DNS, point only the apps' names here");
       if (!socket.destroyed) await new Connection(new SocketEndpoint(socket), new SocketEndpoint(server)).closed;
       else server.destroy();

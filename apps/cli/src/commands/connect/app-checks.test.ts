@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import { test } from 'node:test';
 import { createLoopbackCertificate } from '@xylem/pki';
-import { checkIssuer } from './app-checks.ts';
+import { checkDns, checkIssuer } from './app-checks.ts';
 
 test('the check of an issuer reads its discovery document', async (t) => {
   let answer;
@@ -21,4 +21,8 @@ test('the check of an issuer reads its discovery document', async (t) => {
     answer = { status, body };
     assert.match((await checkIssuer(issuer)).text, expected, body);
   }
+});
+
+test('a name that points elsewhere may be meant for a site proxy', async () => {
+  assert.match((await checkDns('127.0.0.2', '127.0.0.1:443')).text, /not to the server; .* a CDN or a site proxy$/);
 });

@@ -69,7 +69,9 @@ export async function checkDns(host: string, root: string): Promise<Result> {
   const remedy = `point its DNS record to ${wanted.join(' and ') || server}`;
   if (actual.length === 0) return warn(`${host} does not resolve here; ${remedy}`);
   if (others.length === 0) return { state: 'ok', text: `${host} points to the server` };
-  return warn(`${host} points to ${others.join(' and ')}, not to the server; ${remedy}, unless you use a CDN`);
+  return warn(
+    `${host} points to ${others.join(' and ')}, not to the server; ${remedy}, unless you use a CDN or a site proxy`,
+  );
 }
 
 function connectToRoot(address: string, options: ConnectionOptions): Promise<TLSSocket> {

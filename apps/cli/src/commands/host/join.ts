@@ -364,7 +364,9 @@ async function planJoin(line: JoinPlan['line'], flags: JoinFlags, note: Note): P
   const misplaced = (['metered', 'closed'] as const).find((flag) => role !== 'agent' && flags[flag] === true);
   if (misplaced !== undefined)
     throw new CommandError(STATUS.usage, `--${misplaced} applies only to agents, but this token is for a root proxy`);
-  const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
+  const direct = enrolmentAddress(line, flags.root?.[0]);
+  // A site proxy cannot use an HTTP proxy, so a network that needs one must fail before the token is spent.
+  const address = isSiteProxy(line) ? direct : withProxy(direct, note);
   const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
   assertDirectoryUsable(directory, role);
   assertConfigWritable(join(directory, `${SERVICES[role]}.yaml`), flags);

@@ -4,9 +4,11 @@ import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import {
   TOKENS_PREFIX,
+  decodeIdentity,
   decodeToken,
   encodeRecord,
   findBoundSite,
+  identityKey,
   tokenKey,
   trustedRoots,
   pemToDer,
@@ -89,6 +91,7 @@ export class JoinTokenStore {
     const ranges = parseSourceRanges(options.sources ?? []);
     const restriction = ranges.length > 0 && { sources: { ranges, matchesRelay: false } };
     const { store, now } = this.#deps;
+    assertStaysBound(store, options);
     const labels = readTokenLabels(options);
     if (labels !== undefined) await checkTokenLabels(store, options.leaf, labels);
     if ((await this.list()).length >= MAX_TOKENS) {
@@ -194,6 +197,15 @@ function readTokenLabels({ role, labels = [] }: JoinTokenOptions): Labels | unde
   if (labels.length === 0) return undefined;
   if (role === 'agent') return rejectInvalidLabels(() => parseLabels(labels));
   throw new RegistryRequestError('invalid', 'only agent join tokens can have labels', 'omit the labels');
+}
+
+/** Error messages suggest a token for a root proxy's name, without `--site`. That token must not unbind a site proxy. */
+function assertStaysBound({ mirror }: RegistryStore, { role, leaf, name }: JoinTokenOptions): void {
+  if (role !== 'proxy' || leaf !== '' || name === '') return;
+  const site = mirror.decode(identityKey(`proxy/${name}`), decodeIdentity)?.site;
+  if (site === undefined) return;
+  const remedy = `add --site ${site}, or choose another name for an ordinary root proxy`;
+  throw new RegistryRequestError('invalid', `${name} is a site proxy`, remedy);
 }
 
 function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn, renamedFrom }: JoinTokenOptions): void {
