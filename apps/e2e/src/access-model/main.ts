@@ -21,6 +21,7 @@ const schema = z.strictObject({
     .describe('run only this scripted sequence, or all of them'),
   patienceMs: count.default(WAIT_MS).describe('how long the deployment may take to agree with the oracle'),
   forwarded: z.boolean().default(false).describe('connect users to a root proxy that holds no tunnel'),
+  siteProxy: z.boolean().default(false).describe("visit berlin's apps and published hosts through a site proxy"),
   trace: z.boolean().default(false).describe('print each step'),
 });
 
@@ -34,6 +35,7 @@ async function main(config: z.output<typeof schema>): Promise<boolean> {
   const run = await ModelRun.start({
     patienceMs: config.patienceMs,
     isForwarded: config.forwarded,
+    hasSiteProxy: config.siteProxy,
     ...(config.trace && { trace: console.log }),
   });
   let hasPassed = true;

@@ -10,6 +10,7 @@ import { OPENERS } from './driver/attempts.ts';
 import type { Observation } from './driver/channel.ts';
 import { observeCheck } from './driver/checks.ts';
 import { ModelDeployment } from './driver/deployment.ts';
+import type { Topology } from './driver/deployment.ts';
 import { findDatabaseLeftovers, findUnixLeftovers } from './driver/leftovers.ts';
 import { CONTAINER } from './driver/paths/kubectl.ts';
 import { isWebApp } from './oracle/connections.ts';
@@ -28,14 +29,12 @@ export interface Sequence {
   readonly steps: (state: State) => Iterable<Step>;
 }
 
-export interface RunOptions {
+export interface RunOptions extends Topology {
   /** How long the deployment may take to agree with the oracle. */
   readonly patienceMs?: number;
   /** Receives a line for each step. */
   readonly trace?: (line: string) => void;
   readonly tally?: Tally;
-  /** Whether users connect to a root proxy that holds no tunnel. */
-  readonly isForwarded?: boolean;
 }
 
 /** These end a process that may hold the latest output of a recorded session. */
@@ -86,7 +85,12 @@ export class ModelRun {
   static async start(options: RunOptions = {}): Promise<ModelRun> {
     // The site's owner lists a FIDO key, which needs OpenSSH's software authenticator.
     await requirePackages('openssh-tests');
-    return new ModelRun(await ModelDeployment.start(options.isForwarded === true), options);
+    return new ModelRun(await ModelDeployment.start(options), options);
+  }
+
+  /** Holds the logs and audit files. */
+  get directory(): string {
+    return this.#deployment.directory;
   }
 
   /** Resets the deployment and performs the steps. Rejects with a report at the first disagreement. */
@@ -108,12 +112,13 @@ export class ModelRun {
       this.#hasFailed = true;
       // The test runner's summary quotes the start of the report, and a terminal shows its end.
       const failure = `${name} failed at step ${history.length}: ${errorMessage(error)}`;
+      const { isForwarded, hasSiteProxy } = this.#options;
       const report = [
         failure,
         ...history,
         failure,
         `logs and audit files: ${this.#deployment.directory}`,
-        `replay: npm run model -- ${replay}${this.#options.isForwarded === true ? ' --forwarded' : ''}`,
+        `replay: npm run model -- ${replay}${isForwarded ? ' --forwarded' : ''}${hasSiteProxy ? ' --site-proxy' : ''}`,
       ];
       throw new Error(report.join('\n'), { cause: error });
     }

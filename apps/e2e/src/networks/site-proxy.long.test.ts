@@ -35,6 +35,9 @@ apps:
 const APP = `http.createServer(({ url, headers }, response) => {
   if (url === '/stream') return response.write('open');
   response.end(url === '/large' ? Buffer.alloc(${DOWNLOAD_BYTES}) : headers['xylem-user'] + ' from ' + headers['x-forwarded-for']);
+}).on('upgrade', ({ headers }, socket) => {
+  const accept = require('crypto').hash('sha1', headers['sec-websocket-key'] + '258EAFA5-E914-47DA-95CA-C5AB0DC85B11', 'base64');
+  socket.on('error', () => {}).write('HTTP/1.1 101 OK\\r\\nConnection: Upgrade\\r\\nUpgrade: websocket\\r\\nSec-WebSocket-Accept: ' + accept + '\\r\\n\\r\\n');
 }).listen(8080, '127.0.0.1');
 process.stdin.on('end', process.exit).resume()`;
 
@@ -189,6 +192,24 @@ function testInside() {
       await page.goto(`https://${app}.root.test:7200/`, { waitUntil: 'commit' });
       await page.getByText('tester from 127.0.0.1').waitFor();
     }
+  });
+
+  test('signing out at the server closes a WebSocket at home, and a share link works there', async (t) => {
+    const profile = await browser.newContext({ ignoreHTTPSErrors: true });
+    t.after(() => profile.close());
+    profile.setDefaultTimeout(WAIT_MS);
+    const [app, account] = [await profile.newPage(), await profile.newPage()];
+    await app.goto('https://photos.root.test:7200/', { waitUntil: 'commit' });
+    await signIn(app, 'tester');
+    await app.getByText(`tester from ${HOME}`).waitFor();
+    await app.evaluate(`void (socket = new WebSocket('/'))`);
+    const isInState = (state) => app.evaluate(`socket.readyState === WebSocket.${state}`);
+    await eventually(() => isInState('OPEN'));
+    await account.goto(`https://${ROOT}/account`);
+    await account.getByRole('navigation').getByRole('button', { name: 'Sign out', exact: true }).click();
+    await eventually(() => isInState('CLOSED'));
+    await app.goto(/https:\S+#\S+/.exec(await xylem('apps share photos.root.test --for 1h'))[0]);
+    await app.getByText(`undefined from ${HOME}`).waitFor();
   });
 
   test('it serves neither the web UI nor another app on the connection of an app', async () => {

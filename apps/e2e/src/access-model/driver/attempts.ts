@@ -68,9 +68,9 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
     openFlow(Number.parseInt(places['published-udp'], 10), isFromHome && HOME_ADDRESS),
   'published-host': visit('published-host'),
   'published-app': visit('published-app'),
-  'published-passthrough': async ({ root, places }, attempt) => {
-    const hello = await createClientHello(places['published-passthrough']);
-    return greetOn(connectFrom(attempt, root.split(':')[1]), hello);
+  'published-passthrough': async (deployment, { isFromHome }) => {
+    const hello = await createClientHello(deployment.places['published-passthrough']);
+    return greetOn(deployment.connectToApp(isFromHome ? HOME_ADDRESS : LOOPBACK), hello);
   },
 };
 

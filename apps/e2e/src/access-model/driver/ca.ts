@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { State } from '../oracle/state.ts';
+import { SITE_PROXY } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { KEEPER } from './policy-text.ts';
 
@@ -17,8 +18,13 @@ async function awaitRenewals(deployment: ModelDeployment, before: string, servic
   }
 }
 
-function listServices({ proxies }: ModelDeployment, { isTokyoRevoked }: State): readonly string[] {
-  return [...proxies.map(({ name }) => name), 'berlin', ...(isTokyoRevoked ? [] : ['tokyo'])];
+function listServices({ proxies, siteProxy }: ModelDeployment, { isTokyoRevoked }: State): readonly string[] {
+  return [
+    ...proxies.map(({ name }) => name),
+    ...(siteProxy ? [SITE_PROXY] : []),
+    'berlin',
+    ...(isTokyoRevoked ? [] : ['tokyo']),
+  ];
 }
 
 /** Forces a step, because users with older logins would hold it up. */

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { DOMAIN } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { LocalOidcProvider, LocalWorkloadIssuer, freeAddress } from '@xylem/testkit';
+import { readHostPort } from '@xylem/net';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { Secret } from '@xylem/pki';
 import { requestSshCertificate, formatCaPin } from '@xylem/api';
@@ -37,6 +38,15 @@ const AUDIENCE = 'xylem-model';
 const ID_TOKEN_REFRESH_MS = 60_000;
 /** Clients cannot bypass their root proxy for this host, because root proxies advertise that of their peer address. */
 const HOLDER_HOST = '127.0.0.2';
+const SITE_PROXY_HOST = '127.0.0.3';
+export const SITE_PROXY = 'site-proxy';
+
+export interface Topology {
+  /** Each agent has one tunnel, and users connect to a root proxy that has none. */
+  readonly isForwarded?: boolean;
+  /** Visitors of apps and published hosts connect to a site proxy of berlin. */
+  readonly hasSiteProxy?: boolean;
+}
 
 interface ModelProxy {
   /** The name of its directory and its log. */
@@ -54,6 +64,7 @@ interface Parts {
   readonly root: string;
   /** The address of a second root proxy, which holds all tunnels. */
   readonly holder: string | undefined;
+  readonly siteProxy: string | undefined;
   readonly places: Readonly<Record<Place, string>>;
   readonly provider: LocalOidcProvider;
   /** The groups that the OpenID provider reports for the next sign-on. */
@@ -76,6 +87,8 @@ export class ModelDeployment {
   readonly recordings: Recordings;
   /** The root proxy's address, as host:port. */
   readonly root: string;
+  /** The address of berlin's site proxy, if there is one. */
+  readonly siteProxy: string | undefined;
   readonly places: Parts['places'];
   /** The open connections, by the names that the steps gave them. */
   readonly channels = new Map<string, Channel>();
@@ -94,26 +107,27 @@ export class ModelDeployment {
   private constructor(parts: Parts) {
     this.#parts = parts;
     ({ programs: this.programs, nodes: this.nodes, registry: this.registry, root: this.root } = parts);
-    ({ places: this.places, recordings: this.recordings } = parts);
+    ({ places: this.places, recordings: this.recordings, siteProxy: this.siteProxy } = parts);
     this.directory = parts.home.directory;
     this.#handoverSocket = bindWithoutAccepting(join(this.directory, 'handover'));
     this.people = new People(this.directory, this.root, () => this.registry.trust);
     this.browser = new SharedBrowser(this.root, this.people);
   }
 
-  /** With `isForwarded`, each agent has one tunnel, and users connect to a root proxy that has none. */
-  static async start(isForwarded: boolean): Promise<ModelDeployment> {
+  static async start({ isForwarded, hasSiteProxy }: Topology): Promise<ModelDeployment> {
     const directory = mkdtempSync(join(tmpdir(), 'xylem-model-'));
     const programs = new Programs(directory);
     const home = { directory, environment: programs.environment };
     const signOnGroups: string[] = [];
+    const root = await freeAddress();
     const deployment = new ModelDeployment({
       home,
       programs,
       nodes: await Nodes.create(),
       registry: await Registry.create(home),
       recordings: await Recordings.create(['proxy', 'holder'].map((name) => join(directory, name, 'recordings'))),
-      root: await freeAddress(),
+      root,
+      siteProxy: hasSiteProxy ? root.replace(LOOPBACK, SITE_PROXY_HOST) : undefined,
       holder: isForwarded ? `${HOLDER_HOST}:${await freePort()}` : undefined,
       places: {
         'published-tcp': String(await freePort()),
@@ -139,6 +153,8 @@ export class ModelDeployment {
     await this.setPolicy({ rules: [] });
     for (const { name, id } of this.proxies)
       await registry.enrol({ role: 'proxy', name: id }, join(this.directory, name));
+    if (this.siteProxy !== undefined)
+      await registry.enrol({ role: 'proxy', name: SITE_PROXY }, join(this.directory, SITE_PROXY), 'berlin');
     await registry.enrol({ role: 'agent', leaf: 'berlin', name: 'a1' }, join(this.directory, 'berlin'));
     this.owner.installSiteKey(join(this.directory, 'berlin'));
     await this.putWorkloadRule();
@@ -189,6 +205,16 @@ export class ModelDeployment {
 
   async startProxies(): Promise<void> {
     await Promise.all(this.proxies.map((proxy) => this.#startProxy(proxy)));
+    if (this.siteProxy === undefined) return;
+    await kill(this.#running, SITE_PROXY);
+    const config = {
+      id: SITE_PROXY,
+      siteProxy: { root: this.root },
+      identity: { dir: join(this.directory, SITE_PROXY) },
+      listen: this.siteProxy,
+      ops: { listen: await freeAddress() },
+    };
+    await launch(this.#parts.home, this.#running, { name: SITE_PROXY, app: 'root-proxy', config });
   }
 
   async #startProxy({ name, id, address }: ModelProxy): Promise<void> {
@@ -349,12 +375,13 @@ export class ModelDeployment {
     );
   }
 
-  connectToRoot(localAddress?: string): Socket {
-    return connect({
-      port: 0,
-      ...toEnrolmentAddresses(this.root)[0],
-      ...(localAddress !== undefined && { localAddress }),
-    });
+  connectToRoot(): Socket {
+    return connect(readHostPort(this.root));
+  }
+
+  /** Connects to the address that DNS gives for an app or a published host. */
+  connectToApp(localAddress = LOOPBACK): Socket {
+    return connect({ ...readHostPort(this.siteProxy ?? this.root), localAddress });
   }
 
   /** Opens a connection with HTTP CONNECT. */

@@ -158,10 +158,10 @@ export class Registry {
     return withChannel(route, call);
   }
 
-  /** Gives an agent or root proxy an identity. */
-  async enrol(as: JoinIdentity, directory: string): Promise<void> {
+  /** Gives an agent or root proxy an identity. A root proxy with a `leaf` is a site proxy. */
+  async enrol(as: JoinIdentity, directory: string, leaf = ''): Promise<void> {
     const role = as.role === 'agent' ? admin.Role.ROLE_AGENT : admin.Role.ROLE_PROXY;
-    const request = admin.AddTokenRequest.fromPartial({ ...as, role, ttlSeconds: 600 });
+    const request = admin.AddTokenRequest.fromPartial({ leaf, ...as, role, ttlSeconds: 600 });
     const token = parseFullJoinToken((await this.call(AdminService.addToken, request)).token)?.token;
     if (token === undefined) throw new Error('the registry returned an invalid join token');
     await joinByToken({ directory, addresses: toEnrolmentAddresses(this.addresses.enrol), domain: DOMAIN, token, as });

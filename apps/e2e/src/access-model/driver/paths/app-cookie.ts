@@ -3,7 +3,7 @@ import { ALLOWED, Transcript } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import { APP_HOSTS } from '../policy-text.ts';
-import { visitHost } from './web.ts';
+import { connectToHost, visitHost } from './web.ts';
 
 const cookies = new WeakMap<object, string>();
 
@@ -24,8 +24,9 @@ export async function presentAppCookie(deployment: ModelDeployment, login: strin
 async function signIn(deployment: ModelDeployment, token: string): Promise<string | undefined> {
   const { text } = await deployment.fetch('/api/app', token, { host: APP_HOSTS.first });
   const form = `pass=${/"pass":"([^"]*)"/.exec(text)?.[1]}`;
-  const head = `Host: ${APP_HOSTS.first}\r\nOrigin: http://${deployment.root}\r\nContent-Length: ${form.length}`;
-  const socket = deployment.connectToRoot();
+  const origin = `${deployment.siteProxy === undefined ? 'http' : 'https'}://${deployment.root}`;
+  const head = `Host: ${APP_HOSTS.first}\r\nOrigin: ${origin}\r\nContent-Length: ${form.length}`;
+  const socket = connectToHost(deployment, { host: APP_HOSTS.first }, 'http/1.1');
   const transcript = Transcript.of(socket);
   socket.write(`POST /.xylem/enter HTTP/1.1\r\n${head}\r\nConnection: close\r\n\r\n${form}`);
   return (await transcript.find(/^set-cookie: ([^;]*);/im).finally(() => socket.destroy()))?.[1];

@@ -6,15 +6,22 @@ import { Transcript, awaitGreeting, greetOverHttp } from '../channel.ts';
 import type { HttpVisit, Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 
+/** Uses TLS only for a client certificate or a site proxy, which passes plain HTTP to the server. */
+export function connectToHost(
+  deployment: ModelDeployment,
+  { host, localAddress, tls }: Pick<HttpVisit, 'host' | 'localAddress' | 'tls'>,
+  protocol: string,
+): Socket {
+  const socket = deployment.connectToApp(localAddress);
+  if ((tls ?? deployment.siteProxy) === undefined) return socket;
+  const servername = host.toLowerCase().replace(/\.?:\d+$/, '');
+  return startTls({ socket, servername, ALPNProtocols: [protocol], rejectUnauthorized: false, ...tls });
+}
+
 export async function visitHost(deployment: ModelDeployment, visit: HttpVisit): Promise<Observation> {
   const seen: Observation[] = [];
   const close = (): void => seen.forEach((each) => each.kind === 'allowed' && each.channel?.close());
-  const open = (protocol: string): Socket => {
-    const socket = deployment.connectToRoot(visit.localAddress);
-    const servername = visit.host.toLowerCase().replace(/\.?:\d+$/, '');
-    const options = { socket, servername, ALPNProtocols: [protocol], rejectUnauthorized: false };
-    return visit.tls === undefined ? socket : startTls({ ...options, ...visit.tls });
-  };
+  const open = (protocol: string): Socket => connectToHost(deployment, visit, protocol);
   try {
     // The second request may reuse the connection that the first one has left in the pool.
     seen.push(await greetOverHttp2(open('h2'), visit));
