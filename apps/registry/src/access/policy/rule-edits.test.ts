@@ -64,6 +64,14 @@ for (const [request, message] of [
 ])
   test(`refuses ${JSON.stringify(request)}`, () => assert.throws(() => edit(POLICY, request), { message }));
 
+test('the comment of a rule that is removed from a list in brackets leaves the policy valid', () => {
+  const rule = (name) => `  {\n    name: ${name}, # ${name}\n    allow: [bob], sites: [a], nodes: [b]\n  }`;
+  const text = `{ rules: [\n${rule('first')},\n${rule('last')} # end\n] }\n`;
+  const edited = edit(text, { revoke: { subject: 'bob', rule: 'last' } });
+  assert.match(edited, /# removed: name: last, # last/);
+  assert.equal(readPolicy(edited).policy.rules.length, 1);
+});
+
 const subject = fc.constantFrom('ada', 'user:bob', 'eve', 'group:ops', 'group:family', 'everyone');
 const scope = {
   sites: fc.constantFrom(['berlin'], ['tokyo'], ['*']),

@@ -88,14 +88,16 @@ export class YamlText {
     });
     if (lost.length === 0) return this;
     const end = /\r\n|\n/.exec(original.text)?.[0] ?? '\n';
-    const lines = lost.map(({ line }) => `# removed: ${line}${end}`).join('');
+    const render = (indent: string): string => lost.map(({ line }) => `${indent}# removed: ${line}${end}`).join('');
     const firstChange = this.text.split('').findIndex((character, index) => character !== original.text[index]);
     const at = this.text.lastIndexOf('\n', firstChange === -1 ? Infinity : firstChange) + 1;
+    // Inside brackets, the parser rejects some comments that are not indented.
+    const [indent = ''] = /^ */.exec(this.text.slice(at)) ?? [];
     try {
-      return this.#verify(splice(this.text, at, at, lines), [], this.#values);
+      return this.#verify(splice(this.text, at, at, render(indent)), [], this.#values);
     } catch {
       // The place of the change is inside a value that spans several lines.
-      return this.#verify(`${this.text.trimEnd()}${end}${lines}`, [], this.#values);
+      return this.#verify(`${this.text.trimEnd()}${end}${render('')}`, [], this.#values);
     }
   }
 
