@@ -122,10 +122,12 @@ describe('administration with a login', () => {
   });
 
   it('refuses the certificates of a root proxy and of the local administrator on the public port', async () => {
-    for (const name of ['p1', 'admin']) {
+    // A root proxy is told why, because a site proxy that was joined with the wrong token connects in the same way.
+    const refusals = { p1: { message: /p1 is not bound to a site/ }, admin: { code: 14 } };
+    for (const [name, refusal] of Object.entries(refusals)) {
       const tls = fileTlsSource(identityFiles(join(server, name)));
       const channel = new GrpcChannel({ address: root, tls, serverName: 'enrol.xylem.internal' });
-      await assert.rejects(channel.unary(AdminService.getPolicy, { version: 0n }, 30_000), { code: 14 });
+      await assert.rejects(channel.unary(AdminService.getPolicy, { version: 0n }, 30_000), refusal);
       channel.close();
       tls.close();
     }

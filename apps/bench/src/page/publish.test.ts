@@ -51,8 +51,8 @@ test('a report keeps the results that were not run again, and ignores those in a
   publishResults(join(root, 'new'), root);
 
   const page = readFileSync(join(root, 'docs/reference/performance.md'), 'utf8');
-  const headline = /^\| Dial to first byte \(ms\) +\| 123 +\| 456 \(frp\) +\| 9 +\| 3 \(frp stcp\)/m;
-  assert.match(page, headline);
+  assert.match(page, /^\| ms per dial, after idle, p50 +\| 123 .*\| 456 /m);
+  assert.match(page, /^\| ms per dial, after idle, p50 +\| 9 .*\| 3 /m);
   const readme = readFileSync(join(root, 'README.md'), 'utf8');
   assert.match(readme, /^\| Open a connection .*\| 9 ms +\| 3 ms \(frp stcp\) +\| behind /m);
   assert.match(readme, /^\| Load a page .*\| \d+ ms +\| \d+ ms \(nginx/m);
