@@ -32,6 +32,7 @@ const SHOWN = new Set([
   'distance',
   'tailscale',
   'ssh',
+  'regions',
   'web',
   'start',
   'fleet',
