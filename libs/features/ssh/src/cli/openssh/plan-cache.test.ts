@@ -16,7 +16,7 @@ import { warnOnce } from '@xylem/client/terminal/warn-once';
 import { isCacheable, PlanCache } from './plan-cache.ts';
 
 // @test-alone: it changes HOME
-const CONFIGURATION = 'hostname web.berlin\nport 22\nidentityfile ~/work/key\n';
+const CONFIGURATION = 'hostname web.berlin\nport 22\nidentityfile ~/keys/key\n';
 const CERTIFICATE = '.config/xylem/ssh/web.berlin:22-cert.pub';
 
 function createHome(t) {
@@ -80,7 +80,7 @@ test('a plan is used until a file changes that it was made from', (t) => {
     ['.config/xylem/background/ssh.sh', false],
     ['.config/xylem/background/ssh-off', false],
     ['.ssh/id_ed25519', false],
-    ['work/key-cert.pub', false],
+    ['keys/key-cert.pub', false],
   ]) {
     const { change, plan } = createHome(t);
     open().save(plan, later());
