@@ -159,7 +159,7 @@ test('A277: an authorization request goes back only to a registered address', as
 });
 
 test('a failed request has an error response, to which a signed-out browser is sent only after prompt=none', async () => {
-  const stranger = await site.addUser('stan');
+  const userWithoutAccess = await site.addUser('stan');
   const { id_token: id_token_hint } = await signIn(await site.addUser('hilda', '--group', 'family'));
   const rows = [
     [ada, { prompt: 'login' }, 'needs-login login_required'],
@@ -174,8 +174,8 @@ test('a failed request has an error response, to which a signed-out browser is s
     [ada, { request: 'x' }, 'redirect request_not_supported'],
     [ada, { response_mode: 'unknown' }, 'refused nowhere'],
     [ada, { display: 'popup', ui_locales: 'fr', claims_locales: 'fr', acr_values: '1', max_age: '' }, 'redirect ok'],
-    [stranger, {}, 'refused access_denied'],
-    [stranger, { response_mode: 'fragment' }, 'refused access_denied'],
+    [userWithoutAccess, {}, 'refused access_denied'],
+    [userWithoutAccess, { response_mode: 'fragment' }, 'refused access_denied'],
     ['', { code_challenge: 'x' }, 'refused invalid_request'],
     ['', { code_challenge: 'x', prompt: 'none' }, 'redirect invalid_request'],
   ];

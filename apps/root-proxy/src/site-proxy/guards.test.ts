@@ -35,15 +35,17 @@ after(() => world.close());
 
 test('A287: a site proxy accepts no certificate but those of the agents of its site', async (t) => {
   const countRefusals = () => attic.log.filter(({ detail }) => /only the agents of its site/.test(detail)).length;
-  for (const stranger of [
+  for (const unauthorized of [
     { kind: 'agent', leaf: 'office', agent: 'nas' },
     { kind: 'user', user: 'alice' },
     { kind: 'proxy', proxy: 'p1' },
   ]) {
     const earlier = countRefusals();
-    const own = await world.credentials.material(stranger);
+    const own = await world.credentials.material(unauthorized);
     await laneTo(t, attic.ports.public, own, `attic.${DOMAIN}`).catch(() => undefined);
-    await eventually(`the refusal of the ${stranger.kind}`, () => countRefusals() > earlier, { timeoutMs: PROMPT_MS });
+    await eventually(`the refusal of the ${unauthorized.kind}`, () => countRefusals() > earlier, {
+      timeoutMs: PROMPT_MS,
+    });
   }
 });
 
