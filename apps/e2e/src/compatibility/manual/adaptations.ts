@@ -27,6 +27,7 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/move\.md/, 'several hosts; move.extended.test.ts runs that page'],
   [/--drill|xylem-drill/, 'a second terminal; drill.long.test.ts runs that section'],
   [/replace\.md/, 'new hardware; replace.extended.test.ts runs that page'],
+  [/site-proxy\.md: .*xylem join/, 'a second machine; site-proxy.long.test.ts runs that page'],
   [/high-availability\.md/, 'six machines'],
   [/databases\.md|delegate\.md/, 'a database server'],
   [/aws s3|audit verify audit|etcdutl|restore --config/, 'a bucket or an etcd cluster'],
