@@ -119,14 +119,11 @@ describe('a bucket in SeaweedFS', () => {
     proxy = await deployment.startProxy('p2');
     assert.deepEqual(await dials(), ['p1 vault.berlin:22', 'p1 vault.berlin:22']);
     assert.match((await xylem('audit', '--csv')).out, /^time,.*"p1","dial\.allowed","user\/tester"/s);
-    // Until the lease of p1 ends, searches warn that it does not respond.
+    // Nobody can tell that p1 had uploaded everything, so searches warn until it is revoked.
     const searchOld = async (): Promise<string> => (await xylem('audit', '--until', '1d')).err;
-    await eventually(
-      'p1 is no longer a member',
-      async () => !(await searchOld()).includes('p1 did not respond'),
-      LONG_WAIT,
-    );
-    assert.equal(await searchOld(), 'no matching audit events\n');
+    await eventually(searchOld, /root proxy p1 has no connection to a registry/, LONG_WAIT);
+    assert.equal((await xylem('identities', 'revoke', 'proxy/p1')).status, 0);
+    await eventually(searchOld, /^no matching audit events\n$/);
   });
 
   test('its recordings are found and play in the web UI', async () => {
