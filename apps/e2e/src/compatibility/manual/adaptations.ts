@@ -88,6 +88,8 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/: xylem server --yes/, { add: '&& retry log_in --user alice && retry is_offered web.berlin' }],
   // A user who has logged in would hold up a rotation for twelve hours.
   [/: xylem ca (?:rotate|distrust)/, { startsDeployment: true, before: 'let_everyone_renew' }],
+  // expired-ca.extended.test.ts runs this command on a root CA that has expired.
+  [/ca rotate --replace-expired/, { status: 1, output: /the root CA has not expired/ }],
   [/(?:sites|machines) rm berlin(?!.*--yes)|: sudo xylem uninstall/, { add: '--yes' }],
   [/rm berlin(?: --agent |\/)a1/, { before: 'start_server' }],
   [/(?:devices|machines) (?:approve|deny)/, { before: 'add_pending_device' }],
