@@ -2,10 +2,10 @@
  * `npm run bench -- <name> [options]` runs a benchmark and saves every sample as JSON. The `report` command generates
  * the documentation from the saved results.
  */
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import { Rig, REPOSITORY } from '@xylem/harness';
+import { Rig, REPOSITORY, xylemCommand } from '@xylem/harness';
 import type { RigOptions } from '@xylem/harness';
 import { requirePackages, findOpenSsh10 } from '@xylem/testkit';
 import { benchAccessReport } from './access-report.ts';
@@ -191,6 +191,8 @@ const options: BenchOptions = {
   hasBulk: values.bulk,
 };
 const rigs: Rig[] = [];
+// ssh starts the first xylem in PATH as its ProxyCommand. npm puts the sources there, which take longer to start.
+process.env['PATH'] = `${dirname(xylemCommand()[0])}:${process.env['PATH']}`;
 
 async function createRig(rigOptions?: RigOptions): Promise<Rig> {
   const rig = await Rig.create(rigOptions);

@@ -40,6 +40,7 @@ export async function benchRegions(run: BenchRun): Promise<void> {
   report.about(
     `The user, the agent, HAProxy and one root proxy are neighbours, and a second root proxy is ${REGION_DISTANCE_MS} ms of round trip away. One load balancer alternates between the two; with one in each region, the distant root proxy is only a backup.`,
     `Each round opens ${CONNECTIONS} connections one after another and keeps them open, so that none reuses a lane. A connection's round trip is the median of ${ROUND_TRIPS}. Rounds: ${options.rounds}.`,
+    '`xylem ssh` runs with `--root`, so every command connects by itself, without the resident process.',
   );
 }
 
