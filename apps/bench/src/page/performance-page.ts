@@ -9,7 +9,8 @@ import { collectRows, drawTable, nameMachines, renderTables } from './tables.ts'
 type Table = BenchResult['tables'][string];
 
 const METHOD = `The user, the tunnel and the node all run on one machine, and the tunnels take turns in the same run. Compare them with
-each other, not with figures from another machine or day. Where a measurement is repeated, the figure is the median. Xylem runs with its default
+each other, not with figures from another run: the speed of the same virtual machine can vary twofold.
+Where a measurement is repeated, the figure is the median. Xylem runs with its default
 limits, and the other tunnels with their defaults except as listed here.
 
 The *server* faces the internet, the *agent* runs next to the node, and the *client* runs next to the user. CPU time
