@@ -1,7 +1,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { xylemCommand } from '@xylem/harness';
 import type { Rig, Service } from '@xylem/harness';
 import { createNamespace } from './namespace.ts';
@@ -31,7 +31,8 @@ export async function createUserHome(
   const { username, uid, gid } = userInfo();
   writeFileSync(passwd, `${username}:x:${uid}:${gid}::${home}:/bin/sh\n`);
   const launcher = await createNamespace(rig, name, '--mount', 'mount -n --bind "$1" /etc/passwd', passwd);
-  const PATH = [...bin, process.env['PATH']].join(':');
+  // The SSH configuration starts the first xylem in PATH, where npm puts the sources.
+  const PATH = [dirname(xylemCommand()[0]), ...bin, process.env['PATH']].join(':');
   const env = { PATH, HOME: home, LC_ALL: 'C.UTF-8', _XYLEM_NAMES_DIR: join(home, 'names') };
   await runCommand([...launcher, ...xylemCommand(), 'ssh-config', '--install'], env);
   return { env, launcher };
