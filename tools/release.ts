@@ -11,6 +11,7 @@ import { STORE_FORMAT } from '@xylem/store';
 import { readReleases, RELEASES_FILE } from '@xylem/testkit/releases';
 
 import { runChild } from './launcher/child.mjs';
+import { PINNED_NODE } from './launcher/pinned.mjs';
 import { releaseChangelog } from './shipping/changelog.ts';
 import { parseReleaseUrl } from './shipping/installers.ts';
 import { assertNewerVersion } from './shipping/release-order.ts';
@@ -62,7 +63,8 @@ function git(...args: readonly string[]): string {
 
 /** Adds the release to the list that the compatibility suite tests against. */
 function addToReleases(version: string): void {
-  const releases = [...readReleases(root), { name: version, ref: `v${version}`, format: STORE_FORMAT }];
+  const node = PINNED_NODE.get('linux-x64')?.version;
+  const releases = [...readReleases(root), { name: version, ref: `v${version}`, format: STORE_FORMAT, node }];
   writeFileSync(join(root, RELEASES_FILE), `${JSON.stringify(releases, null, 2)}\n`);
   run([join(root, 'node_modules', '.bin', 'oxfmt'), RELEASES_FILE], 'npm', root);
 }

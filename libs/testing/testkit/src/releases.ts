@@ -1,8 +1,9 @@
 /** Builds released versions of Xylem from git history, for the compatibility suite. */
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { buildOnce } from './build-once.ts';
 import { assertNotInTest, cachePath } from './cache.ts';
+import { findDownload } from './downloads.ts';
 import { runFetch } from './run-fetch.ts';
 
 export interface Release {
@@ -12,6 +13,8 @@ export interface Release {
   readonly ref: string;
   /** Format of its stored data. Services of the same format work with each other, but differ in features. */
   readonly format: number;
+  /** The version of Node.js that its executables embed. Its sources may not run on a later one. */
+  readonly node: string;
 }
 
 const REPOSITORY = join(import.meta.dirname, '..', '..', '..', '..');
@@ -41,7 +44,8 @@ export async function releaseCommand(release: Release): Promise<readonly [string
   const cache = cachePath('releases');
   const checkout = join(cache, commit);
   await buildOnce(checkout, () => build(commit, cache, checkout));
-  return [process.execPath, join(checkout, 'apps', 'cli', 'bin', 'xylem.js')];
+  const programs = await findDownload(`npm:node-linux-${process.arch}@${release.node}`);
+  return [join(programs, 'node'), join(checkout, 'apps', 'cli', 'bin', 'xylem.js')];
 }
 
 /**
@@ -53,22 +57,23 @@ export async function shippedReleaseCommand(release: Release): Promise<readonly 
   if (release.format === 1) return fromSource;
   const checkout = join(fromSource[1], '..', '..', '..', '..');
   const executable = `${checkout}.executable`;
-  await buildOnce(executable, () => buildExecutable(checkout, executable));
+  await buildOnce(executable, () => buildExecutable(fromSource[0], checkout, executable));
   return [executable];
 }
 
-async function buildExecutable(checkout: string, executable: string): Promise<void> {
-  for (const tool of ['esbuild', 'postject']) {
+async function buildExecutable(node: string, checkout: string, executable: string): Promise<void> {
+  const postject = join(await findDownload('npm:postject@1.0.0-alpha.6'), '..', 'postject');
+  for (const tool of [join(REPOSITORY, 'node_modules', 'esbuild'), postject]) {
     // The checkout has no development dependencies. Another test file may be using the link, so it is replaced atomically.
-    const link = join(checkout, 'node_modules', tool);
+    const link = join(checkout, 'node_modules', basename(tool));
     if (existsSync(link)) continue;
-    symlinkSync(join(REPOSITORY, 'node_modules', tool), `${link}.${process.pid}`);
+    symlinkSync(tool, `${link}.${process.pid}`);
     renameSync(`${link}.${process.pid}`, link);
   }
   const draft = `${executable}.${process.pid}`;
   const script = `const { temporaryExecutable } = await import('./tools/shipping/executable.ts');
     fs.copyFileSync(await temporaryExecutable(process.cwd()), process.argv[1]);`;
-  await run(process.execPath, ['--input-type=module', '--eval', script, draft], checkout);
+  await run(node, ['--input-type=module', '--eval', script, draft], checkout);
   renameSync(draft, executable);
 }
 
