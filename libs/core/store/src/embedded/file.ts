@@ -114,7 +114,8 @@ function fillDraft(draft: string): void {
 }
 
 function load(path: string): OpenedStore {
-  const database = new DatabaseSync(path, { timeout: 0 });
+  // Lease IDs are row IDs above 2^53. Without `readBigInts`, every `run()` after inserting one throws.
+  const database = new DatabaseSync(path, { timeout: 0, readBigInts: true });
   try {
     // The lock lasts as long as the connection. The kernel releases the lock on exit, so it can never be stale.
     database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN IMMEDIATE; ROLLBACK');
@@ -210,7 +211,6 @@ class SqliteFile {
 
 function readMetadata(database: DatabaseSync): ReadonlyMap<string, bigint> {
   const statement = database.prepare('SELECT name, value FROM facts');
-  statement.setReadBigInts(true);
   const metadata = new Map<string, bigint>();
   for (const { name, value } of statement.iterate()) {
     if (typeof name === 'string' && typeof value === 'bigint') metadata.set(name, value);
@@ -220,7 +220,6 @@ function readMetadata(database: DatabaseSync): ReadonlyMap<string, bigint> {
 
 function readLeases(database: DatabaseSync): readonly LeaseGrant[] {
   const statement = database.prepare('SELECT id, ttl_seconds FROM leases ORDER BY id');
-  statement.setReadBigInts(true);
   return [...statement.iterate()].flatMap(({ id, ttl_seconds: ttl }) =>
     typeof id === 'bigint' ? [{ id, ttlSeconds: Number(ttl) }] : [],
   );
@@ -231,7 +230,6 @@ function readKeys(path: string, database: DatabaseSync, revision: bigint): Omit<
   const statement = database.prepare(
     'SELECT revision, key, value, create_revision, lease FROM writes ORDER BY revision, sub',
   );
-  statement.setReadBigInts(true);
   const keys = new Map<string, KeyValue>();
   let newest = revision;
   for (const row of statement.iterate()) {
