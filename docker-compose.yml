@@ -38,7 +38,7 @@ x-root-proxy: &root-proxy
       target: xylem,
       args:
         &bases {
-          NODE_IMAGE: '${XYLEM_NODE_IMAGE:-node:24.24.0-bookworm-slim}',
+          NODE_IMAGE: '${XYLEM_NODE_IMAGE:-node:26.15.1-bookworm-slim}',
           DEBIAN_IMAGE: '${XYLEM_DEBIAN_IMAGE:-debian:bookworm-slim}',
           ETCD_IMAGE: '${XYLEM_ETCD_IMAGE:-gcr.io/etcd-development/etcd:v3.6.5}',
         },

@@ -1,9 +1,9 @@
 /**
- * Runs a repository script on the pinned Node.js version: `node tools/launcher.mjs <program> [args...]`.
+ * Runs a repository script on a supported Node.js: `node tools/launcher.mjs <program> [args...]`.
  *
- * The launcher is plain JavaScript that needs only Node.js 18 or later. It downloads the pinned version to a cache if
- * necessary, installs missing or outdated dependencies, and runs the script as a child process. Its own messages go to
- * stderr so that they do not mix with the script's output.
+ * The launcher is plain JavaScript that needs only Node.js 18 or later. If the running version is too old for Xylem, it
+ * downloads the pinned one to a cache. It installs missing or outdated dependencies, and runs the script as a child
+ * process. Its own messages go to stderr so that they do not mix with the script's output.
  */
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 60
     # .ci/run installs Debian packages, and the tests create network namespaces.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Without --init, PID 1 is `tail`, which reaps no orphans, so a process that has exited seems to be running.
       options: --init --privileged
     steps:

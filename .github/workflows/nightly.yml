@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # The Docker engine that one test starts cannot keep its data on the container's own overlay.
       options: --init --privileged --volume /tmp/xylem-compose-check
     steps:

@@ -13,7 +13,7 @@ jobs:
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    container: node:24-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

@@ -8,7 +8,7 @@ import { test, type TestContext } from 'node:test';
 
 import { ensureDependencies, isInstalled } from './dependencies.mjs';
 import { LauncherError, type Npm } from './install.mjs';
-import { ensureNode, type Host } from './node-runtime.mjs';
+import { ensureNode, MINIMUM_NODE, type Host } from './node-runtime.mjs';
 import { PINNED_NODE } from './pinned.mjs';
 
 const SILENT = (): void => {};
@@ -44,20 +44,17 @@ function oldHost(cacheDirectory: string, npm: Npm): Host {
   return { version: '20.20.2', platform: 'linux-x64', cacheDirectory, npm };
 }
 
-const OLDEST_PINNED = PINNED_NODE.get('darwin-x64')?.version ?? '';
-const OFFLINE_SCRIPT = 'process.exit(1);';
-
-for (const [platform, version, script, expected, downloads] of [
-  ['linux-x64', PINNED, INSTALL_NODE_SCRIPT, 'running', 0],
-  ['linux-x64', OLDEST_PINNED, INSTALL_NODE_SCRIPT, 'downloaded', 1],
-  ['linux-x64', OLDEST_PINNED, OFFLINE_SCRIPT, 'running', 1],
-  ['linux-x64', '99.0.0', INSTALL_NODE_SCRIPT, 'downloaded', 1],
-  ['darwin-x64', OLDEST_PINNED, OFFLINE_SCRIPT, 'running', 0],
-  ['darwin-x64', PINNED, OFFLINE_SCRIPT, 'running', 0],
-  ['linux-arm', OLDEST_PINNED, OFFLINE_SCRIPT, 'running', 0],
+for (const [platform, version, expected, downloads] of [
+  ['linux-x64', MINIMUM_NODE, 'running', 0],
+  ['linux-x64', PINNED, 'running', 0],
+  ['linux-x64', '99.0.0', 'running', 0],
+  ['linux-x64', '26.9.0', 'downloaded', 1],
+  ['linux-x64', '24.24.0', 'downloaded', 1],
+  ['darwin-x64', PINNED_NODE.get('darwin-x64')?.version ?? '', 'running', 0],
+  ['linux-arm', MINIMUM_NODE, 'running', 0],
 ] as const)
-  test(`uses the ${expected} Node.js when started by ${version} on ${platform}${script === OFFLINE_SCRIPT ? ', offline' : ''}`, async (t) => {
-    const npm = fakeNpm(makeTempDirectory(t), script);
+  test(`uses the ${expected} Node.js when started by ${version} on ${platform}`, async (t) => {
+    const npm = fakeNpm(makeTempDirectory(t), INSTALL_NODE_SCRIPT);
     const { executable } = await ensureNode(SILENT, { version, platform, cacheDirectory: makeTempDirectory(t), npm });
     assert.deepEqual([executable === process.execPath ? 'running' : 'downloaded', npm.calls()], [expected, downloads]);
   });
@@ -81,7 +78,7 @@ test('reports a platform that has no Node.js download', async (t) => {
     assert.ok(error instanceof LauncherError);
     assert.match(
       error.message,
-      /^Xylem needs Node [\d.]+ \(found 20\.20\.2\), and no download is available for win32-x64; install it/,
+      /^Xylem needs Node [\d.]+ or newer \(found 20\.20\.2\), and no download is available for win32-x64; install it/,
     );
     return true;
   });
@@ -103,9 +100,9 @@ test('reports that npm is missing', async (t) => {
 
 test('reports a downloaded Node.js that cannot run on this system', async (t) => {
   const cache = makeTempDirectory(t);
-  const broken = `${INSTALL_NODE_SCRIPT}\nfs.rmSync(bin + '/node');\nfs.writeFileSync(bin + '/node', '');`;
+  const broken = `${INSTALL_NODE_SCRIPT}\nfs.rmSync(bin + '/node');\nfs.writeFileSync(bin + '/node', '#!/bin/sh\\necho no libatomic.so.1 >&2; exit 127', { mode: 0o755 });`;
   await assert.rejects(ensureNode(SILENT, oldHost(cache, fakeNpm(makeTempDirectory(t), broken))), {
-    message: /^The downloaded Node does not run on this system/,
+    message: /^The downloaded Node does not run on this system \(no libatomic\.so\.1\)\. .*apt-get install libatomic1/,
   });
   assert.deepEqual(readdirSync(join(cache, 'node')), []);
 });
@@ -153,7 +150,7 @@ function launch(
 ): ChildProcess & { output: () => string } {
   const root = makeRepository(t, {}, {});
   mkdirSync(join(root, 'tools'));
-  for (const part of ['launcher.mjs', 'launcher']) {
+  for (const part of ['launcher.mjs', 'launcher', '../package.json']) {
     cpSync(join(import.meta.dirname, '..', part), join(root, 'tools', part), { recursive: true });
   }
   writeFileSync(join(root, 'program.mjs'), program);

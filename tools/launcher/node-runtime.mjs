@@ -1,13 +1,15 @@
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 
 import { LauncherError, findNpm, runNpm } from './install.mjs';
 import { PINNED_NODE, PINNED_NPM, isOlder } from './pinned.mjs';
 
-const VERSIONS = new Set([...PINNED_NODE.values()].map(({ version }) => version));
-const [VERSION = ''] = VERSIONS;
+/** The oldest version of Node.js that Xylem supports. */
+export const MINIMUM_NODE = /** @type {{ engines: { node: string } }} */ (
+  JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8'))
+).engines.node.replace('>=', '');
 /** This machine's platform, named as in Node.js downloads. */
 const OWN_PLATFORM = `${process.platform === 'win32' ? 'win' : process.platform}-${process.arch}`;
 
@@ -38,33 +40,23 @@ export function detectHost() {
 }
 
 /**
- * Returns the running Node.js if it is a pinned version, and not older than this platform's. Otherwise returns the
- * cached one, downloading it if needed. If that fails, as it does offline or with musl, any pinned version will do.
+ * Returns the running Node.js if it is recent enough. Otherwise returns the pinned one, which is downloaded if needed.
  * @param {(message: string) => void} log
  * @param {Host} [host]
  * @returns {Promise<NodeRuntime>} Rejects with LauncherError on failure.
  */
 export async function ensureNode(log, host = detectHost()) {
   const { version, platform } = host;
-  const running = { executable: process.execPath, binDirectories: [dirname(process.execPath)], npm: host.npm };
   const node = PINNED_NODE.get(platform);
-  if (VERSIONS.has(version) && (node === undefined || !isOlder(version, node.version))) return running;
-  if (node === undefined) {
-    throw new LauncherError(
-      `Xylem needs Node ${VERSION} (found ${version}), and no download is available for ${platform}; install it and try again.`,
-    );
-  }
-  try {
-    return await fetchNode(node, host, (directory) =>
-      log(
-        `Xylem needs Node ${node.version} (found ${version}). Downloading it once with npm into ${directory} (about 60 MB).`,
-      ),
-    );
-  } catch (error) {
-    if (!(error instanceof LauncherError) || !VERSIONS.has(version)) throw error;
-    log(`${error.message} Continuing with Node ${version}, which may lack security fixes.`);
-    return running;
-  }
+  // The pinned version itself may be below the minimum, where npm has no later build for the platform.
+  if (!isOlder(version, MINIMUM_NODE) || (node !== undefined && !isOlder(version, node.version)))
+    return { executable: process.execPath, binDirectories: [dirname(process.execPath)], npm: host.npm };
+  const requirement = `Xylem needs Node ${MINIMUM_NODE} or newer (found ${version})`;
+  if (node === undefined)
+    throw new LauncherError(`${requirement}, and no download is available for ${platform}; install it and try again.`);
+  return fetchNode(node, host, (directory) =>
+    log(`${requirement}. Downloading ${node.version} once with npm into ${directory} (about 60 MB).`),
+  );
 }
 
 /**
@@ -142,13 +134,12 @@ function makeStagingDirectory(parent) {
  * @param {string} version
  */
 function assertRuns(executable, version) {
-  try {
-    execFileSync(executable, ['--version'], { stdio: 'ignore' });
-  } catch {
-    throw new LauncherError(
-      `The downloaded Node does not run on this system (it needs glibc); install Node ${version} and try again.`,
-    );
-  }
+  const { status, stderr } = spawnSync(executable, ['--version'], { encoding: 'utf8' });
+  if (status === 0) return;
+  throw new LauncherError(
+    `The downloaded Node does not run on this system (${stderr?.trim() || 'it cannot be executed'}). On Linux it needs ` +
+      `glibc 2.28 and libatomic (on Debian: \`apt-get install libatomic1\`). Install those, or Node ${version}, and try again.`,
+  );
 }
 
 /**

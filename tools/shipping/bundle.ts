@@ -31,7 +31,7 @@ export async function bundleProgram(root: string, entryPoint: string = CLI): Pro
     splitting: true,
     format: 'esm',
     platform: 'node',
-    target: 'node24',
+    target: 'node26',
     external: [...NEVER_LOADED, ...NATIVE],
     // A string is inlined where it is used. An array would go into the chunk that every process loads.
     define: { XYLEM_PAGE: JSON.stringify(await serializeWebAssets()) },

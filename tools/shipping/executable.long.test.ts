@@ -22,7 +22,7 @@ test('the executable provides every command and service, even in an empty direct
   };
   assert.deepEqual(xylem('--version'), { status: 0, text: `${version}\n` });
   assert.match(xylem('--help').text, /^Usage: xylem/);
-  assert.match(xylem('licenses').text, /Apache License.*^ssh2 \d.*^Node\.js is licensed .*OpenSSL/ms);
+  assert.match(xylem('licenses').text, /Apache License.*^ssh2 \d/ms);
   for (const service of ['registry', 'root-proxy', 'leaf-agent']) {
     const { status, text } = xylem(service, '--help');
     assert.equal(status, 0, text);

@@ -1,6 +1,5 @@
 import {
   appendFileSync,
-  chmodSync,
   copyFileSync,
   mkdirSync,
   mkdtempSync,
@@ -11,7 +10,6 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import type { ExecutablePlatform } from '@xylem/service/executables';
@@ -26,10 +24,6 @@ import { removeAuthenticodeSignature, updatePeChecksum } from './portable-execut
 import { run } from './run.ts';
 
 const REPOSITORY = join(import.meta.dirname, '..', '..');
-/** Sentinel that Node.js defines for single executable applications. */
-const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
-/** Path of postject, which injects a resource into an executable. */
-const POSTJECT = fileURLToPath(import.meta.resolve('postject/dist/cli.js'));
 /** Emulators from Debian's qemu-user-static, used to run Node.js for another platform. */
 const EMULATORS: Readonly<Partial<Record<ExecutablePlatform, string>>> = {
   'linux-x64': 'qemu-x86_64-static',
@@ -50,9 +44,24 @@ export async function fetchPinnedNode(platform: ExecutablePlatform): Promise<str
 
 /** Embeds `program` in the pinned Node.js. Returns whether it includes a code cache, which halves startup time. */
 export async function makeExecutable(program: Program, platform: ExecutablePlatform, file: string): Promise<boolean> {
-  const node = await fetchPinnedNode(platform);
   // Node.js has one licence text for all platforms.
   const notices = thirdPartyNotices(REPOSITORY, await fetchPinnedNode('linux-x64'));
+  // The embedded data has the format of the Node.js that writes it, and the machine's own may be a later major version.
+  const builder = await fetchPinnedNode(ownExecutablePlatform() ?? 'linux-x64');
+  return embedProgram(program, { platform, node: await fetchPinnedNode(platform), builder, notices }, file);
+}
+
+interface Embedding {
+  readonly platform: ExecutablePlatform;
+  /** The Node.js to embed the program in. */
+  readonly node: string;
+  /** A Node.js of the same major version that runs on this machine. */
+  readonly builder: string;
+  readonly notices: string;
+}
+
+function embedProgram(program: Program, embedding: Embedding, file: string): boolean {
+  const { platform, node, notices } = embedding;
   const directory = mkdtempSync(join(tmpdir(), 'xylem-executable-'));
   try {
     const parts = join(directory, 'parts');
@@ -63,16 +72,14 @@ export async function makeExecutable(program: Program, platform: ExecutablePlatf
     const { bytes, index } = concatenateFiles(files);
     // Only Linux can both run a file with appended data and keep reading it after an upgrade has replaced it.
     const isAppended = platform.startsWith('linux-');
-    const blob = makeSeaBlob(directory, {
+    const executable = buildSea(embedding, directory, {
       index: JSON.stringify(index),
       LICENSE: readFileSync(join(REPOSITORY, 'LICENSE')),
       'THIRD-PARTY-NOTICES': notices,
       ...(isAppended ? {} : { chunks: bytes }),
     });
-    const executable = join(directory, 'xylem');
-    injectSeaBlob(platform, node, blob, executable);
     if (isAppended) appendFileSync(executable, bytes);
-    // Linux maps 15 MB more of a file written in a single call, as postject does. A copy matches what users install.
+    // Linux maps 15 MB more of a file written in a single call, as Node.js does. A copy matches what users install.
     copyFileSync(executable, file);
     return isCompiled;
   } finally {
@@ -80,41 +87,47 @@ export async function makeExecutable(program: Program, platform: ExecutablePlatf
   }
 }
 
-/** Writes the blob that makes Node.js run start.cjs, and returns its path. It holds no platform-specific data. */
-function makeSeaBlob(directory: string, contents: Readonly<Record<string, string | Buffer>>): string {
+/** Writes a copy of Node.js that runs start.cjs, repairs the signature or checksum that this breaks, and returns its path. */
+function buildSea(
+  { platform, node, builder }: Embedding,
+  directory: string,
+  contents: Readonly<Record<string, string | Buffer>>,
+): string {
   for (const [name, content] of Object.entries(contents)) writeFileSync(join(directory, name), content);
   // Relative paths keep the directories of the build machine out of the executable.
   copyFileSync(join(import.meta.dirname, 'start.cjs'), join(directory, 'start.cjs'));
+  const [original, file] = [readFileSync(node), join(directory, 'xylem')];
+  const unsigned = platform === 'win-x64' ? removeAuthenticodeSignature(original) : original;
+  writeFileSync(join(directory, 'node'), unsigned, { mode: 0o755 });
   const assets = Object.fromEntries(Object.keys(contents).map((name) => [name, name]));
-  const config = { main: 'start.cjs', output: 'blob', disableExperimentalSEAWarning: true, assets };
+  const config = { main: 'start.cjs', executable: 'node', output: file, disableExperimentalSEAWarning: true, assets };
   writeFileSync(join(directory, 'config.json'), JSON.stringify(config));
-  run([process.execPath, '--experimental-sea-config', 'config.json'], 'nodejs', directory);
-  return join(directory, 'blob');
-}
-
-/** Writes a copy of `node` that contains `blob` to `file`, and repairs the signature or checksum that this breaks. */
-function injectSeaBlob(platform: ExecutablePlatform, node: string, blob: string, file: string): void {
-  const original = readFileSync(node);
-  writeFileSync(file, platform === 'win-x64' ? removeAuthenticodeSignature(original) : original);
-  chmodSync(file, 0o755);
-  const options = ['--sentinel-fuse', FUSE, '--macho-segment-name', 'NODE_SEA'];
-  run([process.execPath, POSTJECT, file, 'NODE_SEA_BLOB', blob, ...options]);
+  run([builder, '--build-sea', 'config.json'], 'nodejs', directory);
   if (platform.startsWith('darwin-')) writeFileSync(file, signAdHoc(readFileSync(file), 'xylem'));
   if (platform === 'win-x64') {
     const image = readFileSync(file);
     updatePeChecksum(image);
     writeFileSync(file, image);
   }
+  return file;
 }
 
-/** Builds the release executable for this machine. It is deleted when this process exits. */
+/** Reports whether the running Node.js can become an executable. A distribution's build is often a shared library. */
+export function canEmbedOwnNode(): boolean {
+  const required = { single_executable_application: true, node_use_lief: true, node_shared: false };
+  return Object.entries(required).every(([name, value]) => Reflect.get(process.config.variables, name) === value);
+}
+
+/** Builds an executable for tests, from the running Node.js if possible. It is deleted when this process exits. */
 export async function temporaryExecutable(root: string): Promise<string> {
   const platform = ownExecutablePlatform();
   if (platform === undefined) throw new Error(`cannot build an executable for ${process.platform}-${process.arch}`);
   const directory = mkdtempSync(join(tmpdir(), 'xylem-shipped-'));
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, 'xylem');
-  const isCompiled = await makeExecutable(await bundleProgram(root), platform, file);
+  const node = canEmbedOwnNode() ? process.execPath : await fetchPinnedNode(platform);
+  const embedding = { platform, node, builder: node, notices: thirdPartyNotices(REPOSITORY) };
+  const isCompiled = embedProgram(await bundleProgram(root), embedding, file);
   if (!isCompiled) throw new Error('cannot build the code cache because xylem --help fails');
   return file;
 }

@@ -32,7 +32,7 @@ export async function toLazyCommonJs(chunk: string): Promise<string> {
   const text = chunk.replace(HASHBANG, '').replaceAll(ORDERING_IMPORT, '');
   const { code } = await transform(
     text.replace(EXPORT_LIST, (_, list: string) => formatExports(list, text)),
-    { format: 'cjs', platform: 'node', target: 'node24', supported: { 'dynamic-import': false }, logLevel: 'silent' },
+    { format: 'cjs', platform: 'node', target: 'node26', supported: { 'dynamic-import': false }, logLevel: 'silent' },
   );
   const [declared, used] = [
     new Set(Array.from(code.matchAll(IMPORT), ([, name]) => name)),

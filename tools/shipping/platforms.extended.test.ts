@@ -19,7 +19,7 @@ import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { EVENT } from '@xylem/service';
 import type { ExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
-import { requirePackages } from '@xylem/testkit';
+import { findDownload, requirePackages } from '@xylem/testkit';
 
 import { detectHost, fetchNode } from '../launcher/node-runtime.mjs';
 import { PINNED_NODE } from '../launcher/pinned.mjs';
@@ -33,8 +33,8 @@ const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
 const CS_ADHOC = 2;
 /** Hashes of the linux-x64 builds of the Node.js versions that are pinned for macOS. */
 const LINUX_BUILDS: Readonly<Record<string, string>> = {
-  '24.18.1': 'sha512-lrkq/M/O8giNdc8fSxYK0kuRZPVVFOMM+HRbUNoqZNs2+tdNI9Qjc0n/tWOd2wBsU0e8z/qQBpGrUBIse4vPgA==',
-  '24.23.0': 'sha512-BNunewhA+DHFQc/rmP+ZPwut5kK7Pqq+z7j/TOA9jaWQSC6IKsI0UTlHQ7IQd6pPPaV0yM7GktjlU+SQ2R3dLg==',
+  '26.10.0': 'sha512-OmAztarr1gK4PD+sNyoku4N5Q40d8eqMuLjNa/zRvxF33aCsVKVIQLs4V5HYPWSWWlMiTdkmbZE/6Phigma0hw==',
+  '26.15.0': 'sha512-vNSjNltzqGz+qrKUUnPfss+HztbcJUzS4FRLlC+FDiiZ+jIxBkUwqr4yyFlSuop2fKQIdmUPTsssIs+gHT3x9Q==',
 };
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-platforms-'));
@@ -82,13 +82,14 @@ async function assertRunsOnSameNodeVersion(platform: ExecutablePlatform, blob: B
   const [file, blobFile] = [join(directory, 'linux'), join(directory, 'blob')];
   copyFileSync(node.executable, file);
   writeFileSync(blobFile, blob);
-  const postject = join(REPOSITORY, 'node_modules', 'postject', 'dist', 'cli.js');
+  const postject = join(await findDownload('npm:postject@1.0.0-alpha.6'), 'postject');
   execFileSync(process.execPath, [postject, file, 'NODE_SEA_BLOB', blobFile, '--sentinel-fuse', FUSE], {
     stdio: 'pipe',
   });
   const xylem = (...args: readonly string[]): string => execFileSync(file, args, { encoding: 'utf8' });
   assert.equal(xylem('--version'), `${VERSION}\n`);
   assert.match(xylem('--help'), /^Usage: xylem/);
+  assert.match(xylem('licenses'), /^Node\.js is licensed .*OpenSSL/ms);
   assert.match(xylem('leaf-agent', '--help'), /^xylem leaf-agent /);
   assertKeepsCodeCache(file);
 

@@ -18,7 +18,7 @@ const VALID_WORKSPACE: Readonly<Record<string, string>> = {
   'libs/core/pool/package.json': manifest('pool'),
   'libs/core/pool/src/index.ts': "export { size } from './size.ts';\n",
   'libs/core/pool/src/size.ts': 'export const size = 1;\n',
-  'libs/core/pool/src/size.test.ts': "import fc from 'fast-check';\nimport 'node:test';\nfc.assert;\n",
+  'libs/core/pool/src/size.test.ts': "import * as fc from 'fast-check';\nimport 'node:test';\nfc.assert;\n",
   'libs/core/link/package.json': manifest('link', ['@fixture/pool', 'ws']),
   'libs/core/link/src/index.ts':
     "import 'node:net';\nimport 'ws';\nexport { size as linkSize } from '@fixture/pool';\nexport const link = 1;\n",

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { temporaryExecutable } from '../shipping/executable.ts';
+import { canEmbedOwnNode, temporaryExecutable } from '../shipping/executable.ts';
 import { runExtendedTests } from './extended-run.ts';
 import { runTests } from './run-tests.ts';
 import { fileResultLines, isSuccess, summaryLines } from './summary.ts';
@@ -24,7 +24,8 @@ export async function testCommand(
   if (suite === 'extended' || (suite === 'all' && patterns.length === 0))
     process.env['SHIPPED_XYLEM'] = await temporaryExecutable(ROOT);
   // The executable starts several times faster than the sources, but building it does not pay off for a few short files.
-  else if (patterns.length === 0 && hasGlibc()) process.env['SHIPPED_XYLEM'] ??= await temporaryExecutable(ROOT);
+  else if (patterns.length === 0 && hasGlibc() && canEmbedOwnNode())
+    process.env['SHIPPED_XYLEM'] ??= await temporaryExecutable(ROOT);
   const outcome = await (suite === 'extended'
     ? runExtendedTests(ROOT, parsed)
     : runTests(ROOT, suite, { ...parsed, projects }));
