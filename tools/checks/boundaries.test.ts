@@ -50,7 +50,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
   },
   {
     what: 'an import of an npm package that only tests may use',
-    changes: { 'libs/core/other/src/index.ts': "import fc from 'fast-check';\nexport const other = fc;\n" },
+    changes: { 'libs/core/other/src/index.ts': "import * as fc from 'fast-check';\nexport const other = fc;\n" },
     reported: /^libs\/core\/other\/src\/index\.ts:1: fast-check is not declared in libs\/core\/other\/package\.json$/m,
   },
   {

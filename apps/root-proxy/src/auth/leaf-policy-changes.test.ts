@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { eventually } from '@xylem/testkit/eventually';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { canonicalPolicy, encodeMfaRules, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { findAffectedLeaves, LeafPolicyTracker } from './leaf-policy-changes.ts';

@@ -13,7 +13,7 @@ import type { Policy, Rule, Subject, TargetPattern } from '@xylem/policy';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DOMAIN } from '../testing/credentials.ts';
 import { World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { truncateAgents, truncateStatuses } from './response-size.ts';

@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AuditFile } from './file.ts';
 import { openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';

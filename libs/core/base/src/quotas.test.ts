@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CountQuota, RateQuota } from './quotas.ts';
 
 test('grants the burst immediately, then the refill rate, and reports the retry delay', () => {

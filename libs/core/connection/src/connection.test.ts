@@ -3,7 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readToEnd } from '@xylem/testkit';
 import { createConnectionFixture } from './testing/world.ts';
 import type { ConnectionFixture } from './testing/world.ts';

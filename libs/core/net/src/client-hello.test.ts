@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { before, test } from 'node:test';
 import { connect } from 'node:tls';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parseProxyServerName, serverNameFor } from '@xylem/discovery';
 import type { ProxyId } from '@xylem/base';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';

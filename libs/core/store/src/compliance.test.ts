@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 import { etcdctl, startEtcd } from '@xylem/testkit';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { withoutPrograms } from '@xylem/testkit/skips';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { LeaseId, StoreOperation, StoreOutcome, TxnStep } from './types.ts';
 import { MvccStore } from './mvcc/store.ts';
 import { openEmbeddedStore } from './embedded/store.ts';

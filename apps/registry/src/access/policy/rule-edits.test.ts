@@ -4,7 +4,7 @@ import { evaluatePolicy, isAdmin, readPolicy } from '@xylem/policy';
 import { diffAccess } from '@xylem/policy/review';
 import { YamlText } from '@xylem/service/yaml-text';
 import { admin } from '@xylem/wire/admin';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { stringify } from 'yaml';
 import { applyEdit } from './access-forms.ts';
 

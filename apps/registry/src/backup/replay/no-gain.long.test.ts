@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { chainLine, findAuditLogs } from '@xylem/audit';
 import { POLICY_KEY, userKey } from '@xylem/pki';
 import { evaluatePolicy, isAdmin, readPolicy } from '@xylem/policy';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DialFence } from './dial-fence.ts';
 
 const mark = fc.record({ incarnation: fc.bigInt({ min: 0n, max: 5n }), token: fc.bigInt({ min: 0n, max: 5n }) });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { MembershipSnapshot, ProxyRecord } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { seededRandom } from '../testing/random.ts';

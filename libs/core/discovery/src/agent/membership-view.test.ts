@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { MembershipSnapshot } from '../shared/gossip.ts';
 import { compareSnapshots, MAX_PROXIES, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { Incarnation, ProxyId } from '@xylem/base';

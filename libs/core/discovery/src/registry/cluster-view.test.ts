@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ProxyId } from '@xylem/base';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { KeyValue, StoreEvent } from '@xylem/store/types';
 import type { ClaimKey, MembershipAndClaims, ViewDelta } from '../proxy/registry-types.ts';
 import { ClusterView } from './cluster-view.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isProxyName } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   claimKey,
   memberKey,

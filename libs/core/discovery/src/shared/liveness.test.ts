@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { fixedRandom, seededRandom } from '../testing/random.ts';
 import { Liveness, idleDeadAfterMs, type LivenessEffect } from './liveness.ts';
 

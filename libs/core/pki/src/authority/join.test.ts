@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decideJoin, resolveJoinIdentity, planJoin } from './join.ts';
 import type { CertificateGrant, TokenJoinRequest, EnrolmentRejection } from './join.ts';
 import { tokenKey } from './store-keys.ts';

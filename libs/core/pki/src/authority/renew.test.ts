@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { identityKey, revocationKey } from './store-keys.ts';
 import { decodeRevocation, encodeRecord } from './records.ts';
 import { decideRenewal, planRenewal, planRevocation } from './renew.ts';

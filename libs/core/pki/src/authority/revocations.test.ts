@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { loginRevocationName } from './store-keys.ts';
 import { RevocationSet } from './records.ts';
 import type { RevocationRecord } from './types.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describeIdentity, identityUri, isDomain, isUserName, parseIdentity } from './identity.ts';
 import type { Identity } from './identity.ts';
 import { Secret } from '../credentials/secret.ts';

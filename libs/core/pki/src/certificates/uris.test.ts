@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parseUriSans } from './uris.ts';
 
 test('reads the URIs among other names, in order', () => {

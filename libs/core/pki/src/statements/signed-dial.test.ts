@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createSignedDialRequest, verifyDialSignature, signDial, unsignedDial } from './signed-dial.ts';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { createRootCa } from '../certificates/root.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { evaluatePolicy, mayPublish } from '../rules/decide.ts';
 import { parsePort } from '@xylem/base';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { canonicalPolicy } from './canonical.ts';
 import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { udpPort } from '@xylem/base';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from '../rules/decide.ts';
 import { firstPortOutside } from '../rules/ports.ts';
 import type { Policy } from '../rules/types.ts';

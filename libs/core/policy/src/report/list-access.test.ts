@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { matchesNetworkPattern, udpPort } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readPolicy } from '../file/read-policy.ts';
 import { matchesLabelSelector, parseLabelSelector } from '../labels/selector.ts';
 import { decodeSiteLabels, getNodeLabels } from '../labels/site-labels.ts';

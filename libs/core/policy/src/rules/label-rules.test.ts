@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeSiteLabels, getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
 import { diffPolicyAccess } from '../diff/diff-access.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
 import { formatDenial, permitsConnection } from './explain.ts';
 import { isAdmin, resolvePrincipals } from './principals.ts';

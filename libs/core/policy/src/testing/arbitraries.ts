@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { PolicyQuery, Policy, Rule, Subject, TargetPattern } from '../rules/types.ts';
 
 // Use few names, so that generated rules often match generated queries.
