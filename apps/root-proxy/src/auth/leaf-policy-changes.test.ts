@@ -25,7 +25,7 @@ function slice({ policy, groups }: LeafPolicyInputs, leaf: string): Policy {
   return slicePolicyForLeaf(mergeGroupMembers(policy, groups), leaf);
 }
 
-test('exactly the leaf clusters whose part of the policy differs are affected', () => {
+test('exactly the leaf clusters whose part of the policy differs are affected', async () => {
   const variant = fc.constantFrom<Partial<Rule>>(
     {},
     { effect: 'deny' },
@@ -41,7 +41,7 @@ test('exactly the leaf clusters whose part of the policy differs are affected', 
       { groups: new Map([['alice', memberships]]) },
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(states, states, (before, after) => {
       const expected = LEAVES.filter((leaf) => !isDeepStrictEqual(slice(before, leaf), slice(after, leaf)));
       assert.deepEqual(LEAVES.filter(findAffectedLeaves(before, after)), expected);

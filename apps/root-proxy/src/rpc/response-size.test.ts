@@ -74,13 +74,13 @@ test('truncates thousands of long agent reports without dropping data of a small
   assert.match(fitted[0]?.detail ?? '', /the agents' connection details are not shown/);
 });
 
-test('the response always fits, however large the input is', () => {
+test('the response always fits, however large the input is', async () => {
   const status = fc.record({
     tunnels: fc.nat(60),
     nodes: fc.nat(20),
     entries: fc.nat(20),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(status, { maxLength: 5 }), fc.integer({ min: 5_000, max: 60_000 }), (all, budget) => {
       const statuses = all.map(({ tunnels, nodes, entries }, n) => statusOf(`p${n}`, tunnels, nodes, entries));
       assert.ok(sizeOf(truncateStatuses(statuses, budget)) <= budget + 200 * (statuses.length + 1));

@@ -226,9 +226,9 @@ test('reports a remedy when the file cannot be opened', async () => {
   await assert.rejects(opened({ path: join(tempDir, 'none', 'audit.log') }), /make its directory writable/);
 });
 
-test('formats any entry as one bounded, parseable line of printable ASCII', () => {
+test('formats any entry as one bounded, parseable line of printable ASCII', async () => {
   const text = fc.string({ unit: 'binary', maxLength: 2_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, fc.dictionary(text, text, { maxKeys: 40 }), (actor, subject, details) => {
       const entry: AuditEntry = { kind: 'dial.denied', actor, subject, outcome: 'denied', details };
       const line = formatAuditLines(0, { service: 's', instance: 'i' }, entry)[0];

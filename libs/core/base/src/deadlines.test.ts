@@ -5,13 +5,13 @@ import { Deadlines } from './deadlines.ts';
 import { Heap } from './heap.ts';
 import { Queue } from './queue.ts';
 
-test('matches a sorted list of deadlines for any sequence of operations', () => {
+test('matches a sorted list of deadlines for any sequence of operations', async () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f');
   const operation = fc.oneof(
     fc.record({ kind: fc.constant('set' as const), key, at: fc.option(fc.nat(50), { nil: undefined }) }),
     fc.record({ kind: fc.constant('take' as const), now: fc.nat(50) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 300 }), (operations) => {
       const deadlines = new Deadlines<string>();
       const model = new Map<string, number>();

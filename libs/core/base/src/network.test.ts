@@ -44,9 +44,9 @@ test('octal, hexadecimal and short forms are not addresses', () => {
   for (const host of ['10.1.0.5', '127.1', '0x7f.0x1', 'a..b', 'a.b.', '*.b']) assert.equal(isTargetHost(host), false);
 });
 
-test('every IPv6 address has a label that parses back to it', () => {
+test('every IPv6 address has a label that parses back to it', async () => {
   const group = fc.oneof(fc.constant(0), fc.integer({ min: 0, max: 0xfffe }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(group, { minLength: 8, maxLength: 8 }), (groups) => {
       const value = groups.reduce((sum, each) => (sum << 16n) | BigInt(each), 0n);
       const address = { bits: 128, value, prefix: 128 } as const;

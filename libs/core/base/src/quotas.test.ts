@@ -12,9 +12,9 @@ test('grants the burst immediately, then the refill rate, and reports the retry 
   assert.equal(quota.take('b', 100).kind, 'granted', 'another key has its own');
 });
 
-test('never exceeds burst and rate in any interval, and rejections include a retry delay', () => {
+test('never exceeds burst and rate in any interval, and rejections include a retry delay', async () => {
   const arrivals = fc.array(fc.record({ key: fc.constantFrom('a', 'b'), after: fc.nat(400) }), { maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       arrivals,
       fc.integer({ min: 1, max: 20 }),

@@ -5,8 +5,8 @@ import { parseTarget } from './target.ts';
 
 const label = fc.stringMatching(/^[a-z0-9]([a-z0-9-]{0,20}[a-z0-9])?$/);
 
-test('parses every formatted node, leaf cluster and port', () => {
-  fc.assert(
+test('parses every formatted node, leaf cluster and port', async () => {
+  await fc.assert(
     fc.property(label, label, fc.integer({ min: 1, max: 65_535 }), (node, leaf, port) => {
       assert.deepEqual(parseTarget(`${node}.${leaf}:${port}`), { ok: true, target: { node, leaf, port } });
       assert.deepEqual(parseTarget(`${node}.${leaf}`), { ok: true, target: { node, leaf, port: 0 } });
@@ -77,8 +77,8 @@ test('rejects a missing port when one is required', () => {
   assert.match(result.ok ? '' : result.problem, /has no port/);
 });
 
-test('never throws, and accepts only input that round-trips', () => {
-  fc.assert(
+test('never throws, and accepts only input that round-trips', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 40 }), (text) => {
       const result = parseTarget(text);
       if (!result.ok) return;

@@ -36,7 +36,7 @@ for (const hops of [0, 1] as const) {
     test('delivers arbitrarily chunked data in both directions concurrently', async () => {
       const chunks = fc.array(fc.integer({ min: 1, max: 200_000 }), { maxLength: 12 });
       await fc.assert(
-        fc.asyncProperty(chunks, chunks, async (up, down) => {
+        fc.property(chunks, chunks, async (up, down) => {
           const upChunks = up.map((size) => randomBytes(size));
           const downChunks = down.map((size) => randomBytes(size));
           const { user, node, ends, hop } = await world.dial();

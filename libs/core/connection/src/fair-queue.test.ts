@@ -94,7 +94,7 @@ test('a waiting flow is charged for further reads and is resumed only once', () 
   assert.equal(returned, 1);
 });
 
-test('every waiting flow is resumed exactly once as flows open and close', () => {
+test('every waiting flow is resumed exactly once as flows open and close', async () => {
   const steps = fc.array(
     fc.record({
       act: fc.constantFrom('open', 'spend', 'close', 'turn'),
@@ -103,7 +103,7 @@ test('every waiting flow is resumed exactly once as flows open and close', () =>
     }),
     { maxLength: 200 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (list) => {
       const turns = new FairQueue(LIMITS);
       const flows = new Map<number, ScheduledFlow>();

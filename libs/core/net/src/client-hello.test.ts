@@ -154,10 +154,10 @@ test('never needs more than the size limit, however small the records are', () =
   assert.equal(peekClientHello(bytes).kind, 'malformed');
 });
 
-test('never throws on random or mutated input', () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => void peekClientHello(bytes)));
+test('never throws on random or mutated input', async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => void peekClientHello(bytes)));
   const mutation = fc.array(fc.record({ at: fc.nat(), to: fc.nat(255) }), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(mutation, fc.nat(), (changes, cut) => {
       const bytes = Uint8Array.from(real);
       for (const { at, to } of changes) bytes[at % bytes.length] = to;

@@ -95,7 +95,7 @@ const anyPolicy = fc
     fc.array(anyRule, { maxLength: 4 }),
     fc.subarray(['ada', 'group:ops']),
     layout,
-    fc.infiniteStream(fc.nat(3)),
+    fc.iterator(fc.nat(3), { minLength: Infinity }),
     fc.constantFrom('\n', '\r\n', ''),
   )
   .map(([rules, admins, options, draws, end]) => {
@@ -131,7 +131,7 @@ function describeAccess({ policy }, user) {
   };
 }
 
-test('an edit of any policy keeps its comments, and changes exactly the access that its review shows', () => {
+test('an edit of any policy keeps its comments, and changes exactly the access that its review shows', async () => {
   const property = fc.property(anyPolicy, anyEdit, (text, request) => {
     fc.pre(readPolicy(text).ok);
     const listed = toState(text).policy.rules.find(({ name }) => name === request.revoke?.rule)?.subjects ?? [];
@@ -156,5 +156,5 @@ test('an edit of any policy keeps its comments, and changes exactly the access t
       assert.ok(isNamed || actual.size === 0, `${user} was not named`);
     }
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });

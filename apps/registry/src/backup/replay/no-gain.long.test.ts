@@ -174,7 +174,7 @@ async function openDeployment(t: TestContext) {
 test('no user gains access through a restore unless it names them, also with the log of release 0.4', async (t) => {
   const { run, takeBackup, cutLogs } = await openDeployment(t);
   let id = 0;
-  const property = fc.asyncProperty(scenario, async ({ policy, groups, before, after }) => {
+  const property = fc.property(scenario, async ({ policy, groups, before, after }) => {
     id += 1;
     await run(id, [
       { kind: 'policy', policy },

@@ -44,8 +44,8 @@ describe('parseProxyAuthorization', () => {
     assert.match(parseProxyAuthorization(['Proxy-Authorization', 'Bearer']).problem, /has no token after Bearer/);
   });
 
-  it('never includes the credentials in an error message', () => {
-    fc.assert(
+  it('never includes the credentials in an error message', async () => {
+    await fc.assert(
       fc.property(fc.string({ minLength: 9, maxLength: 200 }), (secret) => {
         for (const value of [`Bearer ${secret}`, basic(`alice:${secret}`), secret]) {
           const shown = parseProxyAuthorization(['Proxy-Authorization', value]);

@@ -6,8 +6,8 @@ import { DialFence } from './dial-fence.ts';
 const mark = fc.record({ incarnation: fc.bigInt({ min: 0n, max: 5n }), token: fc.bigInt({ min: 0n, max: 5n }) });
 const NEVER = { incarnation: 0n, token: 0n };
 
-test('rejects every mark lower than one already seen', () => {
-  fc.assert(
+test('rejects every mark lower than one already seen', async () => {
+  await fc.assert(
     fc.property(fc.array(mark, { minLength: 1 }), (marks) => {
       const fence = new DialFence();
       const tunnel = fence.admit('p1', 0n);

@@ -197,8 +197,8 @@ function gossip(value: number): MembershipSnapshot {
   return { revision, proxies };
 }
 
-test('for any peer behaviour, permits never leak, wanted entries are dialled, and tunnels close once', () => {
-  fc.assert(
+test('for any peer behaviour, permits never leak, wanted entries are dialled, and tunnels close once', async () => {
+  await fc.assert(
     fc.property(fc.nat(), steps, (seed, script) => {
       const shell = new WildShell(seed);
       shell.check();
@@ -208,8 +208,8 @@ test('for any peer behaviour, permits never leak, wanted entries are dialled, an
   );
 });
 
-test('shutdown from any state closes all tunnels and starts no dials', () => {
-  fc.assert(
+test('shutdown from any state closes all tunnels and starts no dials', async () => {
+  await fc.assert(
     fc.property(fc.nat(), steps, steps, (seed, before, after) => {
       const shell = new WildShell(seed);
       for (const step of before) shell.step(step);

@@ -84,7 +84,7 @@ const snapshots: fc.Arbitrary<MembershipSnapshot> = fc.record({
   ),
 });
 
-test('any order, repetition or subset that includes the newest snapshot gives the same view', () => {
+test('any order, repetition or subset that includes the newest snapshot gives the same view', async () => {
   const input = fc
     .array(snapshots, { minLength: 1, maxLength: 8 })
     .chain((messages) => fc.tuple(fc.constant(messages), fc.shuffledSubarray([...messages, ...messages]), fc.nat()));
@@ -93,7 +93,7 @@ test('any order, repetition or subset that includes the newest snapshot gives th
     for (const message of messages) knowledge.receive(message, 0);
     return [knowledge.revision, knowledge.records(0).map((id) => knowledge.verdict(id, 0))];
   };
-  fc.assert(
+  await fc.assert(
     fc.property(input, ([messages, shuffled, where]) => {
       const normal = messages.map(({ revision, proxies }) => ({ revision, proxies: normaliseProxyRecords(proxies) }));
       const greatest = normal.reduce((a, b) => (compareSnapshots(a, b) >= 0 ? a : b));

@@ -252,8 +252,8 @@ class WildShell {
   }
 }
 
-test('for any agent and registry behaviour, S1 holds, releases are safe, and the store converges', () => {
-  fc.assert(
+test('for any agent and registry behaviour, S1 holds, releases are safe, and the store converges', async () => {
+  await fc.assert(
     fc.property(fc.nat(), steps, (seed, script) => {
       const shell = new WildShell(seed);
       for (const step of script) shell.step(step);
@@ -263,8 +263,8 @@ test('for any agent and registry behaviour, S1 holds, releases are safe, and the
   );
 });
 
-test('a drain ends in exactly one `drained`, by the deadline, whatever agents do', () => {
-  fc.assert(
+test('a drain ends in exactly one `drained`, by the deadline, whatever agents do', async () => {
+  await fc.assert(
     fc.property(fc.nat(), steps, steps, (seed, before, after) => {
       const shell = new WildShell(seed);
       for (const step of before) shell.step(step);

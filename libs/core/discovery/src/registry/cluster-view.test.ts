@@ -94,9 +94,9 @@ function applied(view: MembershipAndClaims, delta: ViewDelta): MembershipAndClai
   return { revision: delta.to, members: sorted(members), claims: sorted(claims) };
 }
 
-test('a view plus its deltas equals the final view, and watch and list agree at every revision', () => {
+test('a view plus its deltas equals the final view, and watch and list agree at every revision', async () => {
   const steps = fc.array(fc.tuple(fc.nat(), fc.boolean()), { minLength: 1, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, fc.array(fc.nat(), { maxLength: 6 }), (script, cuts) => {
       const { events, lists } = history(script);
       const watching = new ClusterView();

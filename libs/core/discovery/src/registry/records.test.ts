@@ -21,8 +21,8 @@ const big = fc.bigInt({ min: 0n, max: 2n ** 63n - 1n });
 const PLAIN = { noNullPrototype: true };
 const nonce = fc.stringMatching(/^[A-Za-z0-9._:-]{1,64}$/).map((text) => text as InstanceNonce);
 
-test('keys round-trip and are under the watched prefix', () => {
-  fc.assert(
+test('keys round-trip and are under the watched prefix', async () => {
+  await fc.assert(
     fc.property(
       name.map((text) => text as LeafId),
       proxy,
@@ -39,7 +39,7 @@ test('keys round-trip and are under the watched prefix', () => {
   );
 });
 
-test('any other key is foreign', () => {
+test('any other key is foreign', async () => {
   for (const key of [
     '',
     '/',
@@ -55,14 +55,14 @@ test('any other key is foreign', () => {
   ]) {
     assert.deepEqual(parseKey(key), { kind: 'foreign' }, key);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) =>
       assert.doesNotThrow(() => parseKey(`${MEMBERSHIP_PREFIX}${text}`)),
     ),
   );
 });
 
-test('records round-trip', () => {
+test('records round-trip', async () => {
   const text = fc.string({ unit: 'binary', maxLength: 40 });
   const attendance = fc.record({ registry: text, boot: text, session: text, address: text, since: text }, PLAIN);
   const member = fc.record(
@@ -77,17 +77,21 @@ test('records round-trip', () => {
     PLAIN,
   );
   const claim = fc.record({ agent: name.map((id) => id as AgentId), nonce: text, incarnation: big }, PLAIN);
-  fc.assert(fc.property(member, (record) => assert.deepEqual(decodeMember(encodeMembershipRecord(record)), record)));
-  fc.assert(fc.property(claim, (record) => assert.deepEqual(decodeClaim(encodeMembershipRecord(record)), record)));
+  await fc.assert(
+    fc.property(member, (record) => assert.deepEqual(decodeMember(encodeMembershipRecord(record)), record)),
+  );
+  await fc.assert(
+    fc.property(claim, (record) => assert.deepEqual(decodeClaim(encodeMembershipRecord(record)), record)),
+  );
 });
 
-test('decoding invalid input returns undefined and never throws', () => {
+test('decoding invalid input returns undefined and never throws', async () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.json(),
     fc.constantFrom('null', '[]', '{"__proto__":{"nonce":"x"}}', '{"incarnation":"-1"}', '1e999'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(hostile, (text) => {
       assert.equal(decodeMember(text), undefined);
       assert.equal(decodeClaim(text), undefined);

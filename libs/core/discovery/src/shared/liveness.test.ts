@@ -95,9 +95,9 @@ test('challenges cannot keep a dead tunnel alive', () => {
   assert.ok(dead !== undefined && dead <= CONFIG.deadAfterMs + 100, `dead at ${dead}`);
 });
 
-test('always has a deadline until the peer is dead, which is final', () => {
+test('always has a deadline until the peer is dead, which is final', async () => {
   const step = fc.record({ kind: fc.nat(2), pick: fc.nat(20), waitMs: fc.nat(12_000) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), fc.array(step, { maxLength: 80, size: 'max' }), (seed, script) => {
       const liveness = new Liveness(CONFIG, seededRandom(seed), 0);
       const nonces: bigint[] = [];

@@ -125,13 +125,13 @@ test('a revoked identity can rejoin only with a token bound to its name', () => 
   assert.equal(records.identity(name).record?.revoked, undefined);
 });
 
-test('A4: exactly one of any number of interleaved uses of a token succeeds', () => {
+test('A4: exactly one of any number of interleaved uses of a token succeeds', async () => {
   const uses = fc.array(fc.record({ name: fc.constantFrom('a1', 'a2', 'a3'), key: fc.uuid() }), {
     minLength: 2,
     maxLength: 12,
   });
-  fc.assert(
-    fc.property(uses, fc.infiniteStream(fc.nat()), (wishes, chances) => {
+  await fc.assert(
+    fc.property(uses, fc.iterator(fc.nat(), { minLength: Infinity }), (wishes, chances) => {
       const records = withToken();
       // Each use of the token reads, decides and writes. All reads may happen before any write.
       const running = wishes.map(({ name, key }) => stepsOf(records, { ...ASK, name, key }));

@@ -132,9 +132,9 @@ test('renews after a restore from an older backup, and still rejects an older ke
   assert.equal(renew(records, thief, 't2', NOW + 3 * HALF_LIFE_MS + 1), 'replaced');
 });
 
-test('a legitimate holder always renews despite lost responses; of two holders of one key, only the first does', () => {
+test('a legitimate holder always renews despite lost responses; of two holders of one key, only the first does', async () => {
   const step = fc.record({ who: fc.constantFrom('holder', 'thief'), lost: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 20 }), fc.boolean(), (steps, stolen) => {
       const { records, holder } = joined();
       const thief = { ...holder };

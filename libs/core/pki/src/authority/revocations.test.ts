@@ -39,10 +39,10 @@ test('reports each revocation once, and again when its time advances', () => {
   ]);
 });
 
-test('the highest revision wins regardless of arrival order', () => {
+test('the highest revision wins regardless of arrival order', async () => {
   const record = fc.record({ identity: fc.constantFrom('user/a', 'user/b', 'proxy/p'), beforeMs: fc.nat(9) });
   const list = fc.record({ revision: fc.nat(9), records: fc.array(record, { maxLength: 4 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(list, { minLength: 1 }), fc.nat(9), (lists, issuedAtMs) => {
       const revocations = new RevocationSet();
       const expected = new RevocationSet();

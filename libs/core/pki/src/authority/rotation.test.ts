@@ -123,9 +123,9 @@ test('lists users separately, with the latest expiry of their outdated certifica
   assert.deepEqual(findRotationBlockers(trusted, fleet, 'forward', left.usersUntilMs).users, []);
 });
 
-test('no sequence of steps locks out an identity that keeps renewing', () => {
+test('no sequence of steps locks out an identity that keeps renewing', async () => {
   const move = fc.constantFrom('forward', 'back', 'renew', 'renew-all');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(move, fc.nat(3)), { maxLength: 60 }), (moves) => {
       let trust = createInitialTrust(root('r0'));
       let made = 0;

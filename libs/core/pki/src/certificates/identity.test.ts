@@ -21,13 +21,13 @@ function isProblem(uris: readonly string[]): boolean {
 }
 
 describe('identity', () => {
-  it('reads back exactly the identity that was written', () => {
-    fc.assert(
+  it('reads back exactly the identity that was written', async () => {
+    await fc.assert(
       fc.property(identity, (value) => assert.deepEqual(parseIdentity([identityUri(value, DOMAIN)], DOMAIN), value)),
     );
   });
 
-  it('accepts a URI only in its canonical spelling', () => {
+  it('accepts a URI only in its canonical spelling', async () => {
     const near = fc
       .tuple(identity, fc.nat(), fc.string({ minLength: 0, maxLength: 3, unit: 'binary' }))
       .map(([value, at, text]) => {
@@ -35,7 +35,7 @@ describe('identity', () => {
         const cut = at % (uri.length + 1);
         return uri.slice(0, cut) + text + uri.slice(cut + (at % 2));
       });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(near, fc.string(), fc.webUrl()), (uri) => {
         const parsed = parseIdentity([uri], DOMAIN);
         if (parsed.kind !== 'problem') assert.equal(identityUri(parsed, DOMAIN), uri);
@@ -71,8 +71,8 @@ describe('identity', () => {
     assert.ok(isProblem(['spiffe://xylem.internal/proxy/p1', 'spiffe://xylem.internal/proxy/p1']));
   });
 
-  it('escapes control characters in untrusted text in error messages', () => {
-    fc.assert(
+  it('escapes control characters in untrusted text in error messages', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (uri) => {
         const parsed = parseIdentity([uri], DOMAIN);
         assert.ok(parsed.kind === 'problem');

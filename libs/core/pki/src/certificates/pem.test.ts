@@ -6,9 +6,9 @@ import { pemToDer, derToPem } from './pem.ts';
 
 const der = fc.uint8Array({ minLength: 1, maxLength: 3_000 });
 
-test('PEM certificates round-trip regardless of the text between them', () => {
+test('PEM certificates round-trip regardless of the text between them', async () => {
   const between = fc.string().filter((text) => !text.includes('-----'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(der, between), { maxLength: 5 }), (blocks) => {
       const text = blocks.map(([bytes, noise]) => `${noise}\n${derToPem(bytes)}`).join('');
       const read = pemToDer(text).map((bytes) => bytes.toString('hex'));
@@ -20,18 +20,18 @@ test('PEM certificates round-trip regardless of the text between them', () => {
   );
 });
 
-test('PEM parsing never throws', () => {
+test('PEM parsing never throws', async () => {
   const piece = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.constantFrom('-----BEGIN CERTIFICATE-----', '-----END CERTIFICATE-----', 'QUJD', '\r\n', '='.repeat(500)),
   );
-  fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => void pemToDer(pieces.join(''))));
+  await fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => void pemToDer(pieces.join(''))));
 });
 
-test('a modified token parses as a different token or not at all', () => {
+test('a modified token parses as a different token or not at all', async () => {
   const pins = fc.array(der, { minLength: 1, maxLength: 4 });
   const edit = fc.tuple(fc.nat(400), fc.nat(2), fc.string({ maxLength: 3, unit: 'binary' }));
-  fc.assert(
+  await fc.assert(
     fc.property(pins, edit, (roots, [at, cut, put]) => {
       const text = formatJoinToken(generateJoinToken(roots.map(computeRootPin))).reveal();
       const place = at % text.length;

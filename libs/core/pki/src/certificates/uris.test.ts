@@ -14,10 +14,10 @@ test('a quoted value is parsed as one value regardless of its content', () => {
   assert.deepEqual(parseUriSans(`DNS:${JSON.stringify(evil)}, URI:${JSON.stringify(evil)}`), [evil]);
 });
 
-test('any list of URIs round-trips through the text form', () => {
+test('any list of URIs round-trips through the text form', async () => {
   // Node quotes values that contain these or unprintable characters (IsSafeAltName in crypto_x509.cc).
   const quoted = (uri: string): string => (/^[^\\",'\x00-\x1f\x7f-\uffff]*$/.test(uri) ? uri : JSON.stringify(uri));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.string({ unit: 'binary' }), { minLength: 1, maxLength: 4 }), (uris) => {
       const text = uris.map((uri) => `URI:${quoted(uri)}`).join(', ');
       assert.deepEqual(parseUriSans(text), uris);

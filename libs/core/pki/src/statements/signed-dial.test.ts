@@ -41,7 +41,7 @@ test('a signature without a port is valid for the only port of the node', () => 
   assert.equal(verifyDialSignature(signature, publicKey, DIAL), true);
 });
 
-test('arbitrary signature bytes are rejected without throwing', () => {
+test('arbitrary signature bytes are rejected without throwing', async () => {
   const bytes = fc.uint8Array({ maxLength: 100 }).map((each) => Buffer.from(each));
   const shown = fc.record({
     entry: fc.string(),
@@ -50,7 +50,7 @@ test('arbitrary signature bytes are rejected without throwing', () => {
     nonce: fc.constant(Buffer.alloc(16)),
     signature: bytes,
   });
-  fc.assert(fc.property(shown, (signature) => !verifyDialSignature(signature, publicKey, DIAL)));
+  await fc.assert(fc.property(shown, (signature) => !verifyDialSignature(signature, publicKey, DIAL)));
 });
 
 test('only a user certificate can sign dials', async () => {

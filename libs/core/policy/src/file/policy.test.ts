@@ -362,7 +362,7 @@ describe('the canonical reader', () => {
 });
 
 describe('any text', () => {
-  it('is parsed or rejected without throwing', () => {
+  it('is parsed or rejected without throwing', async () => {
     const piece = fc.constantFrom(
       ...'{}[]:,-&*!|>\'"#\n '.split(''),
       'rules',
@@ -378,7 +378,7 @@ describe('any text', () => {
       fc.array(piece, { maxLength: 40 }).map((pieces) => pieces.join('')),
       fc.string(),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(texts, (text) => {
         const outcome = readPolicy(text);
         if (!outcome.ok) assert.ok(outcome.problems.every(({ message }) => !/[\n\u001b]/.test(message)));

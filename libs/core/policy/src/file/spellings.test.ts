@@ -80,11 +80,11 @@ describe('ports in a rule', () => {
     assert.equal(reachable('1-99,101-65535'), true);
   });
 
-  it('are subtracted with the same result as a port-by-port search', () => {
+  it('are subtracted with the same result as a port-by-port search', async () => {
     const range = fc.tuple(fc.integer({ min: 1, max: 30 }), fc.nat(9)).map(([from, n]) => ({ from, to: from + n }));
     const has = (ranges: { from: number; to: number }[], port: number): boolean =>
       ranges.some(({ from, to }) => from <= port && port <= to);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(range), fc.array(range), (wanted, excluded) => {
         const ports = Array.from({ length: 41 }, (_, port) => port);
         const expected = ports.find((port) => has(wanted, port) && !has(excluded, port));

@@ -155,10 +155,10 @@ function policyAt({ policy, approved, sites: all }: ReportState, atMs: number): 
   return { ...policy, rules: [...policy.rules, ...rules], siteLabels };
 }
 
-test('the report agrees with the decision function on every user, node, port and moment', () => {
+test('the report agrees with the decision function on every user, node, port and moment', async () => {
   const selectors = fc.constantFrom([], ['env=prod'], ['role!=db']).map(parseLabelSelector);
   let allowed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(states, selectors, (state, labels) => {
       const rows = report(state, { labels });
       for (const nowMs of [0, 1, 2, 3]) {
@@ -188,8 +188,8 @@ test('the report agrees with the decision function on every user, node, port and
   assert.ok(allowed > 100, 'the generated policies allow something');
 });
 
-test('a subnet is reported exactly where the decision function allows a host in it', () => {
-  fc.assert(
+test('a subnet is reported exactly where the decision function allows a host in it', async () => {
+  await fc.assert(
     fc.property(states, (state) => {
       const [node, nowMs] = ['10-1-9-9', 2];
       const policy = policyAt(state, nowMs);

@@ -112,13 +112,13 @@ test('where labels are unknown, label rules allow nothing and their restrictions
     );
 });
 
-test('a leaf policy has no labels and decides like a rule that lists the matching nodes', () => {
+test('a leaf policy has no labels and decides like a rule that lists the matching nodes', async () => {
   const rule = fc.tuple(
     fc.constantFrom('allow', 'deny', 'record', 'seal'),
     fc.constantFrom(['env', 'prod'], ['env', 'dev'], ['role', 'db']),
     fc.constantFrom('*', 'db', 'web:80'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(rule, { minLength: 1, maxLength: 4 }), fc.constantFrom(...HOSTS), (rules, host) => {
       const { leaf, node } = query(host);
       const policy = parse(

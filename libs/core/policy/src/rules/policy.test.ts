@@ -125,8 +125,8 @@ describe('a record rule', () => {
 });
 
 describe('a node whose port is not known yet', () => {
-  it('may be dialled when there is a port that would be allowed', () => {
-    fc.assert(
+  it('may be dialled when there is a port that would be allowed', async () => {
+    await fc.assert(
       fc.property(policies, questions, (policy, question) => {
         // All ports that these policies do not mention behave alike.
         const some = [22, 80, 443, 5432, 9].some((port) => naive(policy, { ...question, port }));
@@ -180,9 +180,9 @@ function asRegExp(pattern: string): RegExp {
 describe('any policy', () => {
   const RUNS = { numRuns: 2_000 };
 
-  it('agrees with the reference implementation', () => {
+  it('agrees with the reference implementation', async () => {
     let allowed = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(policies, questions, (policy, question) => {
         const decision = evaluatePolicy(policy, question);
         if (decision.allowed) allowed += 1;
@@ -194,11 +194,11 @@ describe('any policy', () => {
     assert.ok(allowed > RUNS.numRuns / 50, `only ${allowed} of the questions were allowed: the property says little`);
   });
 
-  it('decides the same in any order of its rules, with the same reason', () => {
+  it('decides the same in any order of its rules, with the same reason', async () => {
     const shuffled = policies.chain((policy) =>
       fc.shuffledSubarray([...policy.rules], { minLength: policy.rules.length }).map((rules) => ({ policy, rules })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(shuffled, questions, ({ policy, rules }, question) => {
         assert.deepEqual(evaluatePolicy({ ...policy, rules }, question), evaluatePolicy(policy, question));
       }),
@@ -206,8 +206,8 @@ describe('any policy', () => {
     );
   });
 
-  it('never loses a permission when an allow rule is added or a deny rule is removed', () => {
-    fc.assert(
+  it('never loses a permission when an allow rule is added or a deny rule is removed', async () => {
+    await fc.assert(
       fc.property(policies, policies, questions, (policy, other, question) => {
         const before = evaluatePolicy(policy, question).allowed;
         const allows = other.rules.filter((rule) => rule.effect === 'allow');
@@ -221,8 +221,8 @@ describe('any policy', () => {
     );
   });
 
-  it('never allows what a matching deny rule denies', () => {
-    fc.assert(
+  it('never allows what a matching deny rule denies', async () => {
+    await fc.assert(
       fc.property(policies, questions, (policy, question) => {
         const denies = policy.rules.map((rule) => ({ ...rule, effect: 'allow' as const }));
         for (const rule of policy.rules.filter(({ effect }) => effect === 'deny')) {
@@ -234,8 +234,8 @@ describe('any policy', () => {
     );
   });
 
-  it('is decided for one leaf cluster by its slice, which denies elsewhere', () => {
-    fc.assert(
+  it('is decided for one leaf cluster by its slice, which denies elsewhere', async () => {
+    await fc.assert(
       fc.property(policies, questions, (policy, question) => {
         const { reason: _ofWhole, ...whole } = evaluatePolicy(policy, question);
         const { reason: _ofSlice, ...own } = evaluatePolicy(slicePolicyForLeaf(policy, question.leaf), question);
@@ -246,8 +246,8 @@ describe('any policy', () => {
     );
   });
 
-  it('makes the same decisions after external groups are merged in', () => {
-    fc.assert(
+  it('makes the same decisions after external groups are merged in', async () => {
+    await fc.assert(
       fc.property(policies, questions, (policy, question) => {
         const complete = mergeGroupMembers(policy, new Map([[question.user, question.groups]]));
         assert.deepEqual(evaluatePolicy(complete, { ...question, groups: [] }), evaluatePolicy(policy, question));
@@ -258,10 +258,10 @@ describe('any policy', () => {
 });
 
 describe('patterns', () => {
-  it('match like the equivalent regular expression', () => {
+  it('match like the equivalent regular expression', async () => {
     const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '*'), maxLength: 8 });
     const name = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 10 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, name, (text, value) => matchesPattern(text, value) === asRegExp(text).test(value)),
       { numRuns: 5_000 },
     );

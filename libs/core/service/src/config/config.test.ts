@@ -175,12 +175,12 @@ describe('configuration', () => {
     assert.deepEqual(load(['--version']), { kind: 'shown', text: 'xylem-test 1.2.3\n' });
   });
 
-  it('never throws, and prints neither control characters nor pasted keys', () => {
+  it('never throws, and prints neither control characters nor pasted keys', async () => {
     const text = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.constantFrom('--id', '--nodes', '--tunnel-listen=\u001b[2J', '-x', '--'),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(text, { maxLength: 5 }), fc.string({ unit: 'binary' }), (argv, file) => {
         const outcome = load(argv, {}, file);
         if (outcome.kind === 'invalid') assert.doesNotMatch(outcome.text.replaceAll('\n', ''), /\p{Cc}/u);

@@ -56,13 +56,13 @@ describe('log', () => {
     );
   });
 
-  it('A24: writes one line of printable text for any field value', () => {
+  it('A24: writes one line of printable text for any field value', async () => {
     const { log, lines } = capture();
     const nasty = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.constantFrom('\n{"level":"error"}', '\u001b]52;c;AA\u0007', '\u202Eabc', '\u009b2J', '\u2028'),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(nasty, nasty, (name, value) => {
         lines.length = 0;
         log.info(EVENT.requestRejected, { [`x${name}`]: value, list: [value], deep: { value } });
