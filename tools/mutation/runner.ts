@@ -45,7 +45,9 @@ async function loadTests(): Promise<Map<string, () => unknown>> {
 
 async function fails(id: string, limit = Infinity): Promise<boolean> {
   [steps, maxSteps, hasFailed] = [0, limit, false];
-  await test('mutant', async () => void (await tests?.get(id)?.()));
+  await test('mutant', async () => {
+    await tests?.get(id)?.();
+  });
   return hasFailed;
 }
 

@@ -60,7 +60,8 @@ export async function runDuringTraffic(
 
 async function startDownload({ stdin, stdout }: Child, over: AbortSignal): Promise<Activity> {
   const bytes = DOWNLOAD_MIB * 1_048_576;
-  const createConnection = (): Duplex => Duplex.from({ readable: stdout, writable: stdin });
+  // @types/node omits this documented form of the argument.
+  const createConnection = (): Duplex => Duplex.from({ readable: stdout, writable: stdin } as never);
   const call = request({ createConnection, path: `/bytes/${bytes}` }).end();
   const [response] = (await once(call, 'response')) as [AsyncIterable<Buffer>];
   call.on('error', () => undefined);

@@ -93,7 +93,7 @@ describe('resuming connections', () => {
       openStandby: () => assert.fail('a single connection needs no standby channel'),
     };
     const side = new ResumableClientEndpoint(lane, path, new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM));
-    void new Connection(new SocketEndpoint(socket), side);
+    new Connection(new SocketEndpoint(socket), side);
     return { user, atNode: await node.accepted(), lane, connection };
   }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
-import type { KeyPairKeyObjectResult } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
@@ -64,7 +64,7 @@ export class World {
   /** If set, each command is first killed at this change of its directory, and then repeated. */
   killAtChange: number | undefined;
   /** A site that reuses a name gets the same key, so that no refusal hides that a removed machine is reachable. */
-  readonly #siteKeys = new Map<string, KeyPairKeyObjectResult>();
+  readonly #siteKeys = new Map<string, { publicKey: KeyObject; privateKey: KeyObject }>();
   readonly #answering = new Set<string>();
   readonly #passwordFile: string;
   #serial = 1;

@@ -145,7 +145,10 @@ async function startEngine(t: TestContext, home: string, site: NamespaceSite): P
   guardChild(engine);
   engine.ref();
   const exited = once(engine, 'exit');
-  const stop = async (): Promise<void> => void (await (engine.kill('SIGTERM'), exited));
+  const stop = async (): Promise<void> => {
+    engine.kill('SIGTERM');
+    await exited;
+  };
   t.after(stop);
   await eventually(() => existsSync(join(home, 'docker.sock')) || engine.exitCode !== null, LONG_WAIT);
   assert.equal(engine.exitCode, null, 'the Docker engine exited');

@@ -113,7 +113,7 @@ export class PowerCutLoad {
     const { signal } = this.#stopped;
     const env = { ...childEnvironment(), HOME: this.#site.deployment.directory };
     const child = spawn(program, args, { env, detached: true });
-    const kill = (): void => void (child.pid !== undefined && process.kill(-child.pid, 'SIGKILL'));
+    const kill = (): boolean => child.pid !== undefined && process.kill(-child.pid, 'SIGKILL');
     signal.addEventListener('abort', kill);
     child.once('exit', () => signal.removeEventListener('abort', kill));
     let errors = '';

@@ -16,8 +16,9 @@ test('an app that dies unvisited is a problem on Overview, in doctor and in noti
   );
   await Promise.all([app, webhook].map((server) => once(server.listen(0, '127.0.0.1'), 'listening')));
   const appPort = app.address().port;
+  const address = await freeAddress();
   const [site, browser] = await Promise.all([
-    startAppSiteAt(await freeAddress(), { notifications: { intervalMs: 400 } }, [appPort], { appCheckIntervalMs: 200 }),
+    startAppSiteAt(address, { notifications: { intervalMs: 400 } }, [appPort], { appCheckIntervalMs: 200 }),
     openBrowser(),
   ]);
   t.after(async () => {

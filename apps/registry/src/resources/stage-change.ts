@@ -63,7 +63,10 @@ export async function stageChange(
   const isMoved = kind === 'Publication' && action === 'update';
   if (before !== undefined && !isMoved && (await readInstance(stage, before)) !== change.instance) {
     // The resource is already gone or was recreated under the same name, so delete only its owner record.
-    if (action === 'remove') return void (await stage.commit(planDeletion(key)));
+    if (action === 'remove') {
+      await stage.commit(planDeletion(key));
+      return;
+    }
     throw new RegistryRequestError('conflict', 'another command removed it');
   }
   if (
@@ -83,7 +86,10 @@ export async function stageChange(
   else if (written.disabled === true && action === 'adopt') await writer.takeOverBlock(name);
   if (change.isInactive === true) await writer.handOverBlock(name, written.disabled === true);
   const instance = action === 'adopt' ? change.instance : after && (await readInstance(stage, after));
-  if (instance === undefined) return void (await stage.commit(planDeletion(key)));
+  if (instance === undefined) {
+    await stage.commit(planDeletion(key));
+    return;
+  }
   const record: OwnerRecord = { kind, name, owner: run.owner, instance, written };
   await stage.commit({ compares: [], steps: [{ type: 'put', key, value: JSON.stringify(record), lease: 0n }] });
 }
@@ -140,7 +146,8 @@ class ResourceWriter {
         return isUserResource(before) ? this.#updateUser(after, before) : this.#createUser(after);
       case 'WorkloadRule': {
         const { kind: _, ...rule } = after;
-        return void (await this.#rules.put(rule, before !== undefined, this.#actor));
+        await this.#rules.put(rule, before !== undefined, this.#actor);
+        return;
       }
       case 'Labels':
         return this.#setLabels(after);

@@ -58,7 +58,9 @@ export async function openRestoreBench(t: TestContext, kind: StoreKind, keys: ob
     r1,
     r2,
     logs,
-    stop: async () => void (await Promise.all([r1.registry.kill(), r2.registry.kill()])),
+    stop: async () => {
+      await Promise.all([r1.registry.kill(), r2.registry.kill()]);
+    },
     async restore(backup, paths) {
       const prepared = await prepareBackup(backup, await findAuditLogs(paths));
       const empty = await createEmptyStore(t, kind);

@@ -62,7 +62,7 @@ export class SealedRoutes {
       denial: dial.denial,
       dialled: (result) => this.#recordDial(dial, result),
       connectionClosed: (connection, end) => this.#recordClose(dial, connection, end),
-      setIdle: (isIdle) => void (isIdle ? this.#idle.set(route, request) : this.#idle.delete(route)),
+      setIdle: (isIdle) => (isIdle ? this.#idle.set(route, request) : this.#idle.delete(route)),
       closed: (released) => {
         this.#all.delete(route);
         this.#idle.delete(route);

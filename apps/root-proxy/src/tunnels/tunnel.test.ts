@@ -8,7 +8,7 @@ import type { AgentMessage, ControlStream } from './tunnel.ts';
 test('PONGs are read immediately, and all other messages from an agent are rate limited', async () => {
   const asked: bigint[] = [];
   const stream = {
-    send: ({ kind }: { kind?: AgentMessage }) => void (kind?.$case === 'ping' && asked.push(kind.value.nonce)),
+    send: ({ kind }: { kind?: AgentMessage }) => kind?.$case === 'ping' && asked.push(kind.value.nonce),
     end: () => undefined,
     closed: Promise.resolve({ kind: 'ended' }),
   } as unknown as ControlStream;

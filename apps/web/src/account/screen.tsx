@@ -130,7 +130,10 @@ async function add(): Promise<void> {
   const { user, passkeys, question, isLegacy } = await fetchOwnAccount();
   if (question === undefined) return;
   const passkey = await createPasskey(user, question, passkeys);
-  if (isLegacy !== true) return void (await changeCredential({ action: 'add-passkey', ...passkey }));
+  if (isLegacy !== true) {
+    await changeCredential({ action: 'add-passkey', ...passkey });
+    return;
+  }
   await postAccountRequest({ add: passkey }, '/api/passkeys').catch((error: unknown) => {
     if (!(error instanceof RequestFailedError && error.status === APPROVAL_REQUIRED)) throw error;
   });

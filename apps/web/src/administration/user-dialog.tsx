@@ -131,7 +131,7 @@ function SecondFactorReset({ name, users }: { readonly name: string } & Pick<Dia
     ],
   };
   const reset = (choice: ResetChoice): Promise<void> =>
-    users.change(async () => void (await call(AdminService.resetUserMfa, { name, ...choice })));
+    users.change(() => call(AdminService.resetUserMfa, { name, ...choice }));
   return (
     <p>
       <ResetButton confirmation={confirmation} name={name} users={users} act={reset} />

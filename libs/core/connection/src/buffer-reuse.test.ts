@@ -157,7 +157,7 @@ test('a message and the payload that waits behind it survive reads on other sock
 async function openSealedLanes(t: TestContext): Promise<{ lanes: readonly [Lane, Lane]; wire: Socket }> {
   const [[client, fromClient], [toAgent, agent]] = [await createTcpPair(t), await createTcpPair(t)];
   const throttle = (go: () => void) => ({ passed: () => (setImmediate(go), false), close: nothing });
-  void new CiphertextRelay(fromClient, toAgent, { owner: 'alice', throttle, onOverloaded: nothing });
+  new CiphertextRelay(fromClient, toAgent, { owner: 'alice', throttle, onOverloaded: nothing });
   const [near, far] = await createTlsPair(t, [client, agent]);
   return { lanes: [new Lane(near), new Lane(far)], wire: near };
 }

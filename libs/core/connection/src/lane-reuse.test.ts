@@ -92,7 +92,7 @@ test('a lane stops reading from a peer until the peer reads its responses', asyn
 test('a flood of acknowledgements to a blocked lane uses no memory, and the last one is delivered', async () => {
   const [user, accepted] = duplexPair();
   const [atNode, towardsNode] = duplexPair();
-  void new Connection(new Lane(accepted), new Lane(towardsNode));
+  new Connection(new Lane(accepted), new Lane(towardsNode));
   const frames = Array.from({ length: 100_000 }, (_, at) =>
     frameOf({ $case: 'confirmed', value: { bytes: BigInt(at), end: false } }),
   );

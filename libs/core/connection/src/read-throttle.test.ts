@@ -21,7 +21,7 @@ for (const hops of [0, 1] as const) {
       opened += 1;
       let over = false;
       const passed = (): boolean => {
-        if (!over) setImmediate(() => void (over || go()));
+        if (!over) setImmediate(() => over || go());
         return over;
       };
       const close = (): void => {

@@ -18,7 +18,7 @@ async function createWebSocketPair(t: TestContext, outer: 'tcp' | 'tls'): Promis
 }
 
 function join(a: Duplex, b: Duplex): void {
-  void new Connection(new SocketEndpoint(a), new SocketEndpoint(b));
+  new Connection(new SocketEndpoint(a), new SocketEndpoint(b));
 }
 
 /** Reads `length` bytes and returns their digest. It pauses regularly, so that every hop before it must pause too. */

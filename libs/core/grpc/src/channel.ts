@@ -1,4 +1,4 @@
-import type { ClientHttp2Session } from 'node:http2';
+import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
@@ -102,7 +102,7 @@ export class GrpcChannel {
     // limits floods of frames that need a reply.
     const unasked = (): void => void socket.destroy(new Error('the server sent HTTP/2 frames that gRPC does not use'));
     // A pushed stream receives its socket's errors and would crash the process without a listener.
-    session.on('stream', (pushed) => pushed.on('error', () => undefined));
+    session.on('stream', (pushed: ClientHttp2Stream) => pushed.on('error', () => undefined));
     session.on('stream', unasked).on('origin', unasked);
     // After GOAWAY and the last call, Node half-closes and would wait forever for the server to close.
     socket.once('finish', () => socket.destroy());

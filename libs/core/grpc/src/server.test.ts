@@ -267,7 +267,11 @@ test('answers UNIMPLEMENTED for a method without handler, whatever the path', as
 test('closing a server refuses new connections and terminates open calls at the deadline', async (t) => {
   const { server, address } = await startServer(t, {
     tls: world.serverTls,
-    services: [handleStream(Echo.stream, async (stream) => void (await stream.closed))],
+    services: [
+      handleStream(Echo.stream, async (stream) => {
+        await stream.closed;
+      }),
+    ],
   });
   const channel = await connectTo(t, world, { address });
   const stream = channel.stream(Echo.stream);

@@ -27,7 +27,7 @@ const KEPT_REVISIONS = 16;
 interface Opened {
   readonly client: Recorder;
   /** Compacts the history before this revision, which must be followed by at least KEPT_REVISIONS others. */
-  compact(revision: bigint): Promise<void>;
+  compact(revision: bigint): Promise<unknown>;
 }
 
 async function openEmbedded(t: TestContext): Promise<Opened> {
@@ -44,7 +44,7 @@ async function openEtcd(t: TestContext): Promise<Opened> {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
   const client = connect(t, openEtcdStore({ endpoints: [etcd.endpoint] }));
-  return { client, compact: async (revision) => void (await etcdctl(etcd.endpoint, ['compact', `${revision}`])) };
+  return { client, compact: (revision) => etcdctl(etcd.endpoint, ['compact', `${revision}`]) };
 }
 
 async function openMoved(t: TestContext): Promise<Opened> {
@@ -76,8 +76,7 @@ async function openMoved(t: TestContext): Promise<Opened> {
   );
   const { stdout } = await etcdctl(etcd.endpoint, ['get', '--print-value-only', '/xylem/revisions-after']);
   const base = BigInt(stdout.trim());
-  const compact = async (revision: bigint): Promise<void> =>
-    void (await etcdctl(etcd.endpoint, ['compact', `${revision - base}`]));
+  const compact = (revision: bigint): Promise<unknown> => etcdctl(etcd.endpoint, ['compact', `${revision - base}`]);
   return { client: moved, compact };
 }
 

@@ -78,7 +78,10 @@ export class Machine {
           pattern,
           LONG_WAIT,
         ).then((match) => match.input),
-      stop: async (signal = 'SIGTERM') => void (child.kill(signal), await exited),
+      stop: async (signal = 'SIGTERM') => {
+        child.kill(signal);
+        await exited;
+      },
     };
     this.#running.add(running);
     return running;

@@ -27,7 +27,7 @@ interface Finding {
 export async function assertAccessible(page: Page, where: string): Promise<void> {
   // The Content Security Policy forbids injecting a script element.
   await page.evaluate(axe.source);
-  const found = (await page.evaluate('axe.run().then(({ violations }) => violations)')) as readonly Finding[];
+  const found = await page.evaluate<readonly Finding[]>('axe.run().then(({ violations }) => violations)');
   const serious = found.filter(({ impact }) => impact === 'serious' || impact === 'critical');
   const lines = serious.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html.slice(0, 160)).join(' | ')}`);
   assert.deepEqual(lines, [], where);

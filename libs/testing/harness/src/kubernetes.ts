@@ -99,7 +99,8 @@ export class KubernetesServer {
     for (const end = performance.now() + LONG_WAIT_MS; performance.now() < end; await delay(POLL_MS)) {
       if (child.exitCode !== null) break;
       try {
-        return void (await this.kubectl('get', '--raw=/readyz'));
+        await this.kubectl('get', '--raw=/readyz');
+        return;
       } catch (error) {
         cause = error;
       }

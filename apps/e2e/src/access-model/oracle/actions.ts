@@ -235,7 +235,8 @@ function setActive(state: State, { user: name, isActive }: Actions['scimSetActiv
   state.provisioned.set(name, isActive);
   const user = state.users.get(name);
   if (user === undefined || user.kind === 'service') return;
-  if (isActive) return void (user.hasScimBlock && Object.assign(user, { isDisabled: false, hasScimBlock: false }));
+  if (isActive && user.hasScimBlock) Object.assign(user, { isDisabled: false, hasScimBlock: false });
+  if (isActive) return;
   if (user.hasScimBlock === true && user.sshKey === undefined) return;
   cutOff(user, state);
   if (user.signOn !== undefined) user.signOn.age = 'lapsed';
@@ -411,7 +412,7 @@ const LOGIN_EFFECTS = {
           lastHost.isForHome !== true &&
           users.get(lastHost.user)?.isDisabled === false,
       ),
-    apply: ({ published, lastHost }) => void (lastHost && published.set('published-host', { ...lastHost, keys: [] })),
+    apply: ({ published, lastHost }) => lastHost && published.set('published-host', { ...lastHost, keys: [] }),
   },
   unpublish: withdrawal({
     succeeds(state, { login, place, key, inWebUi }) {

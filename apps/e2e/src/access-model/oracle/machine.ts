@@ -14,7 +14,7 @@ export function createdLoginOf({ login, isOwn }: Actions['createAccount']): stri
 export const MACHINE_EFFECTS = {
   offer: {
     succeeds: ({ withdrawn }, { host, isOffered }) => when(withdrawn.has(host) === isOffered),
-    apply: ({ withdrawn }, { host, isOffered }) => void (isOffered ? withdrawn.delete(host) : withdrawn.add(host)),
+    apply: ({ withdrawn }, { host, isOffered }) => (isOffered ? withdrawn.delete(host) : withdrawn.add(host)),
   },
   restrictSite: {
     succeeds: () => true,

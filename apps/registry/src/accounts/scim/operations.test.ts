@@ -307,7 +307,7 @@ test('groups share a name only if their external IDs differ, also after a restor
   const first = await scim.create('/Groups', { displayName: 'ops', externalId: '1' });
   const backup = await bench.r1.takeBackup();
   assert.deepEqual([await post('1'), await post()], [409, 409]);
-  assert.deepEqual((await Promise.all([post('2'), post('2')])).toSorted(), [201, 409]);
+  assert.deepEqual(new Set(await Promise.all([post('2'), post('2')])), new Set([201, 409]));
   const third = await scim.create('/Groups', { displayName: 'other', externalId: '3' });
   await scim.patch(third, { op: 'replace', path: 'displayName', value: 'ops' });
   assert.deepEqual(await find(), ['1', '2', '3']);

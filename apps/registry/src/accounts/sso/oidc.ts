@@ -228,7 +228,7 @@ function readCaFile(path: string): string {
   try {
     const pem = readTextFile(path, MAX_CA_BYTES);
     // Node ignores CA text that it cannot parse, so parse it here to report a wrong file.
-    void new X509Certificate(pem);
+    new X509Certificate(pem);
     return pem;
   } catch (error) {
     throw new OperatingError(`oidc.caFile: cannot read a PEM certificate from ${path}: ${errorMessage(error)}`, {

@@ -162,7 +162,10 @@ export class FleetSweeper {
     if (own !== undefined && !device.isShared && active.length === 1)
       keys.push(labelsKey(device.leaf), labelRemovalsKey(device.leaf));
     const deletion = { ...planDeletion(...keys), compares: [compareUnchanged(read)] };
-    if (own === undefined) return void (await store.commit(deletion));
+    if (own === undefined) {
+      await store.commit(deletion);
+      return;
+    }
     const reason = 'the ephemeral device was offline';
     const revocation = planRevocation(name, own, reason, Date.now(), longestTtlMs, EPHEMERAL_REMOVAL_CODE);
     if (await store.commit(mergeTransactions(deletion, revocation)))

@@ -59,7 +59,10 @@ export class LabelStore {
   async removeSite(leaf: string, actor: string): Promise<void> {
     const { key, record: text } = await this.#deps.store.read(labelsKey(leaf), (value) => value);
     const plan = planDeletion(key, labelRemovalsKey(leaf));
-    if (text === undefined) return void (await this.#deps.store.commit(planDeletion(labelRemovalsKey(leaf))));
+    if (text === undefined) {
+      await this.#deps.store.commit(planDeletion(labelRemovalsKey(leaf)));
+      return;
+    }
     const before = formatLabels(decodeLabelRecord(text)?.labels ?? NO_LABELS).join(',');
     const entry = {
       kind: 'labels.changed',

@@ -244,7 +244,7 @@ export class DialRequests {
       openStandby: async (channel) => {
         const opened = await ask(STANDBY_CONNECTION, { attempt: 1, receivedBytes: 0 });
         if (opened.kind !== 'connected') return opened;
-        void new Connection(channel, new ResumableEndpoint(opened.lane));
+        new Connection(channel, new ResumableEndpoint(opened.lane));
         return undefined;
       },
     };

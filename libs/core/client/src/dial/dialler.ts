@@ -107,7 +107,7 @@ export class Dialler {
   readonly #ownsLanes: boolean;
   readonly #requests: DialRequests;
   /** Prints nothing if `dialsOnce` is set, because such a command may share its terminal with a full-screen program. */
-  readonly #outages = new OutageNotices((text) => void (this.#dialsOnce || this.#note(text)));
+  readonly #outages = new OutageNotices((text) => this.#dialsOnce || this.#note(text));
   readonly #dialsOnce: boolean;
   readonly #hooks: readonly DialHooks[];
   readonly #resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);

@@ -96,7 +96,7 @@ function startWatchdog(directory: string, { uid, gid }: Record<'uid' | 'gid', nu
   });
   // Continue without the watchdog if the system has no shell.
   watchdog.on('error', () => undefined);
-  return () => void (watchdog.pid !== undefined && watchdog.kill('SIGKILL'));
+  return () => watchdog.pid !== undefined && watchdog.kill('SIGKILL');
 }
 
 async function returnDirectory(directory: string, owner: Record<'uid' | 'gid', number>): Promise<void> {

@@ -26,7 +26,7 @@ export class StdioDuplex extends Duplex {
       if (!this.push(chunk) && this.readableLength >= this.#minBufferedBytes) input.pause();
     });
     input.on('end', () => this.push(null));
-    for (const stream of [input, output]) stream.on('error', (error) => this.destroy(error));
+    for (const stream of [input, output]) stream.on('error', (error: Error) => this.destroy(error));
     output.on('close', () => {
       if (!this.writableFinished) this.destroy(new Error('standard output was closed'));
     });

@@ -103,7 +103,7 @@ class World implements Clock {
       const { table } = this;
       const atAgent = new Connection(table.begin(idOf(nonce), 'alice', far), node);
       void atAgent.closed.then(() => table.finish(idOf(nonce)));
-      void new Connection(user, new ResumableClientEndpoint(near, this.#path(nonce, group), this.scheduler));
+      new Connection(user, new ResumableClientEndpoint(near, this.#path(nonce, group), this.scheduler));
       return { user, node };
     });
   }
@@ -145,8 +145,8 @@ class World implements Clock {
         if (!this.knowsStandby) return { kind: 'over', reason: 'peer-reset', detail: 'unknown' };
         const [near, far] = this.#lanePair();
         this.standbyLanes.push(far);
-        void new Connection(new ResumableEndpoint(far), new AgentStandbyChannel(this.table, 'alice', idOf));
-        void new Connection(channel, new ResumableEndpoint(near));
+        new Connection(new ResumableEndpoint(far), new AgentStandbyChannel(this.table, 'alice', idOf));
+        new Connection(channel, new ResumableEndpoint(near));
         return undefined;
       },
     };
@@ -329,9 +329,9 @@ test('a target that cannot be reached does not hold up the others', async () => 
 test("a standby channel cannot touch another owner's connection, and is reset by malformed input", async () => {
   const world = new World();
   const [nonce, node, [near, far]] = [randomBytes(16), new Program(), duplexPair()];
-  void new Connection(world.table.begin(idOf(nonce), 'alice', new Lane(far)), node);
+  new Connection(world.table.begin(idOf(nonce), 'alice', new Lane(far)), node);
   const [channel, client] = [new AgentStandbyChannel(world.table, 'eve', idOf), new Program()];
-  void new Connection(client, channel);
+  new Connection(client, channel);
   const keep = Buffer.concat([Buffer.of(0, 0, 0, 22, 0x0a, 20, 0x0a, 16), nonce, Buffer.of(0x18, 9)]);
   channel.write([keep]);
   await world.run(1);

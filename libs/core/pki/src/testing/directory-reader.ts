@@ -24,6 +24,6 @@ const loop = setInterval(read, 0);
 process.once('message', () => {
   clearInterval(loop);
   process.send?.({ problems, reads, generations: generations.size });
-  process.disconnect();
+  process.disconnect?.();
 });
 process.send?.('reading');

@@ -114,18 +114,18 @@ export const ruleSchema = z
       .optional(),
   })
   .refine(({ sites, leaves, labels, apps }) => (sites ?? leaves ?? labels ?? apps) !== undefined, {
-    message: 'the key "sites" is missing; add it, or add "labels"',
+    error: 'the key "sites" is missing; add it, or add "labels"',
     when: isMapping,
   })
   .refine(({ sites, leaves }) => sites === undefined || leaves === undefined, {
-    message: 'has both sites and leaves, which are two names for the same key; list all sites under sites',
+    error: 'has both sites and leaves, which are two names for the same key; list all sites under sites',
     when: isMapping,
   })
   .refine(
     ({ nodes, networks, labels, kubernetesGroups, apps }) =>
       (nodes ?? networks ?? labels ?? kubernetesGroups ?? apps) !== undefined,
     {
-      message: 'the key "nodes" is missing; add it, or add "networks"',
+      error: 'the key "nodes" is missing; add it, or add "networks"',
       when: isMapping,
     },
   )
@@ -150,10 +150,10 @@ export const ruleSchema = z
     context.addIssue({ code: 'custom', message });
   })
   .refine(({ allow, databases, databaseRoles }) => !allow || !databases || databaseRoles !== undefined, {
-    message: 'has databases but no databaseRoles; list the roles that it grants in those databases',
+    error: 'has databases but no databaseRoles; list the roles that it grants in those databases',
   })
   .refine(({ databaseRoles = [], databaseSessionRole: role }) => role === undefined || databaseRoles.includes(role), {
-    message: 'has a databaseSessionRole that is not among its databaseRoles; add the role there',
+    error: 'has a databaseSessionRole that is not among its databaseRoles; add the role there',
   })
   .transform(({ name, labels, logins, kubernetesGroups, publish, until, requestable, mfa, ...rest }, context): Rule => {
     // Omitted `sites` and `nodes` default to `*`, so a rule with only labels selects among all sites and nodes.
@@ -245,7 +245,7 @@ export const policySchema = z
     recordings: z
       .strictObject({ recipients: z.array(parsed(parseRecordingRecipient)).min(1).max(MAX_RECORDING_RECIPIENTS) })
       .refine(({ recipients }) => new Set(recipients.map(isPostQuantumRecipient)).size <= 1, {
-        message: 'mixes post-quantum and X25519 recipients, which defeats the post-quantum keys; list only one kind',
+        error: 'mixes post-quantum and X25519 recipients, which defeats the post-quantum keys; list only one kind',
       })
       .optional(),
     cutOpenConnections: flag.optional(),

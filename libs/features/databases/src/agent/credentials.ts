@@ -1,6 +1,6 @@
 /** The password of a database's administrative account, and the passwords of personal accounts. */
 import { execFile } from 'node:child_process';
-import type { ExecFileException } from 'node:child_process';
+import type { ExecException } from 'node:child_process';
 import { createHmac, scrypt } from 'node:crypto';
 import { promisify } from 'node:util';
 import type { DatabaseEntry } from '@xylem/agent/nodes/list';
@@ -99,7 +99,7 @@ function runPasswordCommand([program = '', ...args]: readonly string[]): Promise
   });
 }
 
-function describeCommandFailure({ code, killed, signal }: ExecFileException): string {
+function describeCommandFailure({ code, killed, signal }: ExecException): string {
   if (typeof code === 'number') return `exited with status ${code}`;
   if (code === 'ERR_CHILD_PROCESS_STDIO_MAXBUFFER') return `printed more than ${MAX_OUTPUT_BYTES} bytes`;
   return killed === true ? `did not finish within ${COMMAND_TIMEOUT_MS / 1_000} s` : `failed (${code ?? signal})`;

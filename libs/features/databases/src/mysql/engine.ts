@@ -29,7 +29,7 @@ import { Relay, toDatabaseError } from './relay.ts';
 import { ServerConnection } from './server-connection.ts';
 
 /** Must be shorter than MySQL's default `connect_timeout` of 10 s. */
-export const CLIENT_LOGIN_TIMEOUT_MS = 8_000;
+const CLIENT_LOGIN_TIMEOUT_MS = 8_000;
 /**
  * How long a delegated login's account stays unlocked for a new connection. The time is short, because the delegated
  * login can end while no agent is running.

@@ -8,8 +8,8 @@ import { loadRecordingHostKey } from './host-key.ts';
 test("the agent's host key outlasts a restart, and a damaged file does not stop sessions", (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-host-key-'));
   t.after(() => rmSync(directory, { recursive: true }));
-  const { publicKey } = loadRecordingHostKey(directory);
-  assert.ok(loadRecordingHostKey(directory).publicKey.equals(publicKey));
+  const key = loadRecordingHostKey(directory);
+  assert.ok(loadRecordingHostKey(directory).equals(key));
   writeFileSync(join(directory, 'recording-host-key'), 'damaged');
-  assert.ok(!loadRecordingHostKey(directory).publicKey.equals(publicKey));
+  assert.ok(!loadRecordingHostKey(directory).equals(key));
 });

@@ -1,5 +1,6 @@
 /** The SSH server in which the agent terminates the sessions that it records. Load it on demand. */
-import type { KeyObject, KeyPairKeyObjectResult } from 'node:crypto';
+import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import { describeSession, formatRecordedLogin } from '@xylem/agent/grants/session';
@@ -82,7 +83,7 @@ export class RecordingSshServer {
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
   readonly #trials = new BoundedMap<string, { readonly untilMs: number; readonly isUseful: boolean }>(MAX_TRIALS);
-  readonly #hostKey: KeyPairKeyObjectResult;
+  readonly #hostKey: KeyObject;
 
   constructor(deps: RecordingSshServerDeps) {
     this.#deps = deps;
@@ -106,8 +107,8 @@ export class RecordingSshServer {
     // Both directions of an SSH connection end together.
     for (const each of [stream, node.stream]) each.once('end', () => each.end());
     stream.once('close', () => setTimeout(() => node.stream.destroy(), LINGER_MS).unref());
-    stream.write(attest(sshPublicKey(this.#hostKey.publicKey)));
-    const options = serverOptions(this.#hostKey.privateKey.export({ type: 'sec1', format: 'pem' }).toString());
+    stream.write(attest(sshPublicKey(createPublicKey(this.#hostKey))));
+    const options = serverOptions(this.#hostKey.export({ type: 'sec1', format: 'pem' }).toString());
     const server = new ssh2.Server(options, (connection) => {
       connection.on('error', () => undefined);
       const transport = new SshTransport(connection, stream);
@@ -133,7 +134,7 @@ export class RecordingSshServer {
         new SshRelay({ client: transport, node: { ...login, watchNotices }, end, dial: () => undefined }).start();
       };
       const logIn = this.#logIn.bind(this, dial, recording);
-      void new ClientLogin({ connection, transport, userKey, logIn, onLoggedIn, end });
+      new ClientLogin({ connection, transport, userKey, logIn, onLoggedIn, end });
     });
     server.injectSocket(stream as Socket);
     return { kind: 'connected', side: new SocketEndpoint(far), endsInAgent: true, recording };
