@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { FIXED_NODE_VERSIONS, findFixedNodeVersion } from '@xylem/service/runtime';
+import { FIXED_NODE_VERSION } from '@xylem/service/runtime';
 
 import { LauncherError } from '../launcher/install.mjs';
 import { fetchNode, detectHost, type Host } from '../launcher/node-runtime.mjs';
@@ -19,13 +19,12 @@ const VERSION_SENSITIVE_TESTS = [
 /** Disables retries so that an unreachable npm registry does not delay offline work. */
 const FAIL_FAST_FLAGS = ['--fetch-retries=0', '--fetch-timeout=10000'];
 
-/** The maintained lines of Node.js. The npm package runs on any of them. */
-const MAJOR_VERSIONS = FIXED_NODE_VERSIONS.map((version) => Number.parseInt(version, 10));
+const MAJOR_VERSION = Number.parseInt(FIXED_NODE_VERSION, 10);
 
 /** Compares the repository with the latest releases of Node.js, to find problems before users do. */
 export const newestNode: Check = {
   name: 'newest-node',
-  purpose: `no Node pin or warning is stale, and the newest Node ${MAJOR_VERSIONS.join(' and ')} pass the version-sensitive tests`,
+  purpose: `no Node pin or warning is stale, and the newest Node ${MAJOR_VERSION} passes the version-sensitive tests`,
   run: (root) => tryNewestNode(root),
 };
 
@@ -34,22 +33,20 @@ export async function tryNewestNode(root: string, host: Host = detectHost()): Pr
   const notes: string[] = [];
   try {
     for (const [platform, { name, version }] of PINNED_NODE) {
-      const newest = await findNewest(root, host, name, Number.parseInt(version, 10));
+      const newest = await findNewest(root, host, name);
       if (isOlder(version, newest.version))
         problems.push(
           `The pin of ${platform}, Node ${version}, is stale. In tools/launcher/pinned.mjs, set its version to ${newest.version} and its integrity to ${newest.integrity}, and update the files that the comment there names.`,
         );
       // No commit can fix this, and a job that always fails would hide the next stale pin.
-      else if (findFixedNodeVersion(version) !== undefined)
+      else if (isOlder(version, FIXED_NODE_VERSION))
         notes.push(`${platform} stays on the vulnerable Node ${version}, the newest of its line on npm`);
     }
     const own = PINNED_NODE.get(host.platform);
     if (own === undefined) throw new LauncherError(`npm has no Node for ${host.platform}; run this check on Linux.`);
-    for (const major of MAJOR_VERSIONS) {
-      const newest = await findNewest(root, host, own.name, major);
-      problems.push(...(await tryRelease(root, host, newest)));
-      notes.push(`Node ${newest.version} passes`);
-    }
+    const newest = await findNewest(root, host, own.name);
+    problems.push(...(await tryRelease(root, host, newest)));
+    notes.push(`Node ${newest.version} passes`);
   } catch (error) {
     if (!(error instanceof LauncherError)) throw error;
     problems.push(error.message);
@@ -61,9 +58,7 @@ export async function tryNewestNode(root: string, host: Host = detectHost()): Pr
 
 /** Reads the release's changelog and runs the tests on it. Returns the problems. */
 async function tryRelease(root: string, host: Host, release: PinnedPackage): Promise<readonly string[]> {
-  // Use a separate cache so that this version is not mistaken for the newest pinned one and added to PATH.
-  const isolatedHost = { ...host, cacheDirectory: join(host.cacheDirectory, 'newest') };
-  const { executable } = await fetchNode(release, isolatedHost, () => undefined);
+  const { executable } = await fetchNode(release, host, () => undefined);
   const problems = checkSecurityReleases(release.version, readFileSync(join(executable, '../../CHANGELOG.md'), 'utf8'));
   const { ok, output } = await runCheckCommand(root, executable, ['--test', ...VERSION_SENSITIVE_TESTS]);
   if (ok) return problems;
@@ -75,15 +70,15 @@ function checkSecurityReleases(version: string, changelog: string): readonly str
   const latest = /^\S+ Version ([\d.]+)/.exec(section ?? '')?.[1];
   if (latest === undefined)
     return [`Cannot find a security release in the changelog of Node ${version}; adapt this check to its format.`];
-  if (FIXED_NODE_VERSIONS.includes(latest)) return [];
+  if (latest === FIXED_NODE_VERSION) return [];
   return [
-    `Node ${latest} is a security release, and Xylem does not warn about the versions before it. Update FIXED_NODE_VERSIONS in libs/core/service/src/runtime.ts, its test, and docs/reference/platforms.md.`,
+    `Node ${latest} is a security release, and Xylem does not warn about the versions before it. Update FIXED_NODE_VERSION in libs/core/service/src/runtime.ts, its test, and docs/reference/platforms.md.`,
   ];
 }
 
-/** Returns the newest release of a line. Rejects with LauncherError if npm names none. */
-async function findNewest(root: string, { npm }: Host, name: string, major: number): Promise<PinnedPackage> {
-  const query = ['view', `${name}@${major}`, 'version', 'dist.integrity', '--json'];
+/** Returns the newest release of the supported line. Rejects with LauncherError if npm names none. */
+async function findNewest(root: string, { npm }: Host, name: string): Promise<PinnedPackage> {
+  const query = ['view', `${name}@${MAJOR_VERSION}`, 'version', 'dist.integrity', '--json'];
   const args = [...npm.prefix, ...query, '--loglevel=silent', ...FAIL_FAST_FLAGS];
   const { ok, output } = await runCheckCommand(root, npm.command, args);
   // npm prints one object, or an array if several versions match.
@@ -91,7 +86,7 @@ async function findNewest(root: string, { npm }: Host, name: string, major: numb
   const [newest] = releases.sort((a, b) => (isOlder(a.version, b.version) ? 1 : -1));
   if (newest === undefined)
     throw new LauncherError(
-      `npm named no version of ${name}@${major}, so a stale pin could go unnoticed. Run the check again when this command works: npm ${query.join(' ')}\n${output}`,
+      `npm named no version of ${name}@${MAJOR_VERSION}, so a stale pin could go unnoticed. Run the check again when this command works: npm ${query.join(' ')}\n${output}`,
     );
   return { name, version: newest.version, integrity: newest['dist.integrity'] };
 }

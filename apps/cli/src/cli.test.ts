@@ -457,11 +457,11 @@ describe('xylem', () => {
 
   it('doctor, but no other command, warns about a vulnerable Node.js, and still succeeds', async (t) => {
     const actual = process.versions.node;
-    Object.defineProperty(process.versions, 'node', { value: '24.18.1' });
+    Object.defineProperty(process.versions, 'node', { value: '26.10.0' });
     t.after(() => Object.defineProperty(process.versions, 'node', { value: actual }));
     const { status, out, err } = await runCommand([...settings(), 'doctor']);
     assert.deepEqual([status, err], [0, '']);
-    assert.match(out, /\nwarn {2}runtime: this command: Node\.js 24\.18\.1 has known vulnerabilities.*\n$/);
+    assert.match(out, /\nwarn {2}runtime: this command: Node\.js 26\.10\.0 has known vulnerabilities.*\n$/);
     assert.doesNotMatch(JSON.stringify(await runCommand([...settings(), 'status'])), /Node\.js/);
   });
 

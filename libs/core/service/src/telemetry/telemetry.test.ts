@@ -40,7 +40,7 @@ test('reloads of certificate files are counted by result', async () => {
 });
 
 for (const [node, events] of [
-  ['24.18.1', ['warn process.runtime_vulnerable']],
+  ['26.10.0', ['warn process.runtime_vulnerable']],
   ['99.0.0', []],
 ] as const)
   test(`a service on Node.js ${node} logs ${events.length === 0 ? 'no' : 'one'} warning at startup`, async (t) => {
