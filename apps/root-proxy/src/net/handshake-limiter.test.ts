@@ -25,9 +25,10 @@ test('a client that has given up gets no handshake, and one that waits keeps its
   const [limiter, results] = [new HandshakeLimiter(3), []];
   for (const send of ['write', 'end', 'write']) {
     const client = connect(server.address().port, '127.0.0.1');
-    client[send]('hello');
+    client[send]('llo');
     const [socket] = await once(server, 'connection');
     await once(socket, 'readable');
+    socket.unshift('he');
     results.push(`${await limiter.turn('agent', socket, '192.0.2.1:1')} ${socket.read()}`);
     for (const each of [client, socket]) each.destroy();
   }

@@ -2,6 +2,7 @@ import type { Duplex } from 'node:stream';
 import { HTTP1_PROTOCOL, HTTP2_PROTOCOL, LANE_PROTOCOL, USER_HINT } from '@xylem/connection';
 import { HandshakeScheduler } from '@xylem/discovery';
 import type { HandshakeClass } from '@xylem/discovery';
+import { readBuffered } from '@xylem/net';
 import { SYSTEM_CLOCK } from '@xylem/platform';
 import { clientNetworkKey } from '@xylem/proxy/net/clients';
 
@@ -46,7 +47,7 @@ export class HandshakeLimiter {
     const { promise, resolve } = Promise.withResolvers<'go' | 'gone' | 'busy'>();
     const gone = (): void => resolve('gone');
     // A stream reports the client's FIN only if all earlier bytes have been read.
-    const hello: unknown = stream.once('end', gone).once('close', gone).read();
+    const hello = readBuffered(stream.once('end', gone).once('close', gone));
     const withdraw = this.#scheduler.request(claimed, clientNetworkKey(source), (isAdmitted) =>
       resolve(isAdmitted ? 'go' : 'busy'),
     );
@@ -55,7 +56,7 @@ export class HandshakeLimiter {
     stream.off('end', gone).off('close', gone);
     if (turn === 'gone' || stream.readableEnded) stream.destroy();
     else if (turn === 'busy') rejectWithTlsAlert(stream);
-    else if (hello !== null) stream.unshift(hello);
+    else if (hello !== undefined) stream.unshift(hello);
     return stream.destroyed ? 'gone' : turn;
   }
 }

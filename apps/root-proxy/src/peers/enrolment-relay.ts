@@ -9,6 +9,7 @@ import {
   parseHostPort,
   peek,
   raceConnections,
+  readBuffered,
   readHostPort,
   SilentEndpoints,
 } from '@xylem/net';
@@ -72,8 +73,7 @@ export class EnrolmentRelay {
     source: string,
   ): Promise<{ readonly address: string; readonly socket: Socket } | undefined> {
     if (addresses.length === 0 || client.destroyed) return undefined;
-    const hello: unknown = client.read();
-    const greeting = Buffer.concat([Buffer.from(sourceLine(source)), ...(Buffer.isBuffer(hello) ? [hello] : [])]);
+    const greeting = Buffer.concat([Buffer.from(sourceLine(source)), readBuffered(client) ?? Buffer.of()]);
     const done = new AbortController();
     setMaxListeners(addresses.length, done.signal);
     const cancel = (): void => done.abort();

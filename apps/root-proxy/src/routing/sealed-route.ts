@@ -18,6 +18,7 @@ import type {
   ResetReason,
   SealedControlMessage,
 } from '@xylem/connection';
+import { readBuffered } from '@xylem/net';
 import type { carry } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { TicketTable } from './tickets.ts';
@@ -123,7 +124,7 @@ export class SealedRoute {
     if (this.#isClosed) return tickets.cancel(ticket);
     this.#expect(ticket, (socket) => {
       // Discard the agent's ClientHello, whose only purpose is to carry the ticket.
-      socket.read();
+      readBuffered(socket);
       this.#pair('agent', socket);
     });
     this.#agent.send({ $case: 'ticket', value: ticket });

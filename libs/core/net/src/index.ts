@@ -39,7 +39,7 @@ export { listInterfaceAddresses } from './interface-addresses.ts';
 export { canonicalIp, ipFromBytes, ipToBytes, isWildcardHost, localHostFor } from './ip-address.ts';
 export { TCP_KEEPALIVE, openTls } from './open-tls.ts';
 export type { TlsDialOptions } from './open-tls.ts';
-export { peek } from './peek.ts';
+export { peek, readBuffered } from './peek.ts';
 export type { PeekLimits, PeekResult, PeekStep } from './peek.ts';
 export { installTrustedCas, trustedCas } from './trusted-cas.ts';
 export {

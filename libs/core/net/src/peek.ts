@@ -39,8 +39,8 @@ export function peek<T>(
       resolve(result);
     };
     const onReadable = (): void => {
-      const chunk: unknown = socket.read();
-      if (!Buffer.isBuffer(chunk)) return;
+      const chunk = readBuffered(socket);
+      if (chunk === undefined) return;
       bytes = bytes.length === 0 ? chunk : Buffer.concat([bytes, chunk]);
       const step = inspect(bytes);
       if (step.kind !== 'more') finish(step);
@@ -50,4 +50,11 @@ export function peek<T>(
     const cancelTimer = setSilenceTimer(() => finish({ kind: 'deadline' }), limits.deadlineMs);
     socket.on('readable', onReadable).once('end', onGone).once('close', onGone).once('error', onGone);
   });
+}
+
+/** Returns all bytes that a stream has buffered, if there are any. `read()` alone returns only the first chunk. */
+export function readBuffered(stream: Duplex): Buffer | undefined {
+  const chunks: Buffer[] = [];
+  for (let chunk: unknown; Buffer.isBuffer((chunk = stream.read()));) chunks.push(chunk);
+  return chunks.length > 1 ? Buffer.concat(chunks) : chunks[0];
 }

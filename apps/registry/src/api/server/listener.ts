@@ -12,6 +12,7 @@ import {
   MAX_CLIENT_HELLO_BYTES,
   peek,
   peekClientHello,
+  readBuffered,
 } from '@xylem/net';
 import type { PeekStep } from '@xylem/net';
 import type { JoinOrigin } from '@xylem/operations/operation';
@@ -90,8 +91,8 @@ export class EnrolmentListener {
     socket.on('error', () => socket.destroy());
     this.#acceptor.arrive(socket, peerAddress);
     socket.once('readable', () => {
-      const bytes: unknown = socket.read();
-      if (!Buffer.isBuffer(bytes)) return void socket.destroy();
+      const bytes = readBuffered(socket);
+      if (bytes === undefined) return void socket.destroy();
       const [line = '', client = peerAddress] = PROXY_HEADER.exec(bytes.toString('latin1', 0, MAX_LINE)) ?? [];
       if (bytes.length > line.length) socket.unshift(bytes.subarray(line.length));
       const origin = {

@@ -10,6 +10,7 @@ import { STATUS } from '@xylem/client/terminal/exit';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import { StdioDuplex } from '@xylem/client/terminal/stdio';
 import type { Note } from '@xylem/client/terminal/terminal';
+import { readBuffered } from '@xylem/net';
 import { connectForSsh } from '../commands/connect.ts';
 import type { ConnectFlags } from '../commands/connect.ts';
 import { findJump } from '../openssh/jump.ts';
@@ -112,9 +113,9 @@ async function connect(
         if (!(error instanceof DeclinedError || error instanceof LoginRequiredError)) throw error;
         // Decline, because only a process at the user's terminal can prompt. Put ssh's identification string back in
         // the pipe for that process.
-        const unread: unknown = socket.read();
+        const unread = readBuffered(socket);
         socket.closeStreams();
-        if (unread instanceof Buffer) writeFileSync(`/proc/${pid}/fd/0`, unread);
+        if (unread !== undefined) writeFileSync(`/proc/${pid}/fd/0`, unread);
         status = LAUNCHER_STATUS.declined;
       });
   const command = { pid, wrapperPid: sshWrapperPid(env), stderr, socket, note: caller.note.bind(caller) } as const;
