@@ -1,6 +1,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { escapeUnprintable, formatTarget } from '@xylem/base';
 import {
   ForwardingError,
@@ -58,8 +59,8 @@ export function httpProxy(deps: LocalProxyDeps): Server {
   server.maxHeadersCount = 0;
   // Forward requests with an Expect header, so that the node decides how to respond to the expectation.
   server.on('checkContinue', serve).on('checkExpectation', serve);
-  server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
-    const exchange = Http1UpgradeExchange.accept(request, socket, head);
+  server.on('upgrade', (request: IncomingMessage, stream: Duplex, head: Buffer) => {
+    const exchange = Http1UpgradeExchange.accept(request, stream, head);
     if (exchange === undefined) return;
     forwardRequest(exchange, forwarder, deps).catch((error: unknown) => fail(exchange, error));
   });

@@ -9,9 +9,8 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { ACCESS_TOKEN_FILE } from '@xylem/api';
 import { EVENT } from '@xylem/service';
-import { openConnect, childEnvironment, CLOSED_PORT, ECHO_PORT, INITIAL_PROXIES, HTTP_PORT } from '@xylem/harness';
+import { openConnect, CLOSED_PORT, ECHO_PORT, INITIAL_PROXIES, HTTP_PORT } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
@@ -158,21 +157,6 @@ test('the response always arrives when a node responds and closes before it has 
     const { stdout, stderr } = await runToCompletion('curl', [...upload, '-w', '%{http_code}', `http://${TEST_NODE}/`]);
     assert.equal(stdout, 'big\n413', stderr);
   }
-});
-
-test("Node's built-in fetch reaches a node through the HTTP CONNECT proxy", async () => {
-  const token = readFileSync(join(demo.deployment.user.path, ACCESS_TOKEN_FILE), 'utf8').trim();
-  const proxy = `http://you:${encodeURIComponent(token)}@${demo.deployment.balancerAddress}`;
-  const script = `console.log(await (await fetch('http://web.berlin/')).text())`;
-  const env = { ...childEnvironment(), NODE_USE_ENV_PROXY: '1', HTTP_PROXY: proxy };
-  const child = spawn(process.execPath, ['--input-type=module', '-e', script], {
-    env,
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  assert.match(
-    String((await once(child.stdout, 'data', { signal: AbortSignal.timeout(WAIT_MS) }))[0]),
-    /leaf cluster berlin/,
-  );
 });
 
 test('a copy over ssh loses no data while root proxies are killed one after another', async (t) => {

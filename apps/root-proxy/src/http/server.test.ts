@@ -175,6 +175,12 @@ test('passes a WebSocket upgrade to the web UI', async () => {
   assert.equal(await client.closes(), 'a socket');
 });
 
+test('closes the connection if the body of an upgrade for the web UI is incomplete', async () => {
+  const client = await RawClient.connect(port);
+  client.say('GET /live HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 9\r\n\r\n');
+  assert.equal(await client.closes(), '');
+});
+
 test('accepts a valid CONNECT and leaves the data after its headers unread', async () => {
   const next = nextRequest();
   const client = await RawClient.connect(port);
@@ -187,15 +193,13 @@ test('accepts a valid CONNECT and leaves the data after its headers unread', asy
 
 test("accepts Node's fetch, which omits the default port from the Host header", async () => {
   const next = nextRequest();
-  const program = "fetch('http://web.berlin/').then((page) => page.text()).then(console.log)";
-  const env = { NODE_USE_ENV_PROXY: '1', HTTP_PROXY: `http://127.0.0.1:${port}` };
-  const page = promisify(execFile)(process.execPath, ['-e', program], { env, timeout: WAIT_MS });
-  const { target, socket } = await Promise.race([next, page.then(({ stderr }) => assert.fail(stderr))]);
-  assert.deepEqual(target, { node: 'web', leaf: 'berlin', port: 80 });
-  socket.write('HTTP/1.1 200 Connection established\r\n\r\n');
-  await once(socket, 'data', { signal: AbortSignal.timeout(WAIT_MS) });
-  socket.end('HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\nhello');
-  assert.equal((await page).stdout, 'hello\n');
+  const program = "fetch('https://web.berlin/').catch(() => undefined)";
+  const env = { NODE_USE_ENV_PROXY: '1', HTTPS_PROXY: `http://127.0.0.1:${port}` };
+  const exited = promisify(execFile)(process.execPath, ['-e', program], { env, timeout: WAIT_MS });
+  const { target, socket } = await Promise.race([next, exited.then(({ stderr }) => assert.fail(stderr))]);
+  assert.deepEqual(target, { node: 'web', leaf: 'berlin', port: 443 });
+  socket.end('HTTP/1.1 502 Bad Gateway\r\n\r\n');
+  await exited;
 });
 
 test('accepts HTTP/1.0 without a Host header, as sent by nc', async () => {

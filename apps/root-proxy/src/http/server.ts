@@ -176,8 +176,8 @@ export class ProxyHttpServer {
     // Forward requests with an Expect header too, so that the app decides how to respond to the expectation.
     for (const event of ['request', 'checkContinue', 'checkExpectation'])
       this.#http.on(event, (request: IncomingMessage, response: ServerResponse) => this.#browse(request, response));
-    this.#http.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) =>
-      this.#upgrade(request, socket, head),
+    this.#http.on('upgrade', (request: IncomingMessage, stream: Duplex, head: Buffer) =>
+      this.#upgrade(request, stream, head),
     );
     this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#malformed(error, socket));
     this.#stopRenewing = options.tls.onChange(() => {
@@ -267,12 +267,14 @@ export class ProxyHttpServer {
     return this.#terminated.has(socket) && headers.origin?.startsWith('http://') === true;
   }
 
-  #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+  #upgrade(request: IncomingMessage, stream: Duplex, head: Buffer): void {
+    const { socket } = request;
     const peer = this.#browserAt(socket);
-    if (peer === undefined) return void socket.destroy();
+    // `stream` differs from the socket while a body is still arriving. Only the upgrades of apps may have a body.
+    if (peer === undefined || (stream !== socket && !this.#isForApp(request))) return void stream.destroy();
     const source = this.#sourceOf(request, peer);
     if (this.#isForApp(request)) {
-      const exchange = Http1UpgradeExchange.accept(request, socket, head);
+      const exchange = Http1UpgradeExchange.accept(request, stream, head);
       if (exchange !== undefined) this.#serveApp(exchange, socket, source);
     } else if (isTransportRequest(request)) {
       const outcome = upgradeTransport(request, socket, head);

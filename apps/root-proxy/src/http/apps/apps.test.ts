@@ -68,6 +68,11 @@ function startWiki(users: unknown[]) {
   });
   server.on('upgrade', (request, socket, head) => {
     if (request.url === '/odd') return void socket.end('HTTP/1.1 099 odd\r\n\r\n');
+    if (request.url === '/attach')
+      return void text(request).then((body) => {
+        socket.write(`HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n<${body}>`);
+        socket.pipe(socket);
+      });
     sockets.handleUpgrade(request, socket, head, (open) => {
       open.on('message', (data: Buffer) => open.send(`${request.headers.origin} said ${data.toString()}`));
     });
@@ -273,6 +278,20 @@ describe('an app', () => {
     const socket = new WebSocket(url, { headers: { host: HOST, cookie }, origin: other.origin });
     const [error] = await once(socket, 'error');
     assert.match(String(error), /403/);
+  });
+
+  test('receives the body of an upgrade request, and the data that follows it after the switch', async () => {
+    const head = `POST /attach HTTP/1.1\r\nHost: ${HOST}\r\nCookie: ${cookie}\r\nOrigin: http://${HOST}\r\n`;
+    for (const body of ['body', 'b'.repeat(300_000)]) {
+      const client = await RawClient.connect(proxy.ports.public);
+      client.say(
+        `${head}Connection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: ${body.length}\r\n\r\n${body}early`,
+      );
+      await client.waitToReceive(`<${body}>early`);
+      client.say('late');
+      await client.waitToReceive('earlylate');
+      client.socket.resetAndDestroy();
+    }
   });
 
   test('A38: closes the connection if an upgrade is pipelined behind an unanswered request', async () => {

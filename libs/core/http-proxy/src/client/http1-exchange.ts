@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import { ForwardingError } from '../forwarding-error.ts';
 import { formatHeaderBlock, fromRawHeaders, headerValues, withoutHeaders } from '../headers.ts';
 import type { HeaderList } from '../headers.ts';
-import { discardChunks, ignoreError, joinTunnel, readChunk, readChunks, writeChunk } from '../streams.ts';
+import { discardChunks, ignoreError, joinTunnel, readChunks, writeChunk } from '../streams.ts';
 import type { ErrorReply, HttpBody, HttpExchange, ResponseHead } from '../types.ts';
 
 /** How long a client may keep sending a body that is no longer needed. Closing at once could lose the response. */
@@ -28,8 +28,7 @@ export class Http1Exchange implements HttpExchange {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
 
-  /** @param chunks The request body, if Node does not provide it. */
-  constructor(request: IncomingMessage, response: ServerResponse, chunks?: AsyncIterable<Buffer>) {
+  constructor(request: IncomingMessage, response: ServerResponse) {
     this.#request = request;
     this.#response = response;
     this.method = request.method ?? 'GET';
@@ -44,7 +43,7 @@ export class Http1Exchange implements HttpExchange {
       if (!request.readableEnded) throw incompleteBody();
     };
     this.body = hasBody
-      ? { chunks: chunks ?? readChunks(request, assertComplete), trailers: () => fromRawHeaders(request.rawTrailers) }
+      ? { chunks: readChunks(request, assertComplete), trailers: () => fromRawHeaders(request.rawTrailers) }
       : undefined;
     this.signal = abortOnDisconnect(request, response);
   }
@@ -116,47 +115,41 @@ export function isUpgradeForwardable({ headers, httpVersion }: IncomingMessage):
 export class Http1UpgradeExchange extends Http1Exchange {
   override readonly upgrade: string;
   readonly #response: ServerResponse;
+  readonly #stream: Duplex;
 
   /**
    * Takes ownership of the socket. If an earlier request is still unanswered, closes the socket and returns undefined.
+   *
+   * @param stream The data that follows the request. It is the request's socket only if the whole body has arrived.
    */
-  static accept(request: IncomingMessage, socket: Duplex, head: Buffer): Http1UpgradeExchange | undefined {
-    socket.on('error', ignoreError);
+  static accept(request: IncomingMessage, stream: Duplex, head: Buffer): Http1UpgradeExchange | undefined {
+    stream.on('error', ignoreError);
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     try {
-      response.assignSocket(socket as Socket);
+      response.assignSocket(request.socket);
     } catch {
-      socket.destroy();
+      stream.destroy();
       return undefined;
     }
-    // The HTTP server has released the socket, so its events must be forwarded to the response manually.
-    socket.on('drain', () => response.emit('drain'));
-    response.once('finish', () => void discardChunks(socket.end(), ERROR_LINGER_MS).then(() => socket.destroy()));
-    if (head.length > 0) socket.unshift(head);
-    return new Http1UpgradeExchange(request, response);
+    // The HTTP server releases the socket, so its events must be forwarded to the response manually.
+    request.socket.on('drain', () => response.emit('drain'));
+    response.once('finish', () => void discardChunks(stream.end(), ERROR_LINGER_MS).then(() => stream.destroy()));
+    if (head.length > 0) stream.unshift(head);
+    return new Http1UpgradeExchange(request, response, stream);
   }
 
-  private constructor(request: IncomingMessage, response: ServerResponse) {
-    super(request, response, readExactly(request.socket, Number(request.headers['content-length'] ?? 0)));
+  private constructor(request: IncomingMessage, response: ServerResponse, stream: Duplex) {
+    super(request, response);
     this.upgrade = request.headers.upgrade ?? '';
     this.#response = response;
+    this.#stream = stream;
   }
 
   switchProtocols({ reason = '', headers }: ResponseHead, upstream: Duplex): void {
     this.#response.detachSocket(this.connection as Socket);
-    this.connection.write(`HTTP/1.1 101 ${reason}\r\n${formatHeaderBlock(headers)}`, 'latin1');
-    joinTunnel(this.connection, upstream);
-  }
-}
-
-async function* readExactly(socket: Duplex, length: number): AsyncGenerator<Buffer> {
-  for (let left = length; left > 0;) {
-    const chunk = await readChunk(socket);
-    if (chunk === undefined) throw incompleteBody();
-    if (chunk.length > left) socket.unshift(chunk.subarray(left));
-    yield chunk.subarray(0, left);
-    left -= chunk.length;
+    this.#stream.write(`HTTP/1.1 101 ${reason}\r\n${formatHeaderBlock(headers)}`, 'latin1');
+    joinTunnel(this.#stream, upstream);
   }
 }
 
