@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { RequestListener, Server } from 'node:http';
+import { createSecureServer } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
 import { connect } from 'node:net';
 import type { AddressInfo } from 'node:net';
@@ -104,6 +105,16 @@ test('plain HTTP is sent with an absolute URL, and each redirect chooses its own
   const env = { http_proxy: `bob:p%40ss@${address}`, no_proxy: '127.0.0.0/8' };
   assert.equal(await get(`http://${first}/`, env), `proxy ${location} ${CREDENTIALS}`);
   assert.equal(await get(`http://${first}/`, {}), 'origin /next?a=1 no credentials');
+});
+
+test('plain HTTP reaches a TLS proxy as HTTP/1.1, even if the proxy prefers HTTP/2', async (t) => {
+  const proxy = createSecureServer({ ...TLS, allowHTTP1: true }, ({ url, httpVersion }, response) =>
+    response.setHeader('connection', 'close').end(`${url} ${httpVersion}`),
+  );
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => proxy.close());
+  const env = { http_proxy: `https://127.0.0.1:${proxy.address().port}` };
+  assert.equal(await get('http://idp.invalid/a', env), 'http://idp.invalid/a 1.1');
 });
 
 test('an invalid variable is named, and an untrusted server is refused', async (t) => {

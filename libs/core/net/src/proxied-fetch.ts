@@ -70,7 +70,7 @@ export function isUntrustedCaFailure(error: unknown): boolean {
 async function createDispatcher({ ca, extraCa, env }: ProxiedFetchOptions): Promise<Dispatcher> {
   // undici is loaded on first use, because most commands make no HTTP request and should start quickly.
   const { Agent, Pool, buildConnector } = await import('undici');
-  const connectDirectly = buildConnector({ timeout: CONNECT_TIMEOUT_MS, autoSelectFamily: true });
+  const connectDirectly = buildConnector({ timeout: CONNECT_TIMEOUT_MS, autoSelectFamily: true, allowH2: false });
   const ownCas = ca ?? (extraCa === undefined ? undefined : [...trustedCas(), extraCa]);
   const context = ownCas === undefined ? undefined : createSecureContext({ ca: ownCas });
   return new Agent({
@@ -79,7 +79,7 @@ async function createDispatcher({ ca, extraCa, env }: ProxiedFetchOptions): Prom
       const secure = url.protocol === 'https:';
       const destination = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (secure ? 443 : 80)) };
       const proxy = proxyFromEnvironment(secure ? 'https' : 'http', destination, env);
-      if (secure) return new Pool(origin, { connect: tlsConnector(destination, proxy, context) });
+      if (secure) return new Pool(origin, { connect: tlsConnector(destination, proxy, context), allowH2: false });
       if (proxy === undefined) return new Pool(origin, { connect: connectDirectly });
       if (proxy.endpoints[0]?.tls) installTrustedCas();
       // Plain HTTP is sent to the proxy with an absolute URL, since most proxies refuse CONNECT to port 80.
