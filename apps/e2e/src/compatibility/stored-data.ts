@@ -1,12 +1,15 @@
 /** A release creates a deployment, and this checkout opens it: store, identities, configuration and audit files. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
+import { request } from 'node:https';
+import { json as readJson } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { freeAddress, readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
+import type { ClientSettings } from '../openid/relying-party.ts';
 import { jsonFields } from './json-fields.ts';
 import { CompatibilityDeployment } from './site.ts';
 
@@ -128,6 +131,29 @@ async function visibleStateSince07(site: CompatibilityDeployment): Promise<reado
   return [fingerprint, await site.administer('policy', 'get')];
 }
 
+/** Stores the kinds of record that 0.8 added or changed. */
+async function populateSince08(site: CompatibilityDeployment): Promise<ClientSettings> {
+  await site.administer('apps', 'set', 'wiki.apps.test', '--webdav', '--cors-origin', 'https://home.apps.test');
+  await site.administer('tokens', 'add', '--role', 'proxy', '--site', 'berlin');
+  const client = await site.administer('apps', 'openid', 'add', 'wiki.apps.test', '--redirect', '/callback', '--json');
+  return JSON.parse(client) as ClientSettings;
+}
+
+/** Returns the OpenID provider's public keys, after checking that it still knows the client's secret. */
+async function visibleStateSince08({ addresses }: CompatibilityDeployment, client: ClientSettings): Promise<unknown> {
+  const call = async (path: string, form?: Record<string, string>): Promise<Record<string, unknown>> => {
+    const url = `https://${addresses.public}${new URL(client.issuer).pathname}${path}`;
+    const headers = { 'content-type': 'application/x-www-form-urlencoded' };
+    const sent = request(url, { method: form ? 'POST' : 'GET', headers, agent: false, rejectUnauthorized: false });
+    const [response] = await once(sent.end(String(new URLSearchParams(form))), 'response');
+    return (await readJson(response)) as Record<string, unknown>;
+  };
+  const redeem = { grant_type: 'authorization_code', code: 'unknown', client_id: client.clientId };
+  assert.equal((await call('/token', { ...redeem, client_secret: 'wrong' }))['error'], 'invalid_client');
+  assert.equal((await call('/token', { ...redeem, client_secret: client.clientSecret }))['error'], 'invalid_grant');
+  return (await call('/keys'))['keys'] ?? assert.fail('the provider lists no keys');
+}
+
 async function rollBackAndUpgrade(site: CompatibilityDeployment, release: Release): Promise<void> {
   await site.stop();
   site.program = await shippedReleaseCommand(release);
@@ -181,14 +207,19 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
       await site.close();
       await etcd?.dispose();
     });
+    const names = readReleases().map(({ name }) => name);
+    const [isSince06, isSince07, isSince08] = ['0.6', '0.7', '0.8'].map(
+      (name) => names.indexOf(release.name) >= names.indexOf(name),
+    );
+    // The OpenID issuer is derived from this address.
+    if (isSince08) appendFileSync(site.path('registry.yaml'), `root: ${site.addresses.public}\n`);
     const { pin, token } = await populate(site, etcd === undefined);
     // JSON output does not depend on the store, so one of the two runs compares it.
     const releasedFields = etcd === undefined ? await jsonFields(site, release.format) : [];
-    const names = readReleases().map(({ name }) => name);
-    const isSince06 = names.indexOf(release.name) >= names.indexOf('0.6');
-    const isSince07 = names.indexOf(release.name) >= names.indexOf('0.7');
     if (isSince06) await populateSince06(site);
     if (isSince07) await populateSince07(site);
+    const client = isSince08 ? await populateSince08(site) : undefined;
+    const beforeSince08 = client && (await visibleStateSince08(site, client));
     const beforeSince07 = isSince07 ? await visibleStateSince07(site) : [];
     const beforeSince06 = isSince06 ? await visibleStateSince06(site) : [];
     const before = await visibleState(site);
@@ -201,6 +232,7 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     await site.start('root-proxy');
     await site.start('leaf-agent');
     assert.deepEqual(await visibleState(site), before);
+    if (client) assert.deepEqual(await visibleStateSince08(site, client), beforeSince08);
     if (isSince07) assert.deepEqual(await visibleStateSince07(site), beforeSince07);
     if (isSince06) {
       assert.partialDeepStrictEqual(await visibleStateSince06(site), beforeSince06);
