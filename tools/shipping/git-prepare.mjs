@@ -7,6 +7,8 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { runChild } from '../launcher/child.mjs';
+import { MINIMUM_NODE } from '../launcher/node-runtime.mjs';
+import { isOlder } from '../launcher/pinned.mjs';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
@@ -34,6 +36,12 @@ function localEnvironment() {
 const isBeforePacking = basename(root).startsWith('git-clone') && process.env['_PACOTE_NO_PREPARE_'] === undefined;
 if (isBeforePacking) {
   restoreGlobalDirectory();
+  if (isOlder(process.versions.node, MINIMUM_NODE)) {
+    // npm then restores the installed version.
+    const needed = `xylem: Node ${MINIMUM_NODE} or newer is required (found ${process.versions.node})`;
+    console.error(`${needed}; upgrade Node or use the standalone xylem executable`);
+    process.exit(1);
+  }
   const build = [join(root, 'tools', 'launcher.mjs'), 'tools/package.ts', '--npm-directory'];
   process.exitCode = await runChild(process.execPath, build, localEnvironment());
 }

@@ -126,7 +126,9 @@ export function makeNpmPackage(release: ReleaseArtifacts, program: Program): str
 /** Writes the contents of the npm package into `directory`. */
 export function writeNpmDirectory({ root, version }: ReleaseArtifacts, program: Program, directory: string): void {
   const { description, license, engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest;
-  const manifest = { name: 'xylem', version, description, license, engines, bin: 'xylem.js' };
+  // npm only warns about `engines`. The script fails on too old a Node.js, and npm then restores the installed version.
+  const scripts = { preinstall: 'node xylem.js --version' };
+  const manifest = { name: 'xylem', version, description, license, engines, scripts, bin: 'xylem.js' };
   mkdirSync(join(directory, 'program'), { recursive: true });
   writeFileSync(join(directory, 'package.json'), JSON.stringify(manifest, undefined, 2));
   writeLicences(root, directory);
