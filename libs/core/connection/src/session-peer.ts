@@ -61,7 +61,7 @@ export class SessionPeer implements StreamPeer {
     const certificate = socket?.authorized === true ? presented : undefined;
     this.uris = certificate === undefined ? [] : readUriSans(certificate);
     if (certificate === undefined) return;
-    // Save the certificate now, because Node.js 24.18 and 24.19 return it only once on a client socket.
+    // A resumed client socket does not return the certificate.
     if (isClient || socket?.isSessionReused() === true) this.#certificate = certificate.raw;
     this.notAfterMs = certificate.validToDate.getTime();
     this.notBeforeMs = certificate.validFromDate.getTime();

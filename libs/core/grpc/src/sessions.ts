@@ -127,8 +127,8 @@ export class Http2Sessions {
   }
 
   /**
-   * Sends GOAWAY and waits up to `limitMs` for open streams to finish. grpc-js's tryShutdown is not used: on Node 24 it
-   * returns immediately, because Node has marked the sessions as closed before grpc-js checks them.
+   * Sends GOAWAY and waits up to `limitMs` for open streams to finish. grpc-js's tryShutdown is not used: it returns
+   * immediately, because Node has marked the sessions as closed before grpc-js checks them.
    */
   async finish(limitMs: number): Promise<void> {
     const closed = [...this.#open.keys()].map(

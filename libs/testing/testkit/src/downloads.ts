@@ -86,7 +86,7 @@ export const SOURCES: Readonly<Record<string, Source>> = {
       await runFetch('unshare', [...enter, 'sh', '-c', INSTALL_SCRIPT, 'sh', ...names]);
     },
   },
-  /** Packages for 32-bit ARM. They come from Debian unstable, because no stable release has Node.js 24. */
+  /** Packages for 32-bit ARM. They come from Debian unstable, because Node.js is too old in stable releases. */
   armhf: {
     fetch: async (tree, names) => {
       await unpackPackages(tree, names, { architecture: 'armhf', source: `${DEBIAN} sid main` });

@@ -1,8 +1,8 @@
 import type { Readable } from 'node:stream';
 
 /**
- * Reads a stream to its end and leaves the write side open. Since Node 24.23, `for await` and node:stream/consumers
- * destroy a socket after reading it. Rejects if the stream fails or closes early.
+ * Reads a stream to its end and leaves the write side open. `for await` and node:stream/consumers destroy a socket
+ * after reading it. Rejects if the stream fails or closes early.
  */
 export function readToEnd(stream: Readable): Promise<Buffer> {
   return new Promise((resolve, reject) => {

@@ -73,16 +73,9 @@ export async function openSealedLane(options: SealedClientOptions): Promise<Seal
       // data is sent.
       rejectUnauthorized: false,
     });
-  // Cache the peer's certificate, because Node.js 24.18 and 24.19 return it only once on a client socket.
-  const presented = new WeakMap<TLSSocket, Buffer | undefined>();
-  const verify = (socket: TLSSocket) => {
-    if (!presented.has(socket))
-      presented.set(
-        socket,
-        socket.isSessionReused() ? offer.session?.certificate : socket.getPeerX509Certificate()?.raw,
-      );
-    return certificates.verify(presented.get(socket), material.ca, Date.now());
-  };
+  const presented = (socket: TLSSocket): Buffer | undefined =>
+    socket.isSessionReused() ? offer.session?.certificate : socket.getPeerX509Certificate()?.raw;
+  const verify = (socket: TLSSocket) => certificates.verify(presented(socket), material.ca, Date.now());
   const wrongPeer = (found: ReturnType<typeof verify>): WrongSealedPeerError => {
     const who =
       found.kind === 'problem'
@@ -105,13 +98,13 @@ export async function openSealedLane(options: SealedClientOptions): Promise<Seal
   ).catch((error: unknown) => {
     throw invalid ?? error;
   });
-  const verified = verify(socket);
+  const certificate = presented(socket);
+  const verified = certificates.verify(certificate, material.ca, Date.now());
   if (verified.kind !== 'verified' || verified.identity.kind !== 'agent' || verified.identity.leaf !== leaf) {
     socket.destroy();
     throw wrongPeer(verified);
   }
   if (!offer.settle(socket)) throw new Error('the agent declined to resume the TLS session');
-  const certificate = presented.get(socket);
   const proof = siteProof === undefined ? undefined : readSiteProof(siteProof, leaf, certificate ?? Buffer.alloc(0));
   if (typeof proof === 'string') {
     socket.destroy();

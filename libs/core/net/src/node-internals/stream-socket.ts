@@ -43,7 +43,7 @@ function streamSocketClass(): StreamSocketClass {
   probe.destroy();
   if (!(adapter instanceof Socket)) {
     throw new Error(
-      `the WebSocket transport does not work on Node.js ${process.version}, which lacks the expected TLS stream adapter; use Node.js 24 or the standalone xylem executable`,
+      `the WebSocket transport does not work on Node.js ${process.version}, which lacks the expected TLS stream adapter; use Node.js 26 or the standalone xylem executable`,
     );
   }
   foundClass = adapter.constructor as StreamSocketClass;

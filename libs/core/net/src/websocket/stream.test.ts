@@ -180,7 +180,7 @@ test('explains a version of Node that lacks the TLS stream adapter', async (t) =
   const hidden = t.mock.method(Reflect, 'get', (target: object, key: PropertyKey): unknown =>
     key === '_parentWrap' ? undefined : get(target, key),
   );
-  assert.throws(() => client.toSocket(), /does not work on Node\.js v\d+.*use Node\.js 24/);
+  assert.throws(() => client.toSocket(), /does not work on Node\.js v\d+.*use Node\.js 26/);
   hidden.mock.restore();
   assert.equal(client.toSocket().remoteAddress, '127.0.0.1');
 });

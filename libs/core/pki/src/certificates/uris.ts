@@ -10,7 +10,7 @@ export function readUriSans(certificate: X509Certificate): readonly string[] {
   try {
     return parseUriSans(certificate.subjectAltName ?? '');
   } catch {
-    // Since Node 24.22 the getter throws for a list of names that is empty or malformed.
+    // The getter throws for a list of names that is empty or malformed.
     return [];
   }
 }

@@ -75,8 +75,8 @@ const PLACEHOLDER_SERVER_NAME = 'etcd.invalid';
 /**
  * Returns the options for a gRPC client of one endpoint.
  *
- * grpc-js always sends a TLS server name, even if the host is an IP address, which RFC 6066 forbids and Node.js has
- * deprecated. Such an endpoint gets a placeholder name, and its certificate is still verified against the IP address.
+ * grpc-js always sends a TLS server name, even if the host is an IP address, which RFC 6066 forbids and Node.js
+ * rejects. Such an endpoint gets a placeholder name, and its certificate is still verified against the IP address.
  */
 export function clientOptions(endpoint: EtcdEndpoint, tls: EtcdTls | undefined): ClientOptions {
   const host = endpoint.target.replace(/:\d+$/, '').replaceAll(/[[\]]/g, '');
