@@ -30,3 +30,9 @@ test('no page calls a method that the build removes from generated messages', as
   for (const [path, { gzipped }] of await buildWebAssets())
     assert.ok(!gunzipSync(gzipped).includes('fromPartial'), path);
 });
+
+// The `lib` option rejects everything else that is newer than ES2024, but @types/node declares these.
+test('no page uses a class that the oldest supported Safari lacks', async () => {
+  for (const [path, { gzipped }] of await buildWebAssets())
+    assert.doesNotMatch(gunzipSync(gzipped).toString(), /DisposableStack|Float16Array/, path);
+});
