@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { globSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -36,23 +36,19 @@ export const generated: Check = {
 async function checkBreaking(root: string): Promise<CheckOutcome> {
   const release = readReleases(root).at(-1);
   if (release === undefined) return { kind: 'failed', output: `${RELEASES_FILE} lists no release to compare with` };
-  const scratch = mkdtempSync(join(tmpdir(), 'xylem-released-proto-'));
-  try {
-    const archive = join(scratch, 'proto.tar');
-    if (git(root, ['archive', '--output', archive, release.ref, PROTO_DIRECTORY]) === undefined) {
-      const remedy = 'fetch the full history with: git fetch --unshallow --tags';
-      return { kind: 'failed', output: `${release.name} (${release.ref}) is not in this clone; ${remedy}` };
-    }
-    const outcome = await commandOutcome(root, 'buf', [
-      'breaking',
-      PROTO_DIRECTORY,
-      '--against',
-      `${archive}#subdir=${PROTO_DIRECTORY}`,
-    ]);
-    return outcome.kind === 'passed' ? { ...outcome, note: `compared with ${release.name}` } : outcome;
-  } finally {
-    rmSync(scratch, { recursive: true, force: true });
+  using scratch = mkdtempDisposableSync(join(tmpdir(), 'xylem-released-proto-'));
+  const archive = join(scratch.path, 'proto.tar');
+  if (git(root, ['archive', '--output', archive, release.ref, PROTO_DIRECTORY]) === undefined) {
+    const remedy = 'fetch the full history with: git fetch --unshallow --tags';
+    return { kind: 'failed', output: `${release.name} (${release.ref}) is not in this clone; ${remedy}` };
   }
+  const outcome = await commandOutcome(root, 'buf', [
+    'breaking',
+    PROTO_DIRECTORY,
+    '--against',
+    `${archive}#subdir=${PROTO_DIRECTORY}`,
+  ]);
+  return outcome.kind === 'passed' ? { ...outcome, note: `compared with ${release.name}` } : outcome;
 }
 
 function git(root: string, args: readonly string[]): string | undefined {
@@ -64,20 +60,16 @@ function git(root: string, args: readonly string[]): string | undefined {
 }
 
 async function checkGenerated(root: string): Promise<CheckOutcome> {
-  const scratch = mkdtempSync(join(tmpdir(), 'xylem-generate-'));
-  try {
-    // Output paths in buf.gen.yaml are relative to proto/, so use a temporary directory at the same depth.
-    const { ok, output } = await runCheckCommand(
-      root,
-      'buf',
-      ['generate', '-o', join(scratch, PROTO_DIRECTORY)],
-      join(root, PROTO_DIRECTORY),
-    );
-    if (!ok) return { kind: 'failed', output };
-    return toCheckOutcome(findStaleFiles(join(scratch, GENERATED), join(root, GENERATED)));
-  } finally {
-    rmSync(scratch, { recursive: true, force: true });
-  }
+  using scratch = mkdtempDisposableSync(join(tmpdir(), 'xylem-generate-'));
+  // Output paths in buf.gen.yaml are relative to proto/, so use a temporary directory at the same depth.
+  const { ok, output } = await runCheckCommand(
+    root,
+    'buf',
+    ['generate', '-o', join(scratch.path, PROTO_DIRECTORY)],
+    join(root, PROTO_DIRECTORY),
+  );
+  if (!ok) return { kind: 'failed', output };
+  return toCheckOutcome(findStaleFiles(join(scratch.path, GENERATED), join(root, GENERATED)));
 }
 
 function findStaleFiles(fresh: string, committed: string): readonly Problem[] {

@@ -1,4 +1,4 @@
-import { globSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { globSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import ts from 'typescript';
@@ -45,15 +45,11 @@ export async function typecheckProjects(root: string, directories: readonly stri
 }
 
 async function compile(root: string, { path, files }: Config): Promise<CommandResult> {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-typecheck-'));
-  try {
-    const config = join(directory, 'tsconfig.json');
-    const typeRoots = [join(root, 'node_modules/@types')];
-    writeFileSync(config, JSON.stringify({ extends: path, compilerOptions: { typeRoots }, files, include: [] }));
-    return await runCheckCommand(root, 'tsc', ['-p', config, '--pretty', 'false']);
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'xylem-typecheck-'));
+  const config = join(directory.path, 'tsconfig.json');
+  const typeRoots = [join(root, 'node_modules/@types')];
+  writeFileSync(config, JSON.stringify({ extends: path, compilerOptions: { typeRoots }, files, include: [] }));
+  return await runCheckCommand(root, 'tsc', ['-p', config, '--pretty', 'false']);
 }
 
 function compilerErrors(output: string): readonly Problem[] {

@@ -19,8 +19,6 @@ registerHooks({
     const url = specifier.startsWith('.') ? new URL(specifier, parentURL).href : undefined;
     if (project !== undefined && url?.endsWith('.ts')) return { url, format: 'module-typescript', shortCircuit: true };
     const key = url ?? `${specifier} ${project ?? parentURL}`;
-    const result = resolved.get(key) ?? { ...nextResolve(specifier, context), shortCircuit: true };
-    resolved.set(key, result);
-    return result;
+    return resolved.getOrInsertComputed(key, () => ({ ...nextResolve(specifier, context), shortCircuit: true }));
   },
 });

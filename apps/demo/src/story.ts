@@ -29,8 +29,7 @@ export class Story {
       return;
     }
     if (event === EVENT.gossipIgnored && service === FOLLOWED_AGENT) this.lateLists += 1;
-    const narrator = this.#narrators.get(service) ?? new AgentNarrator();
-    this.#narrators.set(service, narrator);
+    const narrator = this.#narrators.getOrInsertComputed(service, () => new AgentNarrator());
     const predicate = narrator.describe(line, performance.now());
     if (predicate === undefined) return;
     if (this.onSentence !== undefined) this.onSentence(`${service} ${predicate}`);

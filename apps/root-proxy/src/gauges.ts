@@ -61,9 +61,7 @@ function countTunnels(tunnels: readonly Pick<RootTunnelStatus, 'leaf' | 'state'>
   const counts = new Map<string, TunnelCount>();
   for (const { leaf, state } of tunnels) {
     const key = `${leaf} ${state}`;
-    const count = counts.get(key) ?? { labels: { leaf, state }, value: 0 };
-    count.value += 1;
-    counts.set(key, count);
+    counts.getOrInsertComputed(key, () => ({ labels: { leaf, state }, value: 0 })).value += 1;
   }
   return [...counts.values()];
 }

@@ -123,8 +123,7 @@ export class ServedProfiles {
   }
 
   #reload(profile: Profile): void {
-    const served = this.#served.get(profile.name) ?? { profile };
-    this.#served.set(profile.name, served);
+    const served = this.#served.getOrInsert(profile.name, { profile });
     try {
       const identityDir = served.running?.session.config.identityDir ?? profile.directory;
       const files = [identityDir, clientFile(profile.directory), savedListenersFile(profile)];

@@ -4,7 +4,7 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isatty } from 'node:tty';
 import { promisify } from 'node:util';
@@ -77,8 +77,8 @@ export function signWithRememberedKey(directory: string, warn: (problem: string)
 
 async function sign(key: string, login: LoginSubject): Promise<string> {
   // Pass the text in a file, because ssh-keygen prompts only if its standard input is the terminal.
-  const directory = mkdtempSync(join(findTemporaryDirectory(), 'xylem-sign-'));
-  const file = join(directory, 'login');
+  using directory = mkdtempDisposableSync(join(findTemporaryDirectory(), 'xylem-sign-'));
+  const file = join(directory.path, 'login');
   try {
     if (login.notAfterMs > Date.now() + MAX_SIGNED_LOGIN_MS) throw new Error('the login lasts more than 31 days');
     writeFileSync(file, formatSignedLogin(login));
@@ -99,8 +99,6 @@ async function sign(key: string, login: LoginSubject): Promise<string> {
     );
   } catch (cause) {
     throw new CommandError(STATUS.failed, `cannot sign the login with ${key}: ${errorMessage(cause)}`, { cause });
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -183,8 +183,7 @@ export class World {
     if (this.killAtChange !== undefined) await device.interrupt(args, this.killAtChange, await addToken(), xylem);
     await eventually(async () => device.run(args, await addToken(), xylem), /^0 .*SSH server accepts/s);
     // The site is not locked, because a lock refuses web apps. Its key is as `xylem site unlock` leaves it.
-    const key = this.#siteKeys.get(name) ?? generateKeyPairSync('ed25519');
-    this.#siteKeys.set(name, key);
+    const key = this.#siteKeys.getOrInsertComputed(name, () => generateKeyPairSync('ed25519'));
     writeFileSync(join(device.dir, 'site-key'), key.privateKey.export({ type: 'pkcs8', format: 'pem' }));
     await device.commission(this.host);
     this.machines.push(machine);

@@ -115,8 +115,7 @@ export class RegistryAuthorizer {
   }
 
   #throttle({ path, rateLimit = DEFAULT_LIMITS }: GuardedMethod, actor: string): void {
-    const quota = this.#quotas.get(rateLimit) ?? new RateQuota(rateLimit, MAX_USERS);
-    this.#quotas.set(rateLimit, quota);
+    const quota = this.#quotas.getOrInsertComputed(rateLimit, () => new RateQuota(rateLimit, MAX_USERS));
     const answer = quota.take(actor, performance.now());
     if (answer.kind === 'granted') return;
     const remedy = `try again in ${answer.retryAfterMs} ms`;

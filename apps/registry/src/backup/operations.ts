@@ -25,8 +25,7 @@ export const BACKUP: Operation<Services> = streamOperation(AdminService.backup, 
   caller: 'local-admin',
   viaRootProxy: 'never',
   handle: async (stream, { maintenance, audit, actor }) => {
-    const running = inProgress.get(maintenance) ?? { count: 0 };
-    inProgress.set(maintenance, running);
+    const running = inProgress.getOrInsert(maintenance, { count: 0 });
     if (running.count >= MAX_CONCURRENT) {
       throw new RegistryRequestError('too-many', `${running.count} backups are in progress`, 'try again later');
     }

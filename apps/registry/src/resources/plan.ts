@@ -273,8 +273,7 @@ class Planner {
     }
     for (const { resource, source } of declarations.values()) {
       for (const key of isUserResource(resource) ? resource.sshKeys.map(extractSshKey) : []) {
-        const holder = holders.get(key) ?? resource.name;
-        holders.set(key, holder);
+        const holder = holders.getOrInsert(key, resource.name);
         if (holder !== resource.name)
           this.#report(
             source,

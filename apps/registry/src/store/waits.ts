@@ -24,8 +24,7 @@ export function remainingRequestMs(): number | undefined {
 export function waitFor<Result>(dependency: Dependency, work: Promise<Result>): Promise<Result> {
   const waits = currentRequest.getStore()?.waits;
   if (waits === undefined) return work;
-  const time = waits.get(dependency) ?? { open: 0, since: 0, finishedMs: 0 };
-  waits.set(dependency, time);
+  const time = waits.getOrInsert(dependency, { open: 0, since: 0, finishedMs: 0 });
   if (time.open === 0) time.since = performance.now();
   time.open += 1;
   return work.finally(() => {

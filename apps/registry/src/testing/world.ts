@@ -74,9 +74,7 @@ export class RegistryFixture {
   }
 
   async #proxyTls(proxy: string): Promise<TlsSource> {
-    const known = this.#proxies.get(proxy) ?? this.tls({ kind: 'proxy', proxy });
-    this.#proxies.set(proxy, known);
-    return known;
+    return this.#proxies.getOrInsertComputed(proxy, () => this.tls({ kind: 'proxy', proxy }));
   }
 
   /** Starts a registry on free ports. It is killed after the test. */

@@ -341,9 +341,7 @@ export class ProxyHttpServer {
     if (name !== undefined) return !isBrowser && certificate.isSelfSigned(name) ? this.#ownTls : this.#tls;
     const web = certificate.forAddress(isBrowser);
     if (web === undefined) return this.#tls;
-    const server = this.#addressServers.get(web) ?? this.#createTlsServer({ cert: web.cert, key: web.key });
-    this.#addressServers.set(web, server);
-    return server;
+    return this.#addressServers.getOrInsertComputed(web, () => this.#createTlsServer({ cert: web.cert, key: web.key }));
   }
 
   #createTlsServer(overrides: TlsOptions = {}): TlsServer {

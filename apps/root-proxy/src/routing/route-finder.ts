@@ -62,8 +62,7 @@ export class RouteFinder {
   /** Makes dials to the nodes of a closed tunnel wait for a moment, because its agent may be restarting. */
   expectBack(tunnel: Tunnel): void {
     const { leaf } = tunnel.hello;
-    const departed = this.#departed.get(leaf) ?? new Set();
-    this.#departed.set(leaf, departed.add(tunnel));
+    const departed = this.#departed.getOrInsert(leaf, new Set()).add(tunnel);
     setTimeout(() => {
       departed.delete(tunnel);
       if (departed.size === 0) this.#departed.delete(leaf);

@@ -286,8 +286,7 @@ export class DeploymentOverview {
   async #all(wanted = ''): Promise<readonly access.ProxyStatus[]> {
     const queries = this.#pendingQueries;
     const leaf = isName(wanted) && (queries.has(wanted) || queries.size < MAX_SITE_QUERIES) ? wanted : '';
-    const query = queries.get(leaf) ?? this.#queryPeers(leaf).finally(() => queries.delete(leaf));
-    queries.set(leaf, query);
+    const query = queries.getOrInsertComputed(leaf, () => this.#queryPeers(leaf).finally(() => queries.delete(leaf)));
     const all = await query;
     await this.#answers.turn('');
     return all;
@@ -384,8 +383,7 @@ function absentFrom(
  * first agent reported.
  */
 function merge(leaves: Map<string, Map<string, wire.Node>>, { leaf, nodes }: access.TunnelStatus): void {
-  const known = leaves.get(leaf) ?? new Map<string, wire.Node>();
-  leaves.set(leaf, known);
+  const known = leaves.getOrInsertComputed(leaf, () => new Map<string, wire.Node>());
   for (const node of nodes) {
     const earlier = known.get(node.name);
     // Keep the protocol from any report that has it, because older root proxies omit it.

@@ -243,9 +243,7 @@ export class ProxyRecorder {
    */
   #describeDial(order: DialSummary): DialDetails {
     if (order.grant === undefined) return describeDial(order, this.dialContext);
-    const details = this.#dialDetails.get(order.grant) ?? describeDial(order, this.dialContext);
-    this.#dialDetails.set(order.grant, details);
-    return details;
+    return this.#dialDetails.getOrInsertComputed(order.grant, () => describeDial(order, this.dialContext));
   }
 
   #usersConnectionClosed({ traceparent }: DialSummary, end: ConnectionResult, durationMs: number): void {

@@ -158,9 +158,7 @@ export class World {
 
   /** Returns the access token of the user's default login. */
   token(user: string): string {
-    const known = this.#tokens.get(user) ?? this.login(user);
-    this.#tokens.set(user, known);
-    return known;
+    return this.#tokens.getOrInsertComputed(user, () => this.login(user));
   }
 
   /** Returns the access token of a new, separate login. */

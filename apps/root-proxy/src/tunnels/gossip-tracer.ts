@@ -57,12 +57,8 @@ export class GossipTracer {
   }
 
   #rank(tunnel: RankedTunnel): number {
-    let rank = this.#ranks.get(tunnel);
-    if (rank === undefined) {
-      const { leaf, agent, metered } = tunnel.hello;
-      rank = metered === true ? Infinity : crc32(`${leaf}/${agent}`);
-      this.#ranks.set(tunnel, rank);
-    }
-    return rank;
+    return this.#ranks.getOrInsertComputed(tunnel, ({ hello: { leaf, agent, metered } }) =>
+      metered === true ? Infinity : crc32(`${leaf}/${agent}`),
+    );
   }
 }

@@ -119,8 +119,7 @@ export class AgentLanePool {
     if (!isRequested) request();
     // The agent does not try again to open a lane that it has given up on.
     const again = isRequested ? setTimeout(request, 2 * REQUEST_MS) : undefined;
-    const queue = agent.waiting.get(principal) ?? new Set();
-    agent.waiting.set(principal, queue);
+    const queue = agent.waiting.getOrInsert(principal, new Set());
     return new Promise((resolve) => {
       const settle = (opened: Lane | undefined): void => {
         clearTimeout(late);

@@ -52,8 +52,7 @@ export class LeafPolicyFeed {
   add(tunnel: Tunnel): void {
     const key = keyOf(tunnel);
     const sender = new PolicySender(tunnel);
-    const readers = this.#readers.get(key) ?? new Map<Tunnel, PolicySender>();
-    this.#readers.set(key, readers.set(tunnel, sender));
+    const readers = this.#readers.getOrInsert(key, new Map()).set(tunnel, sender);
     if (readers.size === 1) this.#statements.keep(key, true);
     const statement = this.#statements.get(key);
     const { isFetching, statement: list } = this.#revocations;

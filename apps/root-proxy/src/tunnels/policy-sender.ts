@@ -55,8 +55,7 @@ export class PolicySender {
 
   sendRevocations(list: string, encodings: ListEncodings): void {
     if (!this.#lacks(list)) return;
-    const value = encodings.get(this.#list) ?? encode(this.#list, list);
-    encodings.set(this.#list, value);
+    const value = encodings.getOrInsertComputed(this.#list, () => encode(this.#list, list));
     this.#tunnel.send({ $case: 'revocations', value });
     this.#list = list;
   }

@@ -68,9 +68,7 @@ const indexes = new Map<string, AuditIndex>();
 
 /** Brings the index of an audit file and its rotated files up to date. Rejects if their directory cannot be listed. */
 export function indexAuditLog(path: string): Promise<IndexedLog> {
-  const index = indexes.get(path) ?? new AuditIndex(path);
-  indexes.set(path, index);
-  return index.refresh();
+  return indexes.getOrInsertComputed(path, () => new AuditIndex(path)).refresh();
 }
 
 /** Returns the path of the saved index. It is a dotfile, so that a glob for rotated files does not match it. */
@@ -157,33 +155,29 @@ function computeChecksum(json: string): string {
 
 /** @param earlier The summary of a file that may have grown into this one. */
 async function indexFile(path: string, earlier: FileSummary | undefined): Promise<IndexedFile> {
-  const file = await openForReading(path);
-  try {
-    const { size, mtimeMs, ino } = await file.stat();
-    const readAnchor = (blocks: readonly Block[]): Promise<string> => {
-      const [start = 0] = blocks.at(-1) ?? [];
-      return readText(file, Math.max(0, start - ANCHOR_BYTES), start);
-    };
-    const kept = earlier?.anchor && earlier.anchor === (await readAnchor(earlier.blocks)) ? earlier : undefined;
-    // The last block is indexed again, because it may be short or end in a partial line.
-    const blocks = kept?.blocks.slice(0, -1) ?? [];
-    const users = new Set(kept?.users?.split('"').filter(Boolean));
-    let isContinuation = kept?.isContinuation ?? false;
-    for (let offset = blocks.at(-1)?.[1] ?? 0; offset < size;) {
-      const chunk = await readText(file, offset, Math.min(size, offset + READ_BYTES));
-      if (chunk === '') break;
-      const text = offset + chunk.length === size ? chunk : chunk.slice(0, chunk.lastIndexOf('\n') + 1 || undefined);
-      if (offset === 0) isContinuation = Number(/^.*"sequence":(\d+),/.exec(text)?.[1]) > 1;
-      blocks.push(...splitIntoBlocks(text, offset));
-      if (users.size <= MAX_USERS) for (const [, user = ''] of text.matchAll(USER)) users.add(user);
-      offset += text.length;
-    }
-    const hasAllUsers = users.size <= MAX_USERS && (kept === undefined || kept.users !== undefined);
-    const names = hasAllUsers ? ['', ...users, ''].join('"').toLowerCase() : undefined;
-    return { path, ino, size, mtimeMs, blocks, anchor: await readAnchor(blocks), users: names, isContinuation };
-  } finally {
-    await file.close();
+  await using file = await openForReading(path);
+  const { size, mtimeMs, ino } = await file.stat();
+  const readAnchor = (blocks: readonly Block[]): Promise<string> => {
+    const [start = 0] = blocks.at(-1) ?? [];
+    return readText(file, Math.max(0, start - ANCHOR_BYTES), start);
+  };
+  const kept = earlier?.anchor && earlier.anchor === (await readAnchor(earlier.blocks)) ? earlier : undefined;
+  // The last block is indexed again, because it may be short or end in a partial line.
+  const blocks = kept?.blocks.slice(0, -1) ?? [];
+  const users = new Set(kept?.users?.split('"').filter(Boolean));
+  let isContinuation = kept?.isContinuation ?? false;
+  for (let offset = blocks.at(-1)?.[1] ?? 0; offset < size;) {
+    const chunk = await readText(file, offset, Math.min(size, offset + READ_BYTES));
+    if (chunk === '') break;
+    const text = offset + chunk.length === size ? chunk : chunk.slice(0, chunk.lastIndexOf('\n') + 1 || undefined);
+    if (offset === 0) isContinuation = Number(/^.*"sequence":(\d+),/.exec(text)?.[1]) > 1;
+    blocks.push(...splitIntoBlocks(text, offset));
+    if (users.size <= MAX_USERS) for (const [, user = ''] of text.matchAll(USER)) users.add(user);
+    offset += text.length;
   }
+  const hasAllUsers = users.size <= MAX_USERS && (kept === undefined || kept.users !== undefined);
+  const names = hasAllUsers ? ['', ...users, ''].join('"').toLowerCase() : undefined;
+  return { path, ino, size, mtimeMs, blocks, anchor: await readAnchor(blocks), users: names, isContinuation };
 }
 
 function* splitIntoBlocks(text: string, offset: number): Generator<Block> {

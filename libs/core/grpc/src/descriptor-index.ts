@@ -63,9 +63,7 @@ function lengthDelimited(bytes: Uint8Array): Fields {
       reader.skip(wireType, field);
       continue;
     }
-    const values = fields.get(field) ?? [];
-    values.push(reader.bytes());
-    fields.set(field, values);
+    fields.getOrInsert(field, []).push(reader.bytes());
   }
   return fields;
 }

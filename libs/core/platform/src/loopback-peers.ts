@@ -106,11 +106,7 @@ export class LoopbackPeers {
     return stdout.split('\n').map((line) => {
       const [protocol = '', local = '', remote = '', ...rest] = line.trim().split(/\s+/);
       const pid = rest.at(-1) ?? '';
-      const isOwn = (): Promise<boolean> => {
-        const verdict = verdicts.get(pid) ?? this.#isOwnProcess(pid);
-        verdicts.set(pid, verdict);
-        return verdict;
-      };
+      const isOwn = (): Promise<boolean> => verdicts.getOrInsertComputed(pid, () => this.#isOwnProcess(pid));
       return { protocol, local, remote, isOwn, account: () => this.#readAccount(pid) };
     });
   }

@@ -2,7 +2,7 @@
  * Keeps files private on Windows, which ignores file modes. Node.js has no API for access control lists (ACLs), so this
  * module runs icacls. ACLs are read in the Security Descriptor Definition Language (SDDL), which is never localized.
  */
-import { constants, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { constants, existsSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, win32 } from 'node:path';
 import { ownWindowsSid } from './accounts.ts';
@@ -98,17 +98,13 @@ function isServiceState(path: string, system: OperatingSystem): boolean {
 
 /** Returns the ACL in SDDL, or undefined if icacls succeeds without saving one, as it does under Wine. */
 function readAcl(path: string, system: OperatingSystem): string | undefined {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-acl-'));
-  try {
-    const saved = join(directory, 'acl');
-    icacls([path, '/save', saved], system);
-    if (!existsSync(saved)) return undefined;
-    // The file has the name on its first line and the ACL on the second. No file name contains a colon.
-    const acl = /^D:.*/m.exec(readFileSync(saved, 'utf16le'))?.[0];
-    return acl ?? 'D:NO_ACCESS_CONTROL';
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'xylem-acl-'));
+  const saved = join(directory.path, 'acl');
+  icacls([path, '/save', saved], system);
+  if (!existsSync(saved)) return undefined;
+  // The file has the name on its first line and the ACL on the second. No file name contains a colon.
+  const acl = /^D:.*/m.exec(readFileSync(saved, 'utf16le'))?.[0];
+  return acl ?? 'D:NO_ACCESS_CONTROL';
 }
 
 function icacls(args: readonly string[], system: OperatingSystem): void {

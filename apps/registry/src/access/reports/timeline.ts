@@ -43,9 +43,8 @@ export function* buildTimeline(changes: readonly FactChange[], period: Period): 
   const bySubject = new Map<string, FactChange[]>();
   for (const [atMs, key, value] of changes) {
     const subject = key.slice(0, key.lastIndexOf(' '));
-    const own = bySubject.get(subject) ?? [];
-    own.push([atMs, key.slice(subject.length + 1), value]);
-    yield void bySubject.set(subject, own);
+    bySubject.getOrInsert(subject, []).push([atMs, key.slice(subject.length + 1), value]);
+    yield;
   }
   const timeline: { [Key in keyof Timeline]: Timeline[Key][number][] } = {
     policies: [],

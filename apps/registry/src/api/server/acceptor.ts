@@ -44,9 +44,7 @@ export class FairAcceptor {
    */
   wait(socket: Socket, address: string, enter: () => void): void {
     const source = addressLimitKey(address);
-    const line = this.#waiting.get(source) ?? [];
-    this.#waiting.set(source, line);
-    line.push({ socket, enter });
+    this.#waiting.getOrInsert(source, []).push({ socket, enter });
     this.#admit();
   }
 

@@ -134,8 +134,7 @@ export class ProblemNotifier {
   }
 
   #notifyAll(announcements: Announcements, active: readonly Occurrence[], found: readonly Occurrence[]): void {
-    const busy = this.#busy.get(announcements) ?? new Set();
-    this.#busy.set(announcements, busy);
+    const busy = this.#busy.getOrInsert(announcements, new Set());
     for (const receiver of this.#deps.receivers.subscribedTo('problems').filter(({ name }) => !busy.has(name))) {
       busy.add(receiver.name);
       void this.#notify(receiver, announcements, active, found)

@@ -85,8 +85,6 @@ export class FleetNameChecker {
 
   #readNamed(prefix: string, readLeaf: (text: string) => string | undefined): ReadonlySet<string | undefined> {
     const texts = this.#store.mirror.under(prefix);
-    const named = this.#named.get(texts) ?? new Set(texts.map(readLeaf));
-    this.#named.set(texts, named);
-    return named;
+    return this.#named.getOrInsertComputed(texts, () => new Set(texts.map(readLeaf)));
   }
 }

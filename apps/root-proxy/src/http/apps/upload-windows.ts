@@ -67,9 +67,7 @@ export class UploadWindows {
   }
 
   #windowOf(session: Http2Session): StreamWindow {
-    const window = this.#windows.get(session) ?? new StreamWindow(session);
-    this.#windows.set(session, window);
-    return window;
+    return this.#windows.getOrInsertComputed(session, () => new StreamWindow(session));
   }
 
   #schedule(delayMs: number): void {

@@ -83,7 +83,5 @@ const contents = new WeakMap<WebAsset, Buffer>();
 
 /** Returns the decompressed content, which is cached because unauthenticated clients can request it repeatedly. */
 function contentOf(file: WebAsset): Buffer {
-  const content = contents.get(file) ?? gunzipSync(file.gzipped);
-  contents.set(file, content);
-  return content;
+  return contents.getOrInsertComputed(file, () => gunzipSync(file.gzipped));
 }

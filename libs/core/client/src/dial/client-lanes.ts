@@ -130,8 +130,7 @@ export class ClientLanes {
     setUp: () => Promise<Result>,
     isSample: (result: Result) => boolean,
   ): Promise<Result> {
-    const pacer = this.#sealedPacers.get(leaf) ?? new HandshakePacer();
-    this.#sealedPacers.set(leaf, pacer);
+    const pacer = this.#sealedPacers.getOrInsertComputed(leaf, () => new HandshakePacer());
     return pacer.run(setUp, isSample, node).finally(() => pacer.isIdle && this.#sealedPacers.delete(leaf));
   }
 
@@ -139,9 +138,7 @@ export class ClientLanes {
   put(lane: Lane): void {
     if (this.#isClosed) return lane.close();
     const path = this.#entries.get(lane)?.path;
-    const pool = this.#idle.get(path) ?? new IdleLanePool();
-    this.#idle.set(path, pool);
-    pool.put(lane);
+    this.#idle.getOrInsertComputed(path, () => new IdleLanePool()).put(lane);
   }
 
   freeAfterwards(lane: Lane): void {

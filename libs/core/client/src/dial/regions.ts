@@ -49,9 +49,7 @@ export class Regions {
   recordHandshake(handshakeMs: number, site?: string): void {
     if (this.#nextRegionMs === 0) return;
     if (this.#times.size > MAX_DESTINATIONS) this.forgetHandshakes();
-    const times = this.#times.get(site) ?? new HandshakeTimes();
-    this.#times.set(site, times);
-    times.record(handshakeMs);
+    this.#times.getOrInsertComputed(site, () => new HandshakeTimes()).record(handshakeMs);
   }
 
   forgetHandshakes(): void {

@@ -103,9 +103,7 @@ export class ClientSealedLanes {
   put(lane: Lane): void {
     const key = this.#open.get(lane)?.key;
     if (key === undefined || this.#isClosed || checkMemoryBudget() !== undefined) return lane.close();
-    const pool = this.#idle.get(key) ?? new IdleLanePool();
-    this.#idle.set(key, pool);
-    pool.put(lane);
+    this.#idle.getOrInsertComputed(key, () => new IdleLanePool()).put(lane);
   }
 
   /**

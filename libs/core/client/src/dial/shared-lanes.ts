@@ -71,12 +71,10 @@ export class SharedLanePools {
 
   #open(config: ClientConfig): Entry {
     const key = describeLogin(config);
-    let entry = this.#entries.get(key);
-    if (entry === undefined) {
+    const entry = this.#entries.getOrInsertComputed(key, () => {
       const tls = openIdentity(config);
-      entry = { config, tls, lanes: new ClientLanes(config, tls), connections: 0 };
-      this.#entries.set(key, entry);
-    }
+      return { config, tls, lanes: new ClientLanes(config, tls), connections: 0 };
+    });
     assertLoggedIn(entry.tls, config.identityDir);
     return entry;
   }

@@ -146,8 +146,7 @@ test('a legitimate holder always renews despite lost responses; of two holders o
         now += HALF_LIFE_MS;
         const self = who === 'holder' ? holder : thief;
         // As in the identity directory, the pending key is reused until a response arrives.
-        const key = next.get(who) ?? `${who}-${index}`;
-        next.set(who, key);
+        const key = next.getOrInsertComputed(who, () => `${who}-${index}`);
         const result = renew(records, self, key, now, lost);
         if (!lost && result.startsWith('generation')) next.delete(who);
         if (result.startsWith('generation')) done.add(who);

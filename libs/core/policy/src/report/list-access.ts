@@ -71,9 +71,7 @@ function* groupUsers(
   const byTerms = new Map<string, { readonly terms: Terms; readonly users: IndexedUser[] }>();
   const findUsers = (terms: Terms): IndexedUser[] => {
     const key = `${periodKey(terms.period)} ${terms.key}`;
-    const entry = byTerms.get(key) ?? { terms, users: [] };
-    byTerms.set(key, entry);
-    return entry.users;
+    return byTerms.getOrInsertComputed(key, () => ({ terms, users: [] })).users;
   };
   for (const member of members.of(group.allowing.source.rule)) {
     const key = describeMatches(member, rules, sets);

@@ -72,13 +72,10 @@ export class RuleMembers {
 
   /** Returns the users whom the rule matches now or after they renew their single sign-on, sorted by `index`. */
   of(rule: Rule): ReadonlySet<IndexedUser> {
-    let members = this.#byRule.get(rule);
-    if (members === undefined) {
+    return this.#byRule.getOrInsertComputed(rule, () => {
       const all = rule.subjects.flatMap((subject) => this.#bySubject.get(subjectKey(subject)) ?? []);
-      members = new Set(all.sort((a, b) => a.index - b.index));
-      this.#byRule.set(rule, members);
-    }
-    return members;
+      return new Set(all.sort((a, b) => a.index - b.index));
+    });
   }
 }
 

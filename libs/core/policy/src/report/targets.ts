@@ -192,8 +192,7 @@ export class TargetGrouper {
   ): number {
     const restricting = restrictingRules.filter((each) => each !== undefined);
     const key = `${isCluster} ${port} ${app} ${restricting.map((each) => each.key).join(' ')}`;
-    const groups = this.#groups.get(key) ?? new Map<string, TargetGroup>();
-    this.#groups.set(key, groups);
+    const groups = this.#groups.getOrInsertComputed(key, () => new Map<string, TargetGroup>());
     const matching = allowingRules.filter((each) => each !== undefined);
     for (const allowing of matching) {
       const group = groups.get(allowing.key);

@@ -1,4 +1,4 @@
-import { existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempDisposableSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeDirectory, syncDirectory } from '@xylem/platform';
 import type { StoreEvent } from '../types.ts';
@@ -36,23 +36,19 @@ function replace(dataDir: string, request: RestoreRequest): string | undefined {
   const file = join(dataDir, STORE_FILE_NAME);
   makeDirectory(dataDir, 0o700);
   const before = inspect(dataDir, request.force);
-  const draft = mkdtempSync(join(dataDir, '.restore-'));
-  try {
-    write(draft, request.records, maxRevision(request.minRevision, before.revision) + 1n);
-    // Closing the database merges and removes its write-ahead log, so a remaining log means that the disk is full.
-    if (existsSync(join(draft, `${STORE_FILE_NAME}-wal`))) throw diskFullError(dataDir);
-    // Check again, because a registry may have started while the new file was being written.
-    const { isEmpty } = inspect(dataDir, request.force);
-    const aside = `${file}.before-restore-${Date.now()}`;
-    // Also move the old write-ahead log, which SQLite would otherwise replay into the new file.
-    const previous = ['', '-wal', '-shm']
-      .filter((suffix) => existsSync(file + suffix))
-      .map((suffix) => [file + suffix, (isEmpty ? join(draft, 'empty') : aside) + suffix] as const);
-    renameAll([...previous, [join(draft, STORE_FILE_NAME), file]]);
-    return isEmpty ? undefined : aside;
-  } finally {
-    rmSync(draft, { recursive: true, force: true });
-  }
+  using draft = mkdtempDisposableSync(join(dataDir, '.restore-'));
+  write(draft.path, request.records, maxRevision(request.minRevision, before.revision) + 1n);
+  // Closing the database merges and removes its write-ahead log, so a remaining log means that the disk is full.
+  if (existsSync(join(draft.path, `${STORE_FILE_NAME}-wal`))) throw diskFullError(dataDir);
+  // Check again, because a registry may have started while the new file was being written.
+  const { isEmpty } = inspect(dataDir, request.force);
+  const aside = `${file}.before-restore-${Date.now()}`;
+  // Also move the old write-ahead log, which SQLite would otherwise replay into the new file.
+  const previous = ['', '-wal', '-shm']
+    .filter((suffix) => existsSync(file + suffix))
+    .map((suffix) => [file + suffix, (isEmpty ? join(draft.path, 'empty') : aside) + suffix] as const);
+  renameAll([...previous, [join(draft.path, STORE_FILE_NAME), file]]);
+  return isEmpty ? undefined : aside;
 }
 
 /**

@@ -91,7 +91,10 @@ export async function runHelper(loadConfig: () => ClientConfig, target: Target):
   const currentDialler = (): Dialler => {
     const current = loadConfig();
     assertSameDeployment(endpoint, current.identityDir, target.leaf);
-    return memoize(diallers, JSON.stringify(current), () => new Dialler(current, () => undefined, { mustSeal: true }));
+    return diallers.getOrInsertComputed(
+      JSON.stringify(current),
+      () => new Dialler(current, () => undefined, { mustSeal: true }),
+    );
   };
   const sockets = new Set<TLSSocket>();
   let lastUsedAt = performance.now();
@@ -124,12 +127,6 @@ export async function runHelper(loadConfig: () => ClientConfig, target: Target):
   // Give the connections time to send their resets. Otherwise the agents would wait for the connections to resume.
   await delay(CHECK_INTERVAL_MS);
   for (const dialler of diallers.values()) dialler.close();
-}
-
-function memoize<Value>(values: Map<string, Value>, key: string, create: () => Value): Value {
-  const value = values.get(key) ?? create();
-  values.set(key, value);
-  return value;
 }
 
 async function forwardConnection(currentDialler: () => Dialler, target: Target, socket: TLSSocket): Promise<void> {

@@ -120,8 +120,7 @@ function getOrStart<Value>(
 ): Promise<Value> {
   if (!tasks.has(key) && tasks.size >= MAX_LISTENERS)
     throw new Error(`the helper has reached its limit of ${MAX_LISTENERS} listeners`);
-  const task = tasks.get(key) ?? start();
-  tasks.set(key, task);
+  const task = tasks.getOrInsertComputed(key, start);
   task.catch(() => tasks.delete(key));
   return task;
 }

@@ -22,9 +22,7 @@ const clients = new WeakMap<Session, Promise<Background>>();
 
 function backgroundOf(deployment: ModelDeployment, { as = '' }: Attempt): Promise<Background> {
   const session = deployment.people.session(as);
-  const client = clients.get(session) ?? start(deployment, session);
-  clients.set(session, client);
-  return client;
+  return clients.getOrInsertComputed(session, () => start(deployment, session));
 }
 
 async function start({ programs, nodes, root }: ModelDeployment, session: Session): Promise<Background> {

@@ -164,12 +164,8 @@ export function withLength(content: Buffer): Buffer {
 }
 
 export async function readFileRange(path: string, start: number, length: number): Promise<Buffer> {
-  const file = await open(path);
-  try {
-    return await readAt(file, start, length);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path);
+  return await readAt(file, start, length);
 }
 
 /** Reads a block's text, unless its filter rules out a match. Rejects if the block is damaged. */

@@ -71,17 +71,13 @@ export async function summarizeFile(
 
 async function readEnds(path: string, bytes: number): Promise<readonly [head: Buffer, tail: Buffer]> {
   const length = Math.min(bytes, MAX_LINE_BYTES);
-  const file = await open(path);
+  await using file = await open(path);
   const read = async (position: number): Promise<Buffer> => {
     const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, position);
     return buffer.subarray(0, bytesRead);
   };
-  try {
-    const head = await read(0);
-    return [head, bytes > length ? await read(bytes - length) : head];
-  } finally {
-    await file.close();
-  }
+  const head = await read(0);
+  return [head, bytes > length ? await read(bytes - length) : head];
 }
 
 /** Returns the cached summaries by ID, without those that are damaged. Never rejects. */

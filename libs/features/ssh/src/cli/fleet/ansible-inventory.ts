@@ -68,10 +68,9 @@ export function formatAnsibleInventory(
   const addMember = (source: string, host: string): void => {
     // Ansible allows only letters, digits and underscores in group names.
     const name = source.replaceAll(/[^a-z0-9]/g, '_');
-    const group = groups.get(name) ?? { sources: new Set(), members: [] };
+    const group = groups.getOrInsertComputed(name, () => ({ sources: new Set(), members: [] }));
     group.sources.add(source);
     group.members.push(host);
-    groups.set(name, group);
   };
   for (const [host, { leaf, labels, offline }] of hosts) {
     addMember(`site ${leaf}`, host);
