@@ -19,6 +19,8 @@ export interface TunnelEntry {
   readonly kind: 'xylem' | 'other' | 'baseline';
   /** Forces the transport of Xylem's client and agent. */
   readonly transport?: 'websocket';
+  /** If true, the tunnel is the latest release of Xylem instead of this checkout. */
+  readonly isRelease?: true;
   /** If true, the tunnel is measured only when `--only` names it. */
   readonly isOptional?: true;
 }
@@ -26,6 +28,14 @@ export interface TunnelEntry {
 /** Indexed by the name that `--only` accepts, which is also the column name in the results. */
 export const TUNNEL_CATALOG: Readonly<Record<string, TunnelEntry>> = {
   xylem: { path: 'published', kind: 'xylem', label: 'Xylem', setup: 'a published port on a root proxy, and an agent' },
+  release: {
+    path: 'published',
+    kind: 'baseline',
+    label: 'latest release',
+    setup: 'a published port of the latest release',
+    isRelease: true,
+    isOptional: true,
+  },
   wstunnel: { path: 'published', kind: 'other', label: 'wstunnel', setup: 'a reverse tunnel over WebSocket with TLS' },
   ssh: { path: 'published', kind: 'other', label: 'ssh -R', setup: '`ssh -R` with aes128-gcm@openssh.com' },
   rathole: { path: 'published', kind: 'other', label: 'rathole', setup: 'the TLS transport' },
@@ -49,6 +59,14 @@ export const TUNNEL_CATALOG: Readonly<Record<string, TunnelEntry>> = {
     kind: 'xylem',
     label: 'xylem forward',
     setup: '`xylem forward`, a root proxy and an agent, encrypted end to end',
+  },
+  'release-forward': {
+    path: 'client',
+    kind: 'baseline',
+    label: 'xylem forward of the latest release',
+    setup: '`xylem forward`, a root proxy and an agent of the latest release',
+    isRelease: true,
+    isOptional: true,
   },
   'xylem-websocket': {
     path: 'client',

@@ -136,6 +136,7 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               table in README.md from that directory
 The benchmarks measure the release executable and any other tunnels that are found in PATH.
 To measure another executable, run: SHIPPED_XYLEM=/path/to/xylem node apps/bench/src/main.ts <name> --results DIRECTORY
+To compare with the latest release, run: npm run bench -- throughput --only xylem,release,xylem-forward,release-forward
 --only accepts ${Object.keys(TUNNEL_CATALOG).join(', ')}.
 Results are saved in --results (default: .xylem/bench), unless steal time exceeded ${MAX_STEAL_PERCENT} %.
 `;

@@ -1,12 +1,12 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { childEnvironment, xylemCommand } from '@xylem/harness';
+import { childEnvironment } from '@xylem/harness';
 import type { Rig } from '@xylem/harness';
 import type { BenchCommand } from './run.ts';
 
 /** Returns the command that runs the `xylem` CLI as the rig's user. */
 export function userCommand(rig: Rig, root: string, ...args: readonly string[]): BenchCommand {
-  return [...xylemCommand(), '--root', root, '--identity-dir', rig.user.path, ...args];
+  return [...rig.xylem, '--root', root, '--identity-dir', rig.user.path, ...args];
 }
 
 /** Rejects unless `xylem top` lists at least `expected` connections and all of them are sealed. */

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { EVENT } from '@xylem/service';
 import { DeploymentFiles, ECHO_PORT } from '@xylem/harness';
 import type { Rig, Service } from '@xylem/harness';
+import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
 import { TUNNEL_CATALOG, TUNNEL_PATHS } from './catalog.ts';
 import type { TunnelEntry } from './catalog.ts';
 import { LoadConnection, timeDial } from './load.ts';
@@ -52,12 +53,14 @@ export async function startTunnels(
       throw new Error(`unknown tunnel "${name}"; choose from ${Object.keys(TUNNEL_CATALOG).join(', ')}`);
     }
     const other = OTHER_TUNNELS[name];
-    const version = other === undefined ? xylemVersion() : readVersion(other.programs);
+    const release = entry.isRelease ? readReleases().at(-1) : undefined;
+    const version = other === undefined ? (release?.name ?? xylemVersion()) : readVersion(other.programs);
     run.report.version(name, version);
     if (version === undefined) continue;
     let started: StartedTunnel;
     if (other === undefined) {
-      started = await startXylem(await run.createRig(), entry, node, linkHost);
+      const xylem = release && (await shippedReleaseCommand(release));
+      started = await startXylem(await run.createRig({ xylem }), entry, node, linkHost);
     } else {
       const [tunnel, users, spare] = await Promise.all([freePort(run.rig), freePort(run.rig), freePort(run.rig)]);
       const files = new DeploymentFiles(join(run.rig.directory, name));

@@ -29,6 +29,8 @@ import { LogRecorder } from './recorder.ts';
 import type { RecordedLine } from './recorder.ts';
 
 export interface RigOptions {
+  /** The `xylem` program, such as an earlier release. */
+  readonly xylem?: Command | undefined;
   /** etcd client URLs. Defaults to the registry's embedded store. */
   readonly etcd?: readonly string[];
   readonly leaseTtlMs?: number;
@@ -98,6 +100,7 @@ export class Rig {
   readonly user: ComponentFiles;
   /** Access token of `user`. */
   readonly accessToken: string;
+  readonly xylem: Command;
   readonly #files: CredentialFiles;
   readonly #ports = new PortAllocator(false);
   readonly #options: RigOptions;
@@ -116,6 +119,7 @@ export class Rig {
     this.accessToken = user.accessToken;
     this.#registryAddress = registry;
     this.#options = options;
+    this.xylem = options.xylem ?? xylemCommand();
     this.#echo = createServer({ allowHalfOpen: true }, (socket) => {
       socket.on('error', () => socket.destroy());
       socket.pipe(socket);
@@ -279,7 +283,7 @@ export class Rig {
     variables: NodeJS.ProcessEnv,
   ): ChildProcessByStdio<Writable, Readable, null> {
     const env = { ...childEnvironment(), XYLEM_CONFIG: this.clientConfig(root), ...variables };
-    const [program, ...args] = xylemCommand();
+    const [program, ...args] = this.xylem;
     return spawn(program, [...args, 'connect', address], {
       stdio: ['pipe', 'pipe', 'ignore'],
       env,
@@ -374,7 +378,7 @@ export class Rig {
       handoverSocket,
       ignoresStdin,
       launcher,
-      xylem = xylemCommand(),
+      xylem = this.xylem,
     }: Pick<RigAgentOptions, 'xylem' | 'launcher' | 'handoverSocket' | 'ignoresStdin'> = {},
   ): Service {
     const own = ignoresStdin
