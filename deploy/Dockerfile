@@ -25,7 +25,7 @@ COPY tools tools
 RUN npm run package -- --executable && mv dist/xylem-* /usr/bin/xylem
 
 FROM ${DEBIAN_IMAGE} AS files
-RUN apt-get update && apt-get install -y --no-install-recommends libjemalloc2
+RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 libjemalloc2
 COPY deploy/image-files.sh /
 WORKDIR /image
 RUN sh /image-files.sh "$(uname -m)"
@@ -46,19 +46,22 @@ COPY --from=etcd-programs /usr/local/bin/ /usr/local/bin/
 COPY deploy/etcd.sh /
 ENTRYPOINT ["sh", "/etcd.sh"]
 
+# Debian with the executable, for the stages that need a shell.
+FROM ${DEBIAN_IMAGE} AS debian-xylem
+RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 && rm -rf /var/lib/apt/lists/*
+COPY --from=build /usr/bin/xylem /usr/bin/xylem
+
 # Issues the join tokens for docker-compose.yml. It runs as the services' user, to share the admin key and token files.
-FROM ${DEBIAN_IMAGE} AS enrolment
+FROM debian-xylem AS enrolment
 RUN for name in registry-2 p1 p2 p3 berlin-a berlin-b tokyo-a; do mkdir -p "/tokens/$name"; done \
  && mkdir /user && chown -R 10001:10001 /tokens /user && chmod -R 700 /tokens /user
-COPY --from=build /usr/bin/xylem /usr/bin/xylem
 COPY deploy/enrolment.sh /
 USER 10001:10001
 ENTRYPOINT ["sh", "/enrolment.sh"]
 
 # The demo's client machine.
-FROM ${DEBIAN_IMAGE} AS user
+FROM debian-xylem AS user
 RUN apt-get update && apt-get install -y --no-install-recommends openssh-client curl ca-certificates && rm -rf /var/lib/apt/lists/*
-COPY --from=build /usr/bin/xylem /usr/bin/xylem
 COPY deploy/user/ssh_config /etc/ssh/ssh_config.d/xylem.conf
 COPY deploy/user/start.sh /usr/local/bin/start.sh
 COPY deploy/user/welcome.sh /usr/local/bin/welcome
@@ -77,9 +80,8 @@ ENTRYPOINT ["sh", "/usr/local/bin/start.sh"]
 
 # These stages come last because Docker's legacy builder also builds every stage that precedes its target.
 # The sidecars that provide names in a pod; see docs/reference/names.md.
-FROM ${DEBIAN_IMAGE} AS xylem-names
+FROM debian-xylem AS xylem-names
 RUN apt-get update && apt-get install -y --no-install-recommends iproute2 nftables && rm -rf /var/lib/apt/lists/*
-COPY --from=build /usr/bin/xylem /usr/bin/xylem
 CMD ["xylem", "names", "serve"]
 
 FROM build AS downloads

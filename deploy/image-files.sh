@@ -10,8 +10,11 @@ install -D "$debian/$libraries/${loader#*/}" $loader
 for name in c.so.6 dl.so.2 m.so.6 pthread.so.0 gcc_s.so.1; do
   install -D -t "$libraries" "$debian/$libraries/lib$name"
 done
-install -t "$libraries" "$debian/usr/$libraries/libstdc++.so.6" "$debian/usr/$libraries/libjemalloc.so.2"
-for notice in doc/libc6/copyright doc/libstdc++6/copyright doc/libjemalloc2/copyright common-licenses/LGPL-2.1 common-licenses/GPL-3; do
+for name in atomic.so.1 stdc++.so.6 jemalloc.so.2; do
+  install -t "$libraries" "$debian/usr/$libraries/lib$name"
+done
+for notice in doc/libc6/copyright doc/libatomic1/copyright doc/libstdc++6/copyright doc/libjemalloc2/copyright \
+  common-licenses/LGPL-2.1 common-licenses/GPL-3; do
   install -D -m 644 "$debian/usr/share/$notice" usr/share/$notice
 done
 

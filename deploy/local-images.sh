@@ -36,6 +36,7 @@ if ! exists localhost/xylem-base/node; then
   chmod 755 "$work/node/bin/npm"
   cat >"$work/node/Dockerfile" <<'DOCKER'
 FROM localhost/xylem-base/debian
+RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 && rm -rf /var/lib/apt/lists/*
 COPY bin /usr/local/bin
 COPY lib /usr/local/lib
 ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt

@@ -85,7 +85,7 @@ async function buildExecutable(
   const isCompiled = await makeExecutable(program, platform, file);
   if (!isCompiled && platform.startsWith('linux-'))
     console.log(
-      `${basename(file)} has no code cache and starts about half as fast, because this machine cannot run it; install qemu-user-static, and libc6 and libstdc++6 for that architecture`,
+      `${basename(file)} has no code cache and starts about half as fast, because this machine cannot run it; install qemu-user-static, and libatomic1, libc6 and libstdc++6 for that architecture`,
     );
   return file;
 }

@@ -4,6 +4,7 @@ Version: %{release_version}
 Release: 1
 Summary: Reach servers behind firewalls
 License: Apache-2.0
+Requires: libatomic.so.1()(64bit)
 # Disable stripping and other post-processing, which would corrupt the executable.
 %global __os_install_post %{nil}
 %global debug_package %{nil}

@@ -31,7 +31,7 @@ const FETCH_LIBRARIES = `
 mkdir -p apt/lists/partial apt/none
 echo 'deb http://deb.debian.org/debian bookworm main
 deb http://deb.debian.org/debian-security bookworm-security main' >apt/sources.list
-for command in 'update --error-on=any' 'download libc6 libgcc-s1 libstdc++6 libjemalloc2 gcc-12-base base-files'; do
+for command in 'update --error-on=any' 'download libatomic1 libc6 libgcc-s1 libstdc++6 libjemalloc2 gcc-12-base base-files'; do
   apt-get -q -o APT::Architecture=$1 -o APT::Architectures=$1 -o Dir::State="$PWD/apt" -o Dir::Cache="$PWD/apt" \\
     -o Dir::State::status=/dev/null -o Dir::Etc::SourceList="$PWD/apt/sources.list" \\
     -o Dir::Etc::SourceParts="$PWD/apt/none" -o Acquire::Languages=none $command

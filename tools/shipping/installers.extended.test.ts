@@ -28,7 +28,12 @@ class Formula
   def bin = Bin.new(File.expand_path("bin"))
   def version = FIELDS[:version]
   def shell_output(command) = IO.popen(command, &:read)
+  def quiet_system(program, *args) = system(program.to_s, *args, out: File::NULL)
+  def odie(message) = abort(message)
   def assert_equal(expected, actual) = FIELDS[:test] = [expected, actual]
+end
+module OS
+  def self.mac? = ARGV.include?("macos")
 end
 load "../xylem.rb"
 file = File.basename(Formula::FIELDS.fetch(:url))
@@ -82,6 +87,12 @@ test('the Homebrew formula selects, installs and tests the file for each machine
     // The fake executable prints its platform instead of the version.
     assert.deepEqual(fields.test, ['1.2.3', platform]);
   }
+  writeFileSync(join(directory, 'xylem-1.2.3-linux-x64.gz'), gzipSync('#!/bin/sh\nexit 127\n'));
+  const cwd = join(directory, 'without-libatomic');
+  mkdirSync(cwd);
+  await assert.rejects(promisify(execFile)('ruby', ['-e', FORMULA_RUNNER, 'linux', 'intel'], { cwd }), {
+    stderr: /^xylem does not start; .* install the package libatomic1 /,
+  });
 });
 
 test('install.ps1 installs and upgrades, and keeps the executable if the download is wrong', async (t) => {

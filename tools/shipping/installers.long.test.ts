@@ -68,6 +68,23 @@ test('install.sh keeps the installed executable if the download is wrong or miss
   assert.equal(readFileSync(join(bin, 'xylem'), 'utf8'), 'previous');
 });
 
+test('install.sh keeps the installed executable if the new one cannot start, and says why', async (t) => {
+  const { directory, url } = await publishFakeRelease(t);
+  const [bin, file] = [join(directory, 'bin'), join(directory, 'xylem-1.2.3-linux-x64.gz')];
+  mkdirSync(bin);
+  writeFileSync(join(bin, 'xylem'), 'previous');
+  for (const [error, expected] of [
+    ['libatomic.so.1: cannot open shared object file', /cannot load libatomic\.so\.1; install the package libatomic1 /],
+    ['version GLIBC_2.28 not found', /machine \(version GLIBC_2\.28 not found\); it requires glibc 2\.28 or newer/],
+  ] as const) {
+    writeFileSync(file, gzipSync(`#!/bin/sh\necho ${error} >&2; exit 127\n`));
+    writeInstallers({ root: REPOSITORY, version: '1.2.3', directory }, [file]);
+    await assert.rejects(install(directory, 'Linux x86_64', url, bin), { stderr: expected });
+    assert.deepEqual(readdirSync(bin), ['xylem']);
+    assert.equal(readFileSync(join(bin, 'xylem'), 'utf8'), 'previous');
+  }
+});
+
 test('the Scoop manifest names the published archive and its hash', async (t) => {
   const { directory, url } = await publishFakeRelease(t);
   const manifest = JSON.parse(readFileSync(join(directory, 'xylem.json'), 'utf8'));

@@ -3,7 +3,12 @@ import { hash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 
-import { EXECUTABLE_PLATFORMS, releaseFileName, renderInstallScripts } from '@xylem/service/executables';
+import {
+  EXECUTABLE_PLATFORMS,
+  LIBATOMIC_REMEDY,
+  releaseFileName,
+  renderInstallScripts,
+} from '@xylem/service/executables';
 import type { ExecutablePlatform } from '@xylem/service/executables';
 
 import type { ReleaseArtifacts } from './packages.ts';
@@ -89,6 +94,10 @@ function renderFormula(version: string, homepage: string, find: FindDownload): s
 ${blocks.join('')}  def install
     bin.install Dir["xylem-*"].fetch(0) => "xylem"
     chmod 0755, bin/"xylem"
+    # The executable loads the libraries of the system, not those of Homebrew.
+    return if OS.mac? || quiet_system(bin/"xylem", "--version")
+
+    odie "xylem does not start; it needs glibc 2.28 and libatomic.so.1: ${LIBATOMIC_REMEDY}"
   end
 
   test do

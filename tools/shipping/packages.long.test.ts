@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
+import { MINIMUM_NODE } from '../launcher/node-runtime.mjs';
 import { REPOSITORY } from '../testing/fixture.ts';
 import { makeNpmPackage, makeSystemPackages } from './packages.ts';
 
@@ -39,17 +40,27 @@ test('the Debian and Fedora packages contain the executable, the units and the s
   assert.deepEqual(new Set(inDeb), new Set(SHIPPED));
   const inRpm = execFileSync('rpm', ['-qlp', rpm], { encoding: 'utf8' }).trim().split('\n');
   assert.deepEqual(new Set(inRpm), new Set(['/etc/xylem', ...SHIPPED]));
+  // With a mere dependency, `dpkg --install` would replace a working executable before it reports the missing library.
+  assert.equal(execFileSync('dpkg-deb', ['--field', deb, 'Pre-Depends'], { encoding: 'utf8' }), 'libatomic1\n');
+  assert.match(execFileSync('rpm', ['-qRp', rpm], { encoding: 'utf8' }), /^libatomic\.so\.1\(\)\(64bit\)$/m);
 });
 
-test('the npm package runs, and reports an outdated Node.js in one line', () => {
+test('the npm package reports an outdated Node.js in one line, and then starts only an agent', () => {
   const file = makeNpmPackage(release, new Map([['main.js', "console.log('started');"]]));
   execFileSync('tar', ['-xzf', file, '-C', directory]);
-  const start = join(directory, 'package', 'xylem.js');
-  assert.equal(execFileSync(process.execPath, [start], { encoding: 'utf8' }), 'started\n');
-  const old = "Object.defineProperty(process.versions, 'node', { value: '18.20.4' }); require(process.argv[1]);";
-  assert.throws(() => execFileSync(process.execPath, ['-e', old, start], { encoding: 'utf8', stdio: 'pipe' }), {
-    status: 1,
-    stderr:
-      'xylem: Node 24.18.1 or newer is required (found 18.20.4); upgrade Node or use the standalone xylem executable\n',
-  });
+  for (const [version, command, isReported, isStarted] of [
+    [MINIMUM_NODE, 'server', false, true],
+    ['100.0.0', 'server', false, true],
+    ['26.9.9', 'server', true, false],
+    ['18.20.4', '--version', true, false],
+    ['24.24.0', 'leaf-agent', true, true],
+    ['24.24.0', 'supervise-service', true, true],
+  ] as const) {
+    const script = `Object.defineProperty(process.versions, 'node', { value: '${version}' }); require(process.argv[1]);`;
+    const args = ['-e', script, join(directory, 'package', 'xylem.js'), command];
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    const report = `xylem: Node ${MINIMUM_NODE} or newer is required (found ${version}); upgrade Node or use the standalone xylem executable\n`;
+    const expected = [...(isStarted ? [0, 'started\n'] : [1, '']), isReported ? report : ''];
+    assert.deepEqual([status, stdout, stderr], expected, `${command} on ${version}`);
+  }
 });

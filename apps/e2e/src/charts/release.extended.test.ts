@@ -35,7 +35,7 @@ const XA = 'kubectl exec -i xylem-registry-0 -c admin -- xylem';
 const PATIENTLY = { retryErrors: true, timeoutMs: LONG_WAIT_MS, intervalMs: 2_000 };
 
 const findCosign = async () => join(await findDownload('conda:cosign=3.0.4'), 'cosign');
-const findDebian = () => findDownload('debian13:ca-certificates curl openssh-server python3 sudo');
+const findDebian = () => findDownload('debian13:ca-certificates curl libatomic1 openssh-server python3 sudo');
 
 /** Returns the code blocks from a heading onwards, without prompts and output. */
 function readBlocks(page, heading) {

@@ -83,7 +83,7 @@ export function systemdSkipReason(): string | false {
 
 /** Returns a Debian 13 tree for `runUnderSystemd`. It has systemd 257, OpenSSH and PostgreSQL. */
 export function findSystemd257(): Promise<string> {
-  return findDownload('debian13:systemd dbus curl procps openssh-server openssh-client postgresql');
+  return findDownload('debian13:systemd dbus curl libatomic1 procps openssh-server openssh-client postgresql');
 }
 
 /**

@@ -2,5 +2,5 @@
 export { ExecutableCatalog, selectExecutables } from './catalog.ts';
 export type { CatalogEntry } from './catalog.ts';
 export { renderInstallScripts } from './install-scripts.ts';
-export { EXECUTABLE_PLATFORMS, ownExecutablePlatform, releaseFileName } from './platforms.ts';
+export { EXECUTABLE_PLATFORMS, LIBATOMIC_REMEDY, ownExecutablePlatform, releaseFileName } from './platforms.ts';
 export type { ExecutablePlatform } from './platforms.ts';

@@ -1,4 +1,5 @@
 /** Generates the install scripts that releases publish and root proxies serve. Each pins the files that it accepts. */
+import { LIBATOMIC_REMEDY } from './platforms.ts';
 import type { ExecutablePlatform } from './platforms.ts';
 
 interface InstallableFile {
@@ -55,8 +56,8 @@ case $platform in
 ${cases.join('')}  *) fail "$releases has no executable for $platform; ask its administrator to add one, or install the npm package" ;;
 esac
 case $platform in
-  darwin-*) requirement='macOS 13.5' ;;
-  *) requirement='glibc 2.28' ;;
+  darwin-*) requirement='macOS 13.5 or newer' ;;
+  *) requirement='glibc 2.28 or newer, libstdc++ and libatomic' ;;
 esac
 case $directory in
   /*) ;;
@@ -86,8 +87,10 @@ case $file in
   *) mv "$download" "$staging/xylem" ;;
 esac
 chmod 755 "$staging/xylem"
-"$staging/xylem" --version >/dev/null ||
-  fail "the executable does not run on this machine; it requires $requirement or newer; nothing was installed"
+errors=$("$staging/xylem" --version 2>&1 >/dev/null) || case $errors in
+  *libatomic.so.1*) fail 'the executable cannot load libatomic.so.1; ${LIBATOMIC_REMEDY}, and run this again; nothing was installed' ;;
+  *) fail "the executable does not run on this machine\${errors:+ ($errors)}; it requires $requirement; nothing was installed" ;;
+esac
 # Renaming gives the file a new inode. macOS caches signatures by inode, and kills a file that was overwritten in place.
 mv -f "$staging/xylem" "$directory/xylem"
 echo "$(cd "$directory" && pwd)/xylem is version $version; to get started, run: xylem --help"

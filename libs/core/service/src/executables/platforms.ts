@@ -2,6 +2,9 @@
 export const EXECUTABLE_PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-arm64', 'darwin-x64', 'win-x64'] as const;
 export type ExecutablePlatform = (typeof EXECUTABLE_PLATFORMS)[number];
 
+/** Node.js needs libatomic.so.1, which a small Linux system may lack. The text is safe between quotes in sh and Ruby. */
+export const LIBATOMIC_REMEDY = 'install the package libatomic1 (Debian, Ubuntu, SUSE) or libatomic (Fedora, RHEL)';
+
 /** Returns the platform of this process, or undefined if no executable is built for it. */
 export function ownExecutablePlatform(): ExecutablePlatform | undefined {
   const name = `${process.platform === 'win32' ? 'win' : process.platform}-${process.arch}`;
