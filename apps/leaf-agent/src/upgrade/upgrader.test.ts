@@ -1,3 +1,4 @@
+// @test-starts: scripts that stand in for releases
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -22,7 +23,7 @@ import { AgentUpgrader } from './upgrader.ts';
 import type { UpgraderDeps } from './upgrader.ts';
 
 const DOMAIN = 'xylem.internal';
-const EXECUTABLE = randomBytes(5_000);
+const EXECUTABLE = Buffer.from(`#!/bin/sh\n# ${randomBytes(5_000).toString('hex')}\n`);
 const FILE = gzipSync(EXECUTABLE);
 const [root, otherRoot] = [await createRootCa(DOMAIN), await createRootCa(DOMAIN)];
 
@@ -74,6 +75,20 @@ test('stores the signed build for the supervisor to try', async (t) => {
   assert.ok(trial);
   assert.deepEqual(readFileSync(directory.executable(trial.build)), EXECUTABLE);
 });
+
+for (const [script, cause] of [
+  ['#!/bin/sh\necho "$0: libatomic.so.1: cannot open" >&2; exit 127', 'libatomic.so.1: cannot open'],
+  ['#!/bin/sh\nexit 3', 'xylem --version failed (3)'],
+  ['#!/bin/sh\nkill -KILL $$', 'xylem --version failed (SIGKILL)'],
+  ['#!/no/such/loader', 'xylem --version failed (ENOENT)'],
+] as const)
+  test(`keeps running, and deletes a build that cannot start: ${cause}`, async (t) => {
+    const file = gzipSync(script);
+    const { sign, deliver, directory, files } = startUpgrader(t, file);
+    const report = await deliver(sign({ sha256: hash('sha256', file) }));
+    assert.equal(report, `failed: version 2.0.0 could not start: ${cause}`);
+    assert.deepEqual([files(), directory.read().trial], [[], undefined]);
+  });
 
 test('the next process reports a download that a restart interrupted, or why it had failed', async (t) => {
   const { sign, deliver, upgrader, deps } = startUpgrader(t, Buffer.alloc(0));

@@ -16,6 +16,7 @@ import { ACTIVE_UPGRADE_PHASES, MAX_SESSION_EXAMPLES, ReleaseFileService } from 
 import { VerificationBackoff } from '../trust/gossip-verification.ts';
 import { downloadBuild } from './download.ts';
 import type { ReleaseSource } from './download.ts';
+import { checkStart } from './start-check.ts';
 import { UpgradeDirectory } from './upgrade-directory.ts';
 import type { UpgradeState } from './upgrade-directory.ts';
 
@@ -162,6 +163,10 @@ export class AgentUpgrader {
       });
     // Check again, because the owner may have closed or locked the site during a download that can take hours.
     checkOwner();
+    await checkStart(directory.executable(build), build.version, this.#stopped.signal).catch((error: unknown) => {
+      directory.prune([directory.read().current]);
+      throw error;
+    });
     const { nonce, reconnectTimeoutMs } = order;
     const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
     directory.write({ ...directory.read(), trial, outcome: undefined });

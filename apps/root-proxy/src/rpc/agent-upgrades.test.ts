@@ -6,9 +6,10 @@ import type { MethodBinding } from '@xylem/grpc';
 import { ExecutableCatalog } from '@xylem/service/executables';
 import { identityUri } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
+import { tunnel as wire } from '@xylem/wire';
 import { ReleaseFileService, UpgradeService } from '@xylem/wire/upgrade';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import { UPGRADE_OPERATIONS } from './agent-upgrades.ts';
+import { addRemedy, UPGRADE_OPERATIONS } from './agent-upgrades.ts';
 import type { UpgradeServices } from './agent-upgrades.ts';
 import { bindMethods } from '@xylem/proxy/operations/operation';
 
@@ -49,6 +50,18 @@ function startProxies(catalog = new ExecutableCatalog({ directory: import.meta.d
   const peers = { names: () => ['p2'], get: () => ({ unary }) } as unknown as UpgradeServices['peers'];
   return { sent, methods: bind('public', { leaves: new Map(), peers }) };
 }
+
+for (const [platform, detail, hasRemedy] of [
+  ['linux-x64', 'could not start: error while loading shared libraries: libatomic.so.1: cannot open', true],
+  ['linux-x64', 'could not start: the executable, its loader or a library was not found', true],
+  ['linux-arm64', 'exited with status 127', true],
+  ['linux-x64', 'exited with status 12', false],
+  ['darwin-arm64', 'exited with status 127', false],
+] as const)
+  test(`${hasRemedy ? 'names' : 'does not name'} the package of libatomic if a ${platform} build ${detail}`, () => {
+    const report = addRemedy(wire.UpgradeStatus.fromPartial({ platform, detail }));
+    assert.match(report?.detail.replace(detail, '') ?? '', hasRemedy ? /^; .* install the package libatomic1 / : /^$/);
+  });
 
 test('reaches an agent that has a tunnel only to another root proxy', async () => {
   const { sent, methods } = startProxies();

@@ -7,7 +7,9 @@ import { open } from 'node:fs/promises';
 import { status } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
 import { StatusError, TransferWindow } from '@xylem/grpc';
+import { LIBATOMIC_REMEDY } from '@xylem/service/executables';
 import type { ExecutableCatalog } from '@xylem/service/executables';
+import type { tunnel as wire } from '@xylem/wire';
 import { MAX_DESCRIBED_AGENTS, ReleaseFileService, UpgradePeerService, UpgradeService } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
 import { now } from '@xylem/proxy/clock';
@@ -24,6 +26,8 @@ const PEER_MS = 2_000;
 const MAX_ORDER_CHARACTERS = 4_096;
 const MAX_SIGNED_RELEASE_BYTES = 16_384;
 const ONLY_ADMINISTRATORS = 'only administrators can manage agent upgrades';
+/** Matches the loader's own message, or a supervisor's description of the loader's exit status. */
+const MISSING_LIBRARY = /libatomic\.so\.1|a library was not found$|exited with status 127$/;
 
 const downloads = new WeakMap<StreamPeer, { readonly window: TransferWindow; answeredAt?: number }>();
 
@@ -99,8 +103,18 @@ function describeOwn(deps: UpgradeServices, { agents }: upgrade.DescribeAgentsRe
   }
   return agents.flatMap((agent) => {
     const hello = findTunnel(deps, agent)?.hello;
-    return hello === undefined ? [] : { agent, version: hello.software, status: hello.upgrade };
+    return hello === undefined ? [] : { agent, version: hello.software, status: addRemedy(hello.upgrade) };
   });
+}
+
+/**
+ * Adds the remedy to the report of a build that may have lacked libatomic. The agent that tries a build is older than that
+ * build, so it cannot know the build's requirements, and it sends no reason code.
+ */
+export function addRemedy(report: wire.UpgradeStatus | undefined): wire.UpgradeStatus | undefined {
+  if (report?.platform.startsWith('linux-') !== true || !MISSING_LIBRARY.test(report.detail)) return report;
+  const remedy = `if the machine lacks libatomic.so.1, ${LIBATOMIC_REMEDY}, and upgrade again`;
+  return { ...report, detail: `${report.detail}; ${remedy}` };
 }
 
 function deliverOwn(deps: UpgradeServices, { agent, order, release }: upgrade.DeliverOrderRequest): boolean {

@@ -1,6 +1,7 @@
 /**
- * Release files that are cheap to build. Each holds a copy of /bin/sh, which a root proxy accepts as an executable. Run
- * as `<build> leaf-agent ...`, it reads the script `leaf-agent` from the working directory, which acts by version.
+ * Release files that are cheap to build. Each holds a copy of bash, which a root proxy accepts as an executable and which
+ * knows `--version`. Run as `<build> leaf-agent ...`, it reads the script `leaf-agent` from the working directory, which
+ * acts by version.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,7 +38,7 @@ export function writeStandInReleases(
   const downloads = join(directory, 'downloads');
   mkdirSync(downloads);
   for (const version of Object.values(STAND_IN_VERSIONS)) {
-    const executable = Buffer.concat([readFileSync('/bin/sh'), Buffer.from(version)]);
+    const executable = Buffer.concat([readFileSync('/bin/bash'), Buffer.from(version)]);
     // Without compression, the file spans several chunks of a download.
     writeFileSync(
       join(downloads, `xylem-${version}-${ownExecutablePlatform()}.gz`),
