@@ -13,6 +13,12 @@ const NEVER_LOADED = ['esbuild'];
 /** Optional native modules that ssh2 works without. */
 const NATIVE = ['cpu-features', '*.node'];
 
+/**
+ * Modules that get a chunk of their own: Xylem's, and the polyfill of @peculiar/x509. In one chunk with that library, the
+ * polyfill would run after it.
+ */
+const OWN_CHUNK = /\.ts$|\/reflect-metadata\/Reflect\.js$/;
+
 /** Modules that depend on class names. Preserving names in all modules would add about 5% to the cost of a dial. */
 const KEEP_NAMES = /\/(?:ssh2\/lib\/server|asn1js\/build\/index(?:\.es)?|oidc-provider\/lib\/.*)\.js$/;
 
@@ -44,7 +50,7 @@ export async function bundleProgram(root: string, entryPoint: string = CLI): Pro
   // esbuild never puts two entry points into one chunk.
   const modules = Object.values(metafile.outputs)
     .flatMap(({ inputs }) => Object.entries(inputs))
-    .filter(([path, { bytesInOutput }]) => bytesInOutput > 0 && path.endsWith('.ts') && path !== entryPoint)
+    .filter(([path, { bytesInOutput }]) => bytesInOutput > 0 && OWN_CHUNK.test(path) && path !== entryPoint)
     .map(([path]) => ({ in: path, out: path.replaceAll('/', '-') }));
   const { outputFiles } = await build({ ...options, entryPoints: [{ in: entryPoint, out: 'main' }, ...modules] });
   const texts = new Map(outputFiles.map((file) => [basename(file.path), file]));
