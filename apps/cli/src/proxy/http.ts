@@ -54,8 +54,7 @@ export function httpProxy(deps: LocalProxyDeps): Server {
     { maxHeaderSize: MAX_HEAD_BYTES, insecureHTTPParser: false, shouldUpgradeCallback },
     serve,
   );
-  // By default, Node silently drops all but the first thousand headers. The header size limit still bounds their
-  // number.
+  // By default, Node refuses more than a thousand headers. The header size limit still bounds their number.
   server.maxHeadersCount = 0;
   // Forward requests with an Expect header, so that the node decides how to respond to the expectation.
   server.on('checkContinue', serve).on('checkExpectation', serve);

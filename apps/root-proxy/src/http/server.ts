@@ -165,7 +165,7 @@ export class ProxyHttpServer {
         !this.#isForApp(request) ||
         (isUpgradeForwardable(request) && options.apps.allowsUpgrade(request.headers.upgrade ?? '')),
     });
-    // By default Node silently drops all headers after the first thousand. The size limit still bounds the count.
+    // By default Node refuses more than a thousand headers. The size limit still bounds the count.
     this.#http.maxHeadersCount = 0;
     // This server never listens, because connections are handed to it. Emit 'listening' so that Node still enforces
     // request timeouts.

@@ -136,6 +136,8 @@ export class Http1UpgradeExchange extends Http1Exchange {
     request.socket.on('drain', () => response.emit('drain'));
     response.once('finish', () => void discardChunks(stream.end(), ERROR_LINGER_MS).then(() => stream.destroy()));
     if (head.length > 0) stream.unshift(head);
+    // Node leaves the socket stopped if the body's last chunk filled the request's buffer. An empty push restarts it.
+    if (stream !== request.socket) request.once('end', () => request.socket.push(Buffer.alloc(0)));
     return new Http1UpgradeExchange(request, response, stream);
   }
 

@@ -64,8 +64,7 @@ export class KubernetesApiProxy {
       { maxHeaderSize: MAX_HEAD_BYTES, insecureHTTPParser: false, shouldUpgradeCallback: isUpgradeForwardable },
       serve,
     );
-    // By default, Node silently drops all headers after the first thousand. The limit on the total header size still
-    // bounds their number.
+    // By default, Node refuses more than a thousand headers. The limit on their total size still bounds their number.
     this.#server.maxHeadersCount = 0;
     this.#server.requestTimeout = 0;
     this.#server.on('checkContinue', serve).on('checkExpectation', serve);
