@@ -1,5 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
 import { memoryBudgetUsed } from './memory-budget.ts';
+import { canForceCollection } from './reclaim.ts';
 
 /**
  * V8 flags for a process that forwards data. Payload that is not pooled, such as that of web apps and SSH channels,
@@ -11,12 +12,10 @@ import { memoryBudgetUsed } from './memory-budget.ts';
  */
 const FORWARDING_FLAGS = ['--heap-growing-percent=300', '--minor-gc-task-trigger=25'];
 /**
- * V8 flags for a busy process. They override two defaults:
- *
- * - V8 shrinks the heap and discards bytecode when idle, which makes the next dials about 25% slower.
- * - V8 optimizes a function only after 3,000 calls. Optimizing sooner saves about an eighth of each dial's CPU time.
+ * V8 flags for a busy process. They keep bytecode while it is idle, and optimize a function after 500 calls instead of
+ * 3,000, which saves about an eighth of each dial's CPU time.
  */
-const BUSY_FLAGS = ['--no-memory-reducer-favors-memory', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
+const BUSY_FLAGS = ['--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
 const BUSY_CONNECTION_COUNT = 100;
 /**
  * Above this share of the memory budget, heap growth is reduced, because a heap of four times its live size might not
@@ -32,6 +31,10 @@ export function tuneHeap(): void {
   connections += 1;
   if (connections === 1) FORWARDING_FLAGS.forEach(setFlagsFromString);
   if (connections === BUSY_CONNECTION_COUNT) BUSY_FLAGS.forEach(setFlagsFromString);
+  // V8's memory reducer shrinks the heap after 8 s of idle, which makes the next dials cost a quarter more CPU time. A
+  // busy process needs it only for a heap that reclaim.ts leaves alone.
+  if (connections % BUSY_CONNECTION_COUNT === 0)
+    setFlagsFromString(`--memory-reducer-gc-count=${canForceCollection() ? 0 : 2}`);
   const wasTight = isTight;
   isTight = memoryBudgetUsed() > TIGHT_HEAP_SHARE;
   if (isTight !== wasTight) setFlagsFromString(`--heap-growing-percent=${isTight ? 50 : 300}`);
