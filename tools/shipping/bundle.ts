@@ -20,7 +20,7 @@ const NATIVE = ['cpu-features', '*.node'];
 const OWN_CHUNK = /\.ts$|\/reflect-metadata\/Reflect\.js$/;
 
 /** Modules that depend on class names. Preserving names in all modules would add about 5% to the cost of a dial. */
-const KEEP_NAMES = /\/(?:ssh2\/lib\/server|asn1js\/build\/index(?:\.es)?|oidc-provider\/lib\/.*)\.js$/;
+const KEEP_NAMES = /\/(?:ssh2\/lib\/server|oidc-provider\/lib\/.*)\.js$/;
 
 /** Self-contained CommonJS chunks, keyed by file name. `main.js` loads the others on demand. */
 export type Program = ReadonlyMap<string, string>;
