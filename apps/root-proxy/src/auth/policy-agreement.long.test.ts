@@ -131,7 +131,7 @@ describe('policy check and the CONNECT proxy', () => {
 
   it(`agree on ${POLICIES} random policies`, async (t) => {
     const asked = fc.array(question, { minLength: QUESTIONS, maxLength: QUESTIONS });
-    const cases = fc.sample(fc.tuple(policies, asked), { numRuns: POLICIES, seed: SEED });
+    const cases = await fc.sample(fc.tuple(policies, asked), { numRuns: POLICIES, seed: SEED });
     const started = performance.now();
     let allowed = 0;
     // Version 1 is the initial, empty policy.

@@ -249,7 +249,7 @@ it(
   'the core of the embedded store gives the same answers as etcd to the same operations',
   { skip: WITHOUT_ETCD },
   async (t) => {
-    const operations = fc.sample(operation, { numRuns: 600, seed: 42 });
+    const operations = await fc.sample(operation, { numRuns: 600, seed: 42 });
     const { store } = (await openEtcd(t)).client;
     const core = new MvccStore({}, { next: () => 0.5 }, 0);
     for (const each of operations) {
