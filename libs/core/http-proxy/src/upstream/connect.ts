@@ -36,7 +36,8 @@ export async function connectUpstream(
   if (tls === undefined) return { stream, transport };
   try {
     const socket = await handshake(stream, tls, protocol);
-    socket.on('error', (error: TlsError) => socket.destroy(describeLateFailure(error)));
+    // Node only emits an error of the transport. Destroying the socket with it keeps the cause in `errored`.
+    socket.on('error', (error: Error) => socket.destroy(error));
     await verifyCertificate(socket, tls);
     if (protocol === 'h2' && socket.alpnProtocol !== 'h2') throw protocolMismatch(protocol);
     return { stream: socket, transport };
@@ -88,11 +89,14 @@ async function handshake(stream: Duplex, { serverName, trust }: UpstreamTls, pro
 }
 
 /**
- * Recognizes a handshake rejection that arrives late. In TLS 1.3, the client's handshake completes before the server
- * can reject the client (RFC 8446, 4.4.2.4).
+ * Returns why a connection failed, if the cause is known. That can be a late rejection of the handshake: in TLS 1.3, the
+ * client's handshake completes before the server can reject the client (RFC 8446, 4.4.2.4).
  */
-function describeLateFailure(error: TlsError): Error {
-  return CLIENT_REJECTED.test(error.code ?? '') ? handshakeFailed(error.reason ?? error.message) : error;
+export function findConnectionFailure({ errored }: Duplex): ForwardingError | undefined {
+  if (errored instanceof ForwardingError) return errored;
+  const error: TlsError | null = errored;
+  if (error === null || !CLIENT_REJECTED.test(error.code ?? '')) return undefined;
+  return handshakeFailed(error.reason ?? error.message);
 }
 
 function handshakeFailed(reason: string): ForwardingError {

@@ -6,7 +6,7 @@ import { fromRawHeaders, headerValues, toHeaderObject, withoutHeaders } from '..
 import { HTTP2_SESSION_OPTIONS, endHttp2Session, readHttp2Body, sendHttp2Trailers } from '../http2-streams.ts';
 import { firstEvent, ignoreError, writeChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
-import { connectUpstream, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
+import { connectUpstream, findConnectionFailure, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
 import { ReplayableBody } from './replayable-body.ts';
 import { UnreadLimit } from './unread-limit.ts';
 
@@ -140,7 +140,8 @@ async function openSession(route: UpstreamRoute): Promise<Connection> {
   clearTimeout(timer);
   if (session.destroyed) {
     stream.destroy();
-    if (stream.errored instanceof ForwardingError) throw stream.errored;
+    const failure = findConnectionFailure(stream);
+    if (failure !== undefined) throw failure;
     const message = `the server did not accept an HTTP/2 connection${route.tls === undefined ? ' without TLS' : ''}`;
     throw new ForwardingError('http2-unsupported', message);
   }
@@ -220,7 +221,8 @@ function unprocessed({ failure, message }: ForwardingError): UnprocessedError {
   return new UnprocessedError(failure, message);
 }
 
-function connectionLost({ transport: { errored } }: Connection): ForwardingError {
-  if (errored instanceof ForwardingError) return errored;
-  return new ForwardingError('reset', 'the HTTP/2 connection to the server was lost');
+function connectionLost({ transport }: Connection): ForwardingError {
+  return (
+    findConnectionFailure(transport) ?? new ForwardingError('reset', 'the HTTP/2 connection to the server was lost')
+  );
 }

@@ -10,6 +10,7 @@ import { headerTokens, headerValues, MAX_HEAD_BYTES, trimWhitespace, withHeader,
 import type { HeaderList } from '../headers.ts';
 import { readChunk } from '../streams.ts';
 import type { HttpBody, ResponseHead } from '../types.ts';
+import { findConnectionFailure } from './connect.ts';
 
 const LINE_FEED = 0x0a;
 const STATUS_LINE = /^HTTP\/1\.(\d) +([1-9]\d\d)(?:[ \t]([^]*))?$/i;
@@ -229,7 +230,8 @@ export class ResponseReader {
   }
 
   #endedEarly(): ForwardingError {
-    if (this.#stream.errored instanceof ForwardingError) return this.#stream.errored;
+    const failure = findConnectionFailure(this.#stream);
+    if (failure !== undefined) return failure;
     if (this.#hasReceived) {
       const part = this.#hasHead ? 'body' : 'headers';
       return new ForwardingError(
