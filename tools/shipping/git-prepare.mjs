@@ -7,8 +7,6 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { runChild } from '../launcher/child.mjs';
-import { MINIMUM_NODE } from '../launcher/node-runtime.mjs';
-import { isOlder } from '../launcher/pinned.mjs';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
@@ -36,12 +34,7 @@ function localEnvironment() {
 const isBeforePacking = basename(root).startsWith('git-clone') && process.env['_PACOTE_NO_PREPARE_'] === undefined;
 if (isBeforePacking) {
   restoreGlobalDirectory();
-  if (isOlder(process.versions.node, MINIMUM_NODE)) {
-    // npm then restores the installed version.
-    const needed = `xylem: Node ${MINIMUM_NODE} or newer is required (found ${process.versions.node})`;
-    console.error(`${needed}; upgrade Node or use the standalone xylem executable`);
-    process.exit(1);
-  }
+  // Do not refuse too old a Node.js: the nested install has already deleted the installed version, which may run an agent.
   const build = [join(root, 'tools', 'launcher.mjs'), 'tools/package.ts', '--npm-directory'];
   process.exitCode = await runChild(process.execPath, build, localEnvironment());
 }
