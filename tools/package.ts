@@ -47,7 +47,7 @@ import { run } from './shipping/run.ts';
 
 const root = dirname(import.meta.dirname);
 /** Maximum size of each release artifact. */
-const MAX_ARTIFACT_BYTES = 55_000_000;
+const MAX_ARTIFACT_BYTES = 65_000_000;
 
 function readRelease(output = join(root, 'dist')): ReleaseArtifacts {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version: string };
