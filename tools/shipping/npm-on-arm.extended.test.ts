@@ -15,8 +15,8 @@ import { REPOSITORY } from '../testing/fixture.ts';
 import { bundleProgram } from './bundle.ts';
 import { makeNpmPackage } from './packages.ts';
 
-// Debian has no supported Node.js for 32-bit ARM, and on an older one only the agent starts.
-test('an agent from the npm package forwards on 32-bit ARM, under qemu-user', async (t) => {
+// Debian has no supported Node.js for 32-bit ARM, and on an older one only the agent and its commands run.
+test('an agent from the npm package joins and forwards on 32-bit ARM, under qemu-user', async (t) => {
   await requirePackages('qemu-user-static');
   const tree = await findDownload('armhf:nodejs');
   const [qemu, ...node] = ['qemu-arm-static', '-L', tree, join(tree, 'usr/bin/node')];
@@ -28,9 +28,10 @@ test('an agent from the npm package forwards on 32-bit ARM, under qemu-user', as
   execFileSync('npm', ['install', '--offline', '--global', '--prefix', directory, tarball]);
   await deployment.startRegistry();
   const root = (await deployment.startProxy('p1')).addresses.public;
-  await deployment.joinAgent('berlin', 'a1', root);
+  const token = await deployment.token('--site', 'berlin');
 
   deployment.program = [qemu, ...node, join(directory, 'bin', 'xylem')];
+  await deployment.joinAgent('berlin', 'a1', root, token);
   await deployment.startAgent('berlin', 'a1', root);
   deployment.program = native;
   await eventually(() => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length > 0, {

@@ -55,6 +55,8 @@ test('the npm package reports an outdated Node.js in one line, and then starts o
     ['18.20.4', '--version', true, false],
     ['24.24.0', 'leaf-agent', true, true],
     ['24.24.0', 'supervise-service', true, true],
+    ['24.24.0', 'create-account', true, true],
+    ['24.24.0', 'sites', true, false],
   ] as const) {
     const script = `Object.defineProperty(process.versions, 'node', { value: '${version}' }); require(process.argv[1]);`;
     const args = ['-e', script, join(directory, 'package', 'xylem.js'), command];

@@ -32,7 +32,7 @@ export function tuneHeap(): void {
   if (connections === 1) FORWARDING_FLAGS.forEach(setFlagsFromString);
   if (connections === BUSY_CONNECTION_COUNT) BUSY_FLAGS.forEach(setFlagsFromString);
   // V8's memory reducer shrinks the heap after 8 s of idle, which makes the next dials cost a quarter more CPU time. A
-  // busy process needs it only for a heap that reclaim.ts leaves alone.
+  // busy process needs the reducer's default of two collections only while its heap is too large for reclaim.ts.
   if (connections % BUSY_CONNECTION_COUNT === 0)
     setFlagsFromString(`--memory-reducer-gc-count=${canForceCollection() ? 0 : 2}`);
   const wasTight = isTight;

@@ -20,3 +20,7 @@ test('the remedy for an executable is the npm package, because its Node.js canno
     /; install Node\.js [\d.]+, and restart Xylem on it$/,
   );
 });
+
+test('an earlier line is called unsupported, because it may have every fix', () => {
+  assert.match(describeVulnerableRuntime('24.24.0', false) ?? '', /^Xylem no longer supports Node\.js 24\.24\.0, /);
+});

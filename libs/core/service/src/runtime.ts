@@ -18,5 +18,7 @@ export function describeVulnerableRuntime(
   const remedy = isEmbedded
     ? `this executable embeds that version, so install Node.js ${FIXED_NODE_VERSION} and run Xylem's npm package instead`
     : `install Node.js ${FIXED_NODE_VERSION}, and restart Xylem on it`;
+  if (Number.parseInt(version, 10) < Number.parseInt(FIXED_NODE_VERSION, 10))
+    return `Xylem no longer supports Node.js ${version}, and does not track its vulnerabilities; ${remedy}`;
   return `Node.js ${version} has known vulnerabilities, including some in TLS and HTTP/2; ${remedy}`;
 }
