@@ -1,6 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
 import { memoryBudgetUsed } from './memory-budget.ts';
-import { canForceCollection } from './reclaim.ts';
 
 /**
  * V8 flags for a process that forwards data. Payload that is not pooled, such as that of web apps and SSH channels,
@@ -12,10 +11,13 @@ import { canForceCollection } from './reclaim.ts';
  */
 const FORWARDING_FLAGS = ['--heap-growing-percent=300', '--minor-gc-task-trigger=25'];
 /**
- * V8 flags for a busy process. They keep bytecode while it is idle, and optimize a function after 500 calls instead of
- * 3,000, which saves about an eighth of each dial's CPU time.
+ * V8 flags for a busy process. They override two defaults:
+ *
+ * - V8 shrinks the heap and discards bytecode after 8 s of idle, which makes the next dials about 25% slower. Do not
+ *   lower `--memory-reducer-gc-count` instead: V8 aborts if it has already run more collections.
+ * - V8 optimizes a function only after 3,000 calls. Optimizing sooner saves about an eighth of each dial's CPU time.
  */
-const BUSY_FLAGS = ['--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
+const BUSY_FLAGS = ['--memory-reducer-delay-ms=30000', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
 const BUSY_CONNECTION_COUNT = 100;
 /**
  * Above this share of the memory budget, heap growth is reduced, because a heap of four times its live size might not
@@ -31,10 +33,6 @@ export function tuneHeap(): void {
   connections += 1;
   if (connections === 1) FORWARDING_FLAGS.forEach(setFlagsFromString);
   if (connections === BUSY_CONNECTION_COUNT) BUSY_FLAGS.forEach(setFlagsFromString);
-  // V8's memory reducer shrinks the heap after 8 s of idle, which makes the next dials cost a quarter more CPU time. A
-  // busy process needs the reducer's default of two collections only while its heap is too large for reclaim.ts.
-  if (connections % BUSY_CONNECTION_COUNT === 0)
-    setFlagsFromString(`--memory-reducer-gc-count=${canForceCollection() ? 0 : 2}`);
   const wasTight = isTight;
   isTight = memoryBudgetUsed() > TIGHT_HEAP_SHARE;
   if (isTight !== wasTight) setFlagsFromString(`--heap-growing-percent=${isTight ? 50 : 300}`);

@@ -39,13 +39,9 @@ export function reclaimWhenQuiet(): void {
     const sample = { cpuMs, open, opened };
     opened = 0;
     if (residentBytes === undefined || !schedule.isDue({ ...sample, residentBytes })) return;
-    if (canForceCollection()) shrinkHeap();
+    if (getHeapStatistics().used_heap_size <= MAX_COLLECTED_HEAP_BYTES) shrinkHeap();
     setTimeout(() => schedule.reclaimed(readResidentBytes() ?? residentBytes), SWEEP_MS).unref();
   }, SAMPLE_INTERVAL_MS).unref();
-}
-
-export function canForceCollection(): boolean {
-  return getHeapStatistics().used_heap_size <= MAX_COLLECTED_HEAP_BYTES;
 }
 
 /**
