@@ -18,7 +18,7 @@ const exportRequest = z.object({
               traceId: z.string(),
               spanId: z.string(),
               parentSpanId: z.string().optional(),
-              status: z.object({ code: z.number() }),
+              status: z.object({ code: z.number().optional() }),
               attributes: z.array(z.object({ key: z.string(), value: z.record(z.string(), z.unknown()) })),
             }),
           ),
