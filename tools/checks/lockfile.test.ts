@@ -23,6 +23,15 @@ test('accepts a complete lockfile', async (t) => {
   assert.deepEqual(await lockfile.run(makeLocked(t, {})), { kind: 'passed' });
 });
 
+test('reports a package that several projects install for themselves', async (t) => {
+  const entry = { version: '1.0.0', integrity: CHECKSUM };
+  const paths = ['apps/a/node_modules/twice', 'libs/core/b/node_modules/twice', 'apps/a/node_modules/once'];
+  assert.deepEqual(await lockfile.run(makeLocked(t, Object.fromEntries(paths.map((path) => [path, entry])))), {
+    kind: 'failed',
+    output: 'package-lock.json: 2 projects have their own copy of twice; run `npm dedupe`',
+  });
+});
+
 test('reports a missing binary for another platform', async (t) => {
   const root = makeLocked(t, {
     'node_modules/tool': {

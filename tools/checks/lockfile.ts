@@ -28,6 +28,7 @@ async function checkLockfile(root: string): Promise<CheckOutcome> {
   const entries = Object.entries(packages);
   const outcome = toCheckOutcome([
     ...missingBinaries(packages),
+    ...projectCopies(Object.keys(packages)),
     ...entries.flatMap(([path, entry]) => sourceProblem(path, entry)),
   ]);
   if (outcome.kind === 'failed') return outcome;
@@ -46,6 +47,17 @@ function missingBinaries(packages: Readonly<Record<string, LockEntry>>): readonl
       .filter((name) => !isLocked(packages, path, name))
       .map((name) => ({ file: FILE, message: `${path} needs ${name} on another platform, and it is missing` })),
   );
+}
+
+/** Finds packages that npm installs once for each project. The executable would contain and load every copy. */
+function projectCopies(paths: readonly string[]): readonly Problem[] {
+  const inProjects = paths.filter((path) => /^(?:apps|libs)\/.*\/node_modules\//.test(path));
+  return [...Map.groupBy(inProjects, (path) => path.split('/node_modules/').at(-1))]
+    .filter(([, copies]) => copies.length > 1)
+    .map(([name, { length }]) => ({
+      file: FILE,
+      message: `${length} projects have their own copy of ${name}; run \`npm dedupe\``,
+    }));
 }
 
 /** Reports whether `name` resolves from `path`, searching each enclosing node_modules as Node.js does. */
