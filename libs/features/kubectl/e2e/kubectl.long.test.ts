@@ -226,7 +226,7 @@ test('logs, exec and port-forward reach the kubelet', async (t) => {
 
 /** Records the API server, and waits until `kubectl exec` without a terminal shows that the agent knows it. */
 async function setRecordRule(channels: readonly string[], expected: RegExp): Promise<void> {
-  const record = { name: 'recorded', record: ['everyone'], leaves: ['berlin'], nodes: ['xylem-kubernetes:443'] };
+  const record = { name: 'recorded', record: ['everyone'], leaves: ['berlin'], nodes: ['xylem-kubernetes'] };
   const rules = [...parse(policy('developers')).rules, { ...record, channels }];
   const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], stringify({ rules }));
   assert.equal(set.status, 0, set.err);

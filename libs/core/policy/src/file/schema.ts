@@ -1,4 +1,5 @@
 import { isRecord, parseDuration, quoteAscii } from '@xylem/base';
+import { KUBERNETES_NODE, KUBERNETES_PORT } from '../rules/kubernetes.ts';
 import { SSH_PORT } from '../rules/ports.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import * as z from 'zod';
@@ -172,11 +173,11 @@ export const ruleSchema = z
       context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} sites; use patterns` });
       return z.NEVER;
     }
-    // A record rule without ports covers only SSH, so that it does not block services that cannot be recorded. See
-    // `coversPort` for databases.
+    // A record rule without ports covers only SSH, or the API server if it names that, so that it does not block
+    // services that cannot be recorded. See `coversPort` for databases.
     const targets = [...nodes, ...networks].map(({ node, ports }) => ({
       node,
-      ports: ports ?? (written === 'record' ? [SSH_PORT] : undefined),
+      ports: ports ?? (written === 'record' ? [node === KUBERNETES_NODE ? KUBERNETES_PORT : SSH_PORT] : undefined),
     }));
     if (networks.length > 0 && encodeNetworkTargets({ effect: 'deny', targets }).length > POLICY_LIMITS.names) {
       context.addIssue({ code: 'custom', message: 'has too many nodes and networks; split it into several rules' });

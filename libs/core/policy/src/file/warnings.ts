@@ -11,7 +11,6 @@ import type { PolicyUser } from '../rules/requests.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../rules/types.ts';
 import { findDatabaseWarnings } from './database-warnings.ts';
 import { formatSubject } from './grammar.ts';
-import { findUnrecordedClusterWarnings } from './kubernetes-warnings.ts';
 import { findSshPortWarnings } from './ssh-port-warnings.ts';
 import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
@@ -67,7 +66,6 @@ export function findPolicyWarnings(
     ...hostHeaderWarnings(policy),
     ...policy.rules.flatMap(expiryWarnings),
     ...findApproverWarnings(policy, known?.members ?? []),
-    ...policy.rules.flatMap(findUnrecordedClusterWarnings),
     ...findDatabaseWarnings(policy.rules),
     ...findSshPortWarnings(policy, known?.groups),
   ];

@@ -103,10 +103,10 @@ test('A89: the rule grants nothing where it is not decoded, and its encoding can
   assert.equal(groupsOf(again), undefined);
 });
 
-test('a record rule that names the API server without its port gets a warning', () => {
-  const warn = (node: string): string => JSON.stringify(read(grant('view'), { record: ['alice'], nodes: [node] }));
-  assert.match(warn(KUBERNETES_NODE), /does not record kubectl; write xylem-kubernetes:443/);
-  assert.doesNotMatch(warn(`${KUBERNETES_NODE}:443`), /does not record/);
+test('a record rule covers the API server if it names that node, with or without its port', () => {
+  const cases = { [KUBERNETES_NODE]: [443], [`${KUBERNETES_NODE}:443`]: [443], '*': [22], web: [22] };
+  for (const [node, ports] of Object.entries(cases))
+    assert.deepEqual(parse({ record: ['alice'], nodes: [node] }).rules[0]?.targets[0]?.ports, ports, node);
 });
 
 test('invalid uses of kubernetesGroups are errors', () => {
