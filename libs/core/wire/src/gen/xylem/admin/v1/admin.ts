@@ -341,7 +341,14 @@ export interface PutUserRequest {
     | boolean
     | undefined;
   /** The address that web apps receive. Empty removes it, and absent keeps it. Release 0.6 ignores this field. */
-  email?: string | undefined;
+  email?:
+    | string
+    | undefined;
+  /**
+   * Creates the user even if an earlier user of this name has left rights in the policy or accounts in apps, which the
+   * new user then gets. Otherwise the call fails with ALREADY_EXISTS.
+   */
+  inherit?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -397,7 +404,11 @@ export interface InviteUserRequest {
   /** Defaults to three days. The maximum is 30 days. */
   ttlSeconds: number;
   /** As in PutUserRequest. */
-  email?: string | undefined;
+  email?:
+    | string
+    | undefined;
+  /** As in PutUserRequest. */
+  inherit?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -482,7 +493,7 @@ export interface PutUserResponse {
   pin: string;
   /** Address (host:port) where users log in. Empty if it is not configured. */
   root: string;
-  /** One-line warnings for the administrator, for example that the policy already names the new user. */
+  /** One-line warnings for the administrator, for example that the user has no way to sign in. */
   warnings: string[];
   /** The logins that the registry stored. */
   logins?:
@@ -588,7 +599,7 @@ export interface RemoveUserRequest {
 
 export interface RemoveUserResponse {
   removed: boolean;
-  /** One-line warnings for the administrator, for example that the policy still names the user. */
+  /** One-line warnings for the administrator, for example which publications were removed. */
   warnings: string[];
   /** Absent if every root proxy enforces the change. */
   unconfirmed?: UnconfirmedChange | undefined;
@@ -3907,6 +3918,7 @@ function createBasePutUserRequest(): PutUserRequest {
     keepDisabled: undefined,
     keepPublications: undefined,
     email: undefined,
+    inherit: undefined,
     _unknownFields: {},
   };
 }
@@ -3945,6 +3957,9 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     }
     if (message.email !== undefined) {
       writer.uint32(90).string(message.email);
+    }
+    if (message.inherit !== undefined) {
+      writer.uint32(96).bool(message.inherit);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4058,6 +4073,14 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
             message.email = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.inherit = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4098,6 +4121,7 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     message.keepDisabled = object.keepDisabled ?? undefined;
     message.keepPublications = object.keepPublications ?? undefined;
     message.email = object.email ?? undefined;
+    message.inherit = object.inherit ?? undefined;
     return message;
   },
 };
@@ -4475,7 +4499,7 @@ export const UserLogins: MessageFns<UserLogins> = {
 };
 
 function createBaseInviteUserRequest(): InviteUserRequest {
-  return { name: "", groups: [], logins: [], ttlSeconds: 0, email: undefined, _unknownFields: {} };
+  return { name: "", groups: [], logins: [], ttlSeconds: 0, email: undefined, inherit: undefined, _unknownFields: {} };
 }
 
 export const InviteUserRequest: MessageFns<InviteUserRequest> = {
@@ -4494,6 +4518,9 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
     }
     if (message.email !== undefined) {
       writer.uint32(42).string(message.email);
+    }
+    if (message.inherit !== undefined) {
+      writer.uint32(48).bool(message.inherit);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4559,6 +4586,14 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
             message.email = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.inherit = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4589,6 +4624,7 @@ export const InviteUserRequest: MessageFns<InviteUserRequest> = {
     message.logins = object.logins?.map((e) => e) || [];
     message.ttlSeconds = object.ttlSeconds ?? 0;
     message.email = object.email ?? undefined;
+    message.inherit = object.inherit ?? undefined;
     return message;
   },
 };
