@@ -37,6 +37,9 @@ function describeRecordedAccess(
 /** Maximum number of list items in a reason, which must fit on one line. */
 const MAX_LISTED_ITEMS = 4;
 const SUGGESTED_DURATION_MS = 3_600_000;
+/** Why the registry puts a user into a rule's `unconfirmed:` group. Some providers omit the claim for a user without groups. */
+const UNCONFIRMED_CAUSE =
+  'because your single sign-on has expired or had no groups claim; sign on again, and if you are in no group at the provider, ask to be added to one';
 
 /** Names the app that a dial is for, or else its node and port. */
 function formatDialTarget(query: Pick<PolicyQuery, 'leaf' | 'node' | 'port' | 'app'>): string {
@@ -68,6 +71,7 @@ export function explainDeny(
   const denied = app
     ? formatReservation(formatTarget(query), app.host)
     : `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
+  if (subjectText(rule, principals).startsWith('group:unconfirmed:')) return `${denied}, ${UNCONFIRMED_CAUSE}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
