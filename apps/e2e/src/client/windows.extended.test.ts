@@ -28,6 +28,8 @@ const PROFILE = 'C:\\users\\root\\AppData\\Local\\xylem';
 const AGENT = `${PROFILE}\\state\\leaf-agent`;
 const SPACED_IDENTITY = 'C:\\my keys (work)';
 const CERTIFICATE_TTL_MS = 60_000;
+/** The clients run on Linux, so Windows knows no account for them. */
+const ANY_ACCOUNT = ['--local-users', 'any'];
 const run = promisify(execFile);
 
 interface Scene {
@@ -183,7 +185,7 @@ async function testClient(t: TestContext, { wine, login }: Scene): Promise<void>
   });
 
   await t.test('forward carries TCP, and exits with status 130 on Ctrl-C', async (inner) => {
-    const [port, child] = await listen(inner, wine, ['forward', 'echo.berlin:7']);
+    const [port, child] = await listen(inner, wine, ['forward', ...ANY_ACCOUNT, 'echo.berlin:7']);
     const data = randomBytes(8_000_000);
     assert.ok((await exchange(port, data)).equals(data));
     child.kill('SIGINT');
@@ -191,21 +193,21 @@ async function testClient(t: TestContext, { wine, login }: Scene): Promise<void>
   });
 
   await t.test('forward carries UDP', async (inner) => {
-    const [port] = await listen(inner, wine, ['forward', 'echo.berlin:7/udp']);
+    const [port] = await listen(inner, wine, ['forward', ...ANY_ACCOUNT, 'echo.berlin:7/udp']);
     const socket = createSocket('udp4');
     const resend = setInterval(() => socket.send('datagram', port, '127.0.0.1'), 500);
     inner.after(() => (clearInterval(resend), socket.close()));
     assert.equal(String((await once(socket, 'message'))[0]), 'datagram');
   });
 
-  await t.test('--local-users me rejects a peer whose account is unknown', async (inner) => {
-    const [port, child] = await listen(inner, wine, ['forward', '--local-users', 'me', 'echo.berlin:7']);
+  await t.test('forward rejects a peer whose account is unknown', async (inner) => {
+    const [port, child] = await listen(inner, wine, ['forward', 'echo.berlin:7']);
     assert.equal(String(await exchange(port, 'ping').catch(() => '')), '');
     await output(child, /rejected a connection .* could not be identified/);
   });
 
   await t.test('proxy serves HTTP CONNECT', async (inner) => {
-    const [port] = await listen(inner, wine, ['proxy', '--port', '0']);
+    const [port] = await listen(inner, wine, ['proxy', ...ANY_ACCOUNT, '--port', '0']);
     const socket = connect(port, '127.0.0.1');
     socket.write('CONNECT echo.berlin:7 HTTP/1.1\r\nHost: echo.berlin:7\r\n\r\n');
     assert.match(String((await once(socket, 'data'))[0]), /^HTTP\/1\.1 200/);

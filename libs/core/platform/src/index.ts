@@ -2,7 +2,7 @@
  * Everything that differs between Linux, macOS and Windows. Most functions take the operating system as their last
  * parameter, which defaults to the current one, so the behaviour of every system can be tested on any of them.
  */
-export { findOtherSignedInAccount, isSystemAdministrator } from './accounts.ts';
+export { isSystemAdministrator } from './accounts.ts';
 export { systemStateDirectory, userConfigDirectory, userStateDirectory } from './directories.ts';
 export {
   canUseSymlinks,

@@ -5,8 +5,7 @@ import { listProfiles, missingProfileError, profileExists, selectProfile } from 
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { listenForForward } from '@xylem/client/local/forward';
 import { listenOnLoopback } from '@xylem/client/local/local-port';
-import { LocalUsers, readLocalUsers } from '@xylem/client/local/local-users';
-import type { LocalUsersMode } from '@xylem/client/local/local-users';
+import { LocalUsers } from '@xylem/client/local/local-users';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readTarget } from '@xylem/client/terminal/parse-target';
@@ -33,11 +32,6 @@ export function requireProfile(command: Command): Profile {
   if (profile !== undefined) throw missingProfileError(profile);
   const remedy = 'select one with --profile instead of --identity-dir or --config';
   throw new CommandError(STATUS.usage, `the background client serves only profiles; ${remedy}`);
-}
-
-/** Reads `--local-users` for a saved listener. It defaults to `me`, because a saved port stays open permanently. */
-export function readSavedUsers(command: Command, given: string): LocalUsersMode {
-  return command.getOptionValueSource('localUsers') === 'default' ? 'me' : readLocalUsers(given);
 }
 
 /** Saves all of the listeners or none. Port 0 is replaced by a free port, and that port is saved. */

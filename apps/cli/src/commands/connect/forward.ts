@@ -24,7 +24,7 @@ import { PendingTasks } from '@xylem/client/local/pending-tasks';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { DialHooks } from '@xylem/client/dial/dial-hooks';
-import { readSavedUsers, removeListeners, saveListeners } from '../background/saving.ts';
+import { removeListeners, saveListeners } from '../background/saving.ts';
 import type { SavingFlags } from '../background/saving.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
 import type { LocalPortFlags } from './local-port-options.ts';
@@ -142,7 +142,7 @@ async function saveForwards(
   const listeners = forwards.map(({ local, target }) => ({
     local: typeof local === 'number' || usesNamedPipes() ? local : resolvePath(local),
     target: formatTarget(target),
-    localUsers: readSavedUsers(self, flags.localUsers),
+    localUsers: readLocalUsers(flags.localUsers),
   }));
   await saveListeners(self, listeners, terminal);
 }
@@ -171,7 +171,7 @@ A Unix socket accepts only your account, in every mode. On Windows, use a named 
 export function addForwardCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   addClientCommand(program, 'forward <[port|file:]node.site[:port]...>', 'forward local ports or Unix sockets to nodes')
     .option(...LOCAL_USERS)
-    .option('--save', 'save the forwards for xylem up to run, and exit; --local-users then defaults to me')
+    .option('--save', 'save the forwards for xylem up to run, and exit')
     .addOption(new Option('--remove', 'remove the saved forwards with these local ports or targets').conflicts('save'))
     .option('--json', 'print each local address as one line of JSON')
     .addHelpText('after', FORWARD_EXAMPLES)

@@ -21,7 +21,7 @@ import type { ProxyAccess } from '../../proxy/access.ts';
 import { listenAsProxy } from '../../proxy/listener.ts';
 import { SiteCache } from '../../proxy/site-cache.ts';
 import { PROXY_TARGET } from '../../background/saved-file.ts';
-import { readSavedUsers, removeListeners, saveListeners } from '../background/saving.ts';
+import { removeListeners, saveListeners } from '../background/saving.ts';
 import type { SavingFlags } from '../background/saving.ts';
 import { readPort } from './forward.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
@@ -76,7 +76,7 @@ async function saveProxy(self: Command, flags: ProxyFlags, terminal: Terminal): 
     throw new CommandError(STATUS.usage, 'a saved proxy reads its password at every start; name a file instead of -');
   const passwordFile = flags.passwordFile && resolve(flags.passwordFile);
   if (passwordFile !== undefined) await readSecretInput(passwordFile);
-  const access = { localUsers: readSavedUsers(self, flags.localUsers), passwordFile, allowOrigin: flags.allowOrigin };
+  const access = { localUsers: readLocalUsers(flags.localUsers), passwordFile, allowOrigin: flags.allowOrigin };
   await saveListeners(self, [{ local: readPort(flags.port), target: PROXY_TARGET, ...access }], terminal);
 }
 
@@ -94,7 +94,7 @@ export function addProxyCommand(program: Command, terminal: Terminal, hooks: rea
       append,
     )
     .option(...LOCAL_USERS)
-    .option('--save', 'save these settings for xylem up to run, and exit; --local-users then defaults to me')
+    .option('--save', 'save these settings for xylem up to run, and exit')
     .addOption(new Option('--remove', 'remove the saved proxy').conflicts('save'))
     .option(...JSON_OPTION)
     .addHelpText('after', `\n${LOCAL_USERS_HELP}`)

@@ -5,17 +5,11 @@ import { once } from 'node:events';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { listenForDatagrams, listenOnLoopback } from './local-port.ts';
-import { LocalUsers, findOtherActiveAccount, readLocalUsers } from './local-users.ts';
-
-const ALONE = (): undefined => undefined;
-const SHARED = (): string => 'another account (uid 1001) is in use on this machine';
+import { LocalUsers, readLocalUsers } from './local-users.ts';
 
 /** Sends 200 lines from a shell that exits before the listener accepts the first one. */
 async function writeAndLeave(protocol: 'tcp' | 'udp', users: LocalUsers): Promise<{ served: number; notes: string[] }> {
@@ -34,15 +28,18 @@ async function writeAndLeave(protocol: 'tcp' | 'udp', users: LocalUsers): Promis
 }
 
 for (const protocol of ['tcp', 'udp'] as const) {
-  test(`${protocol}: programs that write and exit are served by default on a single-user machine, and with any`, async () => {
-    for (const users of [new LocalUsers('auto', ALONE), new LocalUsers('any', SHARED)])
-      assert.deepEqual(await writeAndLeave(protocol, users), { served: 200, notes: [] });
+  test(`${protocol}: programs that write and exit are served with any`, async () => {
+    assert.deepEqual(await writeAndLeave(protocol, new LocalUsers('any')), { served: 200, notes: [] });
   });
 
-  test(`${protocol}: where the owner is checked, they are rejected with the cause and the remedy`, async () => {
-    const { served, notes } = await writeAndLeave(protocol, new LocalUsers('auto', SHARED));
+  test(`${protocol}: otherwise they are rejected with the cause and the remedy`, async () => {
+    const { served, notes } = await writeAndLeave(protocol, new LocalUsers('auto'));
     assert.deepEqual([served, notes.length], [0, 200]);
-    assert.match(notes[0] ?? '', /closed its socket before .*uid 1001.* --local-users any\n$/);
+    assert.match(
+      notes[0] ?? '',
+      /could not be identified, because its socket is already closed.* --local-users any\n$/,
+    );
+    assert.equal(notes[0]?.includes('socket file'), protocol === 'tcp');
   });
 }
 
@@ -54,7 +51,7 @@ test('a program that half-closes right after its request gets an answer, over IP
     (note) => assert.fail(note),
   );
   t.after(() => end.close());
-  for (const host of ['127.0.0.1', '::ffff:127.0.0.1']) {
+  for (const host of ['127.0.0.1', '::ffff:127.0.0.1', '::1']) {
     const client = connect({ port: end.port, host, allowHalfOpen: true }).end('who is there?');
     assert.equal(await text(client), 'who is there?');
   }
@@ -69,81 +66,76 @@ test('a UDP sender of this account passes the check', async (t) => {
   }
 });
 
-test('a process of another account is rejected with me and served with any', async (t) => {
+test('a process of another account is rejected with me and auto, and served with any', async (t) => {
   // Only root can start a process as another user. Without root, the test makes its own processes appear to belong to
   // another user.
-  const account = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
+  const account = process.getuid?.() === 0 ? { uid: 33, gid: 33 } : {};
   t.mock.method(process as { getuid: () => number }, 'getuid', () => 4_242);
   const notes: string[] = [];
   const answers: string[] = [];
-  for (const mode of ['me', 'any'] as const) {
+  for (const mode of ['me', 'auto', 'any'] as const) {
     const note = (line: string): void => void notes.push(line);
     const end = await listenOnLoopback(0, new LocalUsers(mode), (socket) => void socket.end('welcome'), note);
     t.after(() => end.close());
     const script = `cat </dev/tcp/127.0.0.1/${end.port} || true`;
     answers.push((await promisify(execFile)('bash', ['-c', script], account)).stdout);
   }
-  assert.deepEqual(answers, ['', 'welcome']);
+  assert.deepEqual(answers, ['', '', 'welcome']);
   assert.match(notes.join(), /^xylem: rejected .* another account \(uid \d+\)/);
 });
 
-async function tableReads(t: TestContext, users: LocalUsers): Promise<number> {
+test('the owners of open sockets are found without reading a socket table', async (t) => {
   const { mock } = t.mock.method(fs, 'openSync');
   syncBuiltinESMExports();
+  t.after(() => (mock.restore(), syncBuiltinESMExports()));
+  const users = new LocalUsers('me');
   const end = await listenOnLoopback(
     0,
     users,
     (socket) => void socket.end('welcome'),
     (note) => assert.fail(note),
   );
-  const clients = Array.from({ length: 100 }, () => text(connect({ port: end.port, host: '127.0.0.1' })));
-  assert.deepEqual(new Set(await Promise.all(clients)), new Set(['welcome']));
-  end.close();
-  const reads = mock.calls.filter(({ arguments: [path] }) => String(path).includes('/net/')).length;
-  mock.restore();
-  syncBuiltinESMExports();
-  return reads;
-}
-
-test('the socket table is read only where the check applies', async (t) => {
-  assert.equal(await tableReads(t, new LocalUsers('auto', ALONE)), 0);
-  assert.notEqual(await tableReads(t, new LocalUsers('auto', SHARED)), 0);
+  t.after(() => end.close());
+  for (const host of ['127.0.0.1', '::ffff:127.0.0.1', '::1'])
+    assert.equal(await text(connect({ port: end.port, host })), 'welcome');
+  const sender = createSocket('udp6').bind(0, '::1');
+  t.after(() => sender.close());
+  await once(sender, 'listening');
+  assert.equal(await users.checkSender('::1', sender.address().port), undefined);
+  assert.deepEqual(
+    mock.calls.filter(({ arguments: [path] }) => String(path).includes('/net/')),
+    [],
+  );
 });
 
-test('auto starts checking when another account appears', async (t) => {
-  let [now, find]: [number, () => string | undefined] = [0, ALONE];
-  t.mock.method(performance, 'now', () => now);
-  const users = new LocalUsers('auto', () => find());
-  assert.equal(await users.checkSender('127.0.0.1', 0), undefined);
-  [now, find] = [1_001, SHARED];
-  assert.match((await users.checkSender('127.0.0.1', 0)) ?? '', /uid 1001/);
+test('a socket that listens on the port of a vanished peer does not pass for that peer', async (t) => {
+  const own = await listenOnLoopback(0, new LocalUsers('any'), assert.fail, assert.fail);
+  t.after(() => own.close());
+  const socket = { remoteAddress: '127.0.0.1', remotePort: own.port, localAddress: '127.0.0.1', localPort: 1 };
+  assert.match((await new LocalUsers('me').checkConnection(socket)) ?? '', /could not be identified/);
 });
 
-test('only a process of another regular account makes a machine shared', (t) => {
-  const proc = fs.mkdtempSync(join(tmpdir(), 'xylem-proc-'));
-  t.after(() => fs.rmSync(proc, { recursive: true }));
-  const defs = join(proc, 'login.defs');
-  assert.match(findOtherActiveAccount(proc, defs) ?? '', /hidepid/);
-  fs.mkdirSync(join(proc, '1'));
-  let uid = 0;
-  t.mock.method(process as { getuid: () => number }, 'getuid', () => 1_000);
-  const { mock } = t.mock.method(fs, 'statSync', () => ({ uid }));
-  syncBuiltinESMExports();
-  t.after(() => {
-    mock.restore();
-    syncBuiltinESMExports();
-  });
-  const shared = (): number[] =>
-    [0, 33, 600, 1_000, 1_001, 61_200, 65_534, 200_001].filter((each) => {
-      uid = each;
-      return findOtherActiveAccount(proc, defs) !== undefined;
+test('the check prints no warning, and also works in a Node without FFI', async () => {
+  const script = `
+    import { once } from 'node:events';
+    import { createSocket } from 'node:dgram';
+    import { connect, createServer } from 'node:net';
+    import { LocalUsers } from ${JSON.stringify(import.meta.resolve('./local-users.ts'))};
+    const [users, server, sender] = [new LocalUsers('me'), createServer().listen(0, '127.0.0.1'), createSocket('udp4')];
+    await Promise.all([once(server, 'listening'), once(sender.bind(0, '127.0.0.1'), 'listening')]);
+    connect(server.address().port, '::ffff:127.0.0.1');
+    const [socket] = await once(server, 'connection');
+    console.log(await users.checkConnection(socket), await users.checkSender('127.0.0.1', sender.address().port));
+    process.exit();`;
+  for (const flags of [[], ['--no-experimental-ffi']]) {
+    const output = await promisify(execFile)(process.execPath, [...flags, '--input-type=module', '-e', script], {
+      env: {},
     });
-  assert.deepEqual(shared(), [1_001, 200_001]);
-  fs.writeFileSync(defs, '#UID_MIN 2000\nSYS_UID_MIN 10\nUID_MIN\t500\n');
-  assert.deepEqual(shared(), [600, 1_001, 200_001]);
+    assert.deepEqual(output, { stdout: 'undefined undefined\n', stderr: '' });
+  }
 });
 
-test('--local-users refuses unknown modes, and me where it cannot be enforced', () => {
-  assert.equal(readLocalUsers('ANY'), 'any');
-  assert.throws(() => readLocalUsers('all'), /invalid --local-users "all": use me, any or auto/);
+test('--local-users reads auto as me, and refuses unknown modes', () => {
+  assert.deepEqual(['ANY', 'auto', 'me'].map(readLocalUsers), ['any', 'me', 'me']);
+  assert.throws(() => readLocalUsers('all'), /invalid --local-users "all": use me or any/);
 });
