@@ -4,7 +4,14 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LaneServer } from '@xylem/testkit/lane-server';
-import { Connection, ResumableConnections, outcomeToWire, SocketEndpoint } from '@xylem/connection';
+import {
+  Connection,
+  ControlLane,
+  ResumableConnections,
+  createTicket,
+  outcomeToWire,
+  SocketEndpoint,
+} from '@xylem/connection';
 import type { DialOutcome, Lane } from '@xylem/connection';
 import { SessionLifetime, handleUnary } from '@xylem/grpc';
 import type { SessionLifetimeOptions, StatusError } from '@xylem/grpc';
@@ -25,13 +32,15 @@ export type FakeDialResponse =
   | { readonly afterStop: FakeDialResponse; readonly stopsAfterMs?: number }
   | { readonly port: number };
 
-/** A fake root proxy that serves clients over mTLS with responses scripted by the test. */
+/** A fake root proxy, and agent of the site berlin, that serves clients over mTLS with responses scripted by the test. */
 export class FakeRootProxy {
   readonly answers = new Map<string, FakeDialResponse>();
   status: access.GetStatusResponse = access.GetStatusResponse.fromPartial({});
   /** The error that GetStatus returns. */
   refusal: StatusError | undefined;
   nodes: access.ListNodesResponse = access.ListNodesResponse.fromPartial({});
+  /** Whether to connect a dial unsealed although the client asked for a sealed lane. */
+  ignoresSeal = false;
   address = '';
   readonly #authority: CertificateIssuer;
   readonly #lasting = new ResumableConnections();
@@ -66,6 +75,7 @@ export class FakeRootProxy {
         proxy.#lives.add(new SessionLifetime(peer, ending, { ...lifetime, endsWithCertificate: true }));
         void proxy.#dial(lane);
       },
+      memoryTlsSource(await proxy.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' })),
     );
     proxy.#server = server;
     proxy.address = `127.0.0.1:${await server.listen()}`;
@@ -102,9 +112,11 @@ export class FakeRootProxy {
     const first = await lane.next(FIRST_FRAME_MS);
     if (first?.$case !== 'open') return lane.close();
     const { target, userRequest, resume } = first.value;
+    const seals = first.value.seal !== undefined && !this.ignoresSeal;
     const say = (outcome: DialOutcome, detail: string, receivedBytes?: bigint): void =>
       lane.send({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail, via: [], receivedBytes } });
     if (resume !== undefined) {
+      if (seals) return grantSealedLane(lane);
       const taken = this.#lasting.takeOver(resume.connection.toString('hex'), OWNER, resume.attempt);
       if (typeof taken === 'string') return say('invalid', taken);
       say('connected', '', BigInt(taken.receivedBytes));
@@ -123,12 +135,18 @@ export class FakeRootProxy {
       say(answer.outcome, answer.detail);
       return this.#dial(lane);
     }
+    if (seals) return grantSealedLane(lane);
     const socket = await connected(answer.port);
     say('connected', '');
     const id = userRequest?.signature?.nonce.toString('hex') ?? '';
     await new Connection(this.#lasting.begin(id, OWNER, lane), new SocketEndpoint(socket)).closed;
     this.#lasting.finish(id);
   }
+}
+
+function grantSealedLane(lane: Lane): void {
+  lane.send({ $case: 'outcome', value: { code: outcomeToWire('connected'), detail: '', via: ['a1'], sealed: true } });
+  new ControlLane(lane).send({ $case: 'ticket', value: createTicket() });
 }
 
 function connected(port: number): Promise<Socket> {

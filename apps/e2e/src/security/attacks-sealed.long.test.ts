@@ -259,7 +259,7 @@ test('A63: a peer that never reads is held back, and other connections continue'
   stalled.resetAndDestroy();
 });
 
-test('A61: a root proxy that claims that the agent is too old to seal receives nothing', async (t) => {
+test('A61: a root proxy that ignores the request for a sealed lane receives nothing, also without a seal rule', async (t) => {
   const server = new TlsServer(identity(join(deployment.directory, 'p1')), [LANE_PROTOCOL], WAIT_MS);
   const lanes: Lane[] = [];
   const replies: Promise<unknown>[] = [];
@@ -273,9 +273,11 @@ test('A61: a root proxy that claims that the agent is too old to seal receives n
     lane.send({ $case: 'outcome', value: { code: carry.OutcomeCode.OUTCOME_CODE_CONNECTED, detail: '', via: ['a1'] } });
     replies.push(lane.next(WAIT_MS).then((message) => message?.$case));
   });
-  const { status, err } = await xylem(['connect', SEALED], root, 'secret');
-  assert.match(err, /offers no end-to-end encryption .* rule private of the policy requires it/);
-  assert.notEqual(status, 0);
+  t.after(() => lanes.forEach((lane) => lane.close()));
+  const target = `spare.berlin:${ECHO_PORT}`;
+  const refusal = /offers no end-to-end encryption .* no data was sent; upgrade the agent of site berlin/;
+  const { status, err } = await xylem(['connect', target], root, 'secret');
+  assert.match(err, refusal);
+  assert.equal(status, 77);
   assert.deepEqual(await Promise.all(replies), ['reset']);
-  for (const lane of lanes) lane.close();
 });

@@ -224,15 +224,15 @@ test('xylem ssh is sealed only under a seal rule', async () => {
 for (const release of readReleases()
   .filter(({ format }) => format === 2)
   .slice(0, 1)) {
-  test(`an agent of ${release.name} refuses under a seal rule, and otherwise connects with a warning`, async () => {
+  test(`an agent of ${release.name} cannot seal, so the CLI is refused with the remedy`, async () => {
     deployment.program = await shippedReleaseCommand(release);
     await startSite('old').finally(() => (deployment.program = xylemCommand()));
     const refused = await xylem(['connect', `vault.old:${ECHO_PORT}`], 'hello');
     assert.deepEqual([refused.status, refused.out], [77, '']);
     assert.match(refused.err, /private/);
-    const allowed = await xylem(['connect', `spare.old:${ECHO_PORT}`], 'hello');
-    assert.deepEqual([allowed.status, allowed.out], [0, 'hello']);
-    assert.match(allowed.err, /not encrypted end to end/);
+    const withoutRule = await xylem(['connect', `spare.old:${ECHO_PORT}`], 'hello');
+    assert.deepEqual([withoutRule.status, withoutRule.out], [77, '']);
+    assert.match(withoutRule.err, /site old offers no end-to-end encryption; ask an administrator to upgrade it/);
   });
 }
 

@@ -109,7 +109,7 @@ test("A272: a server that replays the real site's proof receives nothing", (t) =
 
 test('A273: a server that offers an unsealed lane receives nothing, also from an unsigned login', async (t) => {
   await machine.run(['login', '--password-file', at('password'), '--no-sign']);
-  await assertRefused(t, () => ({}), /^77 .*proved no key/);
+  await assertRefused(t, () => ({}), /^77 .*offers no end-to-end encryption/);
   await machine.run(['logout']);
   await machine.run(['login', '--password-file', at('password'), '--sign-with', keys.path('alice')]);
 });
@@ -131,7 +131,7 @@ test('A274: a server that takes over a resumed connection receives nothing', asy
     await assert.rejects(once(socket, 'data'), /ECONNRESET/);
   }
   assert.equal(thief.receivedBytes, 0);
-  await forward.until(/(?:was reset: .*may be an impostor.*){3}/s);
+  await forward.until(/(?:was reset: .*(?:may be an impostor|offers no end-to-end encryption).*){3}/s);
 });
 
 test('A275: a server that points a short name at another site receives nothing', async (t) => {

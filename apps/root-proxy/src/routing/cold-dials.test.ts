@@ -37,6 +37,16 @@ test("the agent gets the root proxy's ticket with the request, and never one tha
   assert.match(dial.open.seal?.ticket ?? '', /^(?!a{32})[0-9a-f]{32}$/);
 });
 
+test('a dial that an agent connects without the requested sealed lane is denied, with the remedy', async (t) => {
+  const lane = await laneTo(t, proxy.ports.public, alice);
+  lane.send(buildOpenMessage(signed(alice, 'p1'), { seal: { reusable: false } }));
+  const unsealed = agent.connects(await agent.asked());
+  const { code, detail } = (await lane.next(WAIT_MS)).value;
+  assert.equal(outcomeFromWire(code), 'denied');
+  assert.match(detail, /agent of site berlin offers no end-to-end encryption; ask an administrator to upgrade it/);
+  await unsealed.closed;
+});
+
 test("an SSH client's identification string reaches the agent before the outcome", async (t) => {
   const lane = await laneTo(t, proxy.ports.public, alice);
   const value = { token: 'ssh', payload: Buffer.from('SSH-2.0-test\r\n') };

@@ -119,11 +119,9 @@ export class NextHopDialler {
     pending.response = response;
     if (route.kind === 'tunnel') route.tunnel.hasRoom = response.hasRoom === true;
     if (outcome === 'connected' && seal !== undefined && response.sealed !== true) {
-      // An older agent or peer connected without sealing. Treat the dial as unsealed, which the policy may forbid.
-      pending.request = { ...request, seal: undefined };
-      const denial = this.#deps.authorizer.refusal({ ...pending.request, port: pending.port });
-      if (denial !== undefined) lane.reset('denied', denial.detail);
-      if (denial !== undefined) return { outcome: 'denied', ...denial };
+      const detail = `the agent of site ${leaf} offers no end-to-end encryption; ask an administrator to upgrade it`;
+      lane.reset('denied', detail);
+      return { outcome: 'denied', reason: 'other', detail };
     }
     if (outcome !== 'connected') {
       pending.lane = undefined;

@@ -23,7 +23,7 @@ export const CANCELLED: AttemptResult = { outcome: 'cancelled', detail: '' };
 /** The state of a dial that has no result yet. */
 export interface PendingDial {
   readonly id: string;
-  request: RouterDialRequest;
+  readonly request: RouterDialRequest;
   readonly startedAt: number;
   readonly span: SpanHandle;
   readonly share: Share;

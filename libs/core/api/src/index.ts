@@ -85,7 +85,7 @@ export {
   publicationLoginId,
 } from './users/publish.ts';
 export type { NewPublicationKey, PublishResponse, PublishRequest } from './users/publish.ts';
-export { SEALING_PATH, fetchSealRule } from './users/sealing.ts';
+export { SEALING_PATH } from './users/sealing.ts';
 export {
   ID_TOKEN_LOGIN_PATH,
   SIGN_ON_CALLBACK_PATH,

@@ -39,7 +39,7 @@ export const GRANT_OPERATIONS: readonly Operation<Services>[] = [
       throw new RegistryRequestError('denied', message, 'use xylem connect, forward or proxy');
     },
   }),
-  // Tells a client whether it may accept an unsealed connection to a target.
+  // Tells a CLI of 0.8 whether it may accept an unsealed connection to a target.
   enrolmentOperation(
     { path: SEALING_PATH, body: signedBody(z.string().max(300)) },
     {

@@ -4,16 +4,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { access } from '@xylem/wire/access';
-import { DowngradeGuard } from '../dial/downgrade-guard.ts';
 import { cacheNames } from './name-cache.ts';
-import { confirmDatabase } from './known-databases.ts';
+import { confirmDatabase, findDatabaseProtocol } from './known-databases.ts';
 
-test('a database is never reached unsealed, whatever a root proxy lists later, until its agent disowns it', async (t) => {
+test('a database stays known, whatever a root proxy lists later, until its agent disowns it', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-databases-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const target = { node: 'orders', leaf: 'berlin', port: 5432 };
-  const guard = new DowngradeGuard({ identityDir: directory }, () => undefined);
-  await guard.allow(target);
   for (const listed of [
     { ports: [5432], databaseProtocol: 'postgres' },
     { ports: [1], databaseProtocol: 'mysql' },
@@ -24,13 +21,9 @@ test('a database is never reached unsealed, whatever a root proxy lists later, u
       { identityDir: directory, domain: '', root: [], isRootGiven: false },
       access.ListNodesResponse.fromPartial({ leaves }),
     );
-    for (const port of [5432, 0])
-      await assert.rejects(guard.allow({ ...target, port }), {
-        status: 77,
-        message: /database connections require it/,
-      });
+    for (const port of [5432, 0]) assert.equal(findDatabaseProtocol(directory, { ...target, port }), 'postgres');
   }
   assert.equal(readFileSync(join(directory, 'databases'), 'utf8'), 'orders.berlin 5432 postgres\n');
   confirmDatabase(directory, target, undefined);
-  await guard.allow(target);
+  assert.equal(findDatabaseProtocol(directory, target), undefined);
 });

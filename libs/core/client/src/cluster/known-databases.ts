@@ -1,6 +1,6 @@
 /**
- * Caches which nodes are databases. A root proxy's node list can add an entry, but only the node's agent can remove
- * one. A root proxy therefore cannot obtain an unsealed connection by listing a database as an ordinary node.
+ * Caches which nodes are databases, so that a failed dial can be explained in the database's protocol. A root proxy's
+ * node list can add an entry, and the node's agent can correct it.
  */
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { writeKeyFile } from '@xylem/pki';
 import type { access } from '@xylem/wire/access';
 
 /** Holds one `<node>.<site> <port> <protocol>` per line. Port 0 means the node's only port. */
-export const DATABASES_FILE = 'databases';
+const DATABASES_FILE = 'databases';
 const MAX_KNOWN_DATABASES = 10_000;
 
 type DatabaseProtocol = 'postgres' | 'mysql';

@@ -7,7 +7,6 @@ import {
   InvalidSiteProofError,
   Lane,
   MEMORY_COST,
-  outcomeFromWire,
   parseResumeResponse,
   ResumableEndpoint,
   STANDBY_CONNECTION,
@@ -22,11 +21,9 @@ import type { carry } from '@xylem/wire';
 import { assertLoggedIn } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
-import { parseDatabaseProtocol, rememberDatabases } from '../cluster/known-databases.ts';
 import { RouteLostError, resetToError } from './dial-errors.ts';
 import { RESUME_MS, isConnected, isDeniedFor, isRouteAtFault, sendOpen } from './dial-exchange.ts';
 import type { DialAttempt, Exchange } from './dial-exchange.ts';
-import type { DowngradeGuard } from './downgrade-guard.ts';
 import type { SiteGuard } from './site-guard.ts';
 import { SealedLaneLostError } from './sealed-lanes.ts';
 import type { ClientLanes } from './client-lanes.ts';
@@ -35,7 +32,6 @@ interface DialRequestsDeps {
   readonly config: ClientConfig;
   readonly tls: FileTlsSource;
   readonly lanes: ClientLanes;
-  readonly downgrades: DowngradeGuard;
   readonly sites: SiteGuard;
   /** Whether a sealed lane may serve more than one connection. */
   readonly reusesLanes: boolean;
@@ -49,7 +45,6 @@ export class DialRequests {
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
   readonly #lanes: ClientLanes;
-  readonly #downgrades: DowngradeGuard;
   readonly #sites: SiteGuard;
   readonly #reusesLanes: boolean;
   /** The latest early data token that the agent has sent for each sealed lane. */
@@ -58,11 +53,10 @@ export class DialRequests {
   readonly #observed = new WeakSet<Lane>();
   #signed: { readonly login: TlsMaterial; readonly signature: string | undefined } | undefined;
 
-  constructor({ config, tls, lanes, downgrades, sites, reusesLanes }: DialRequestsDeps) {
+  constructor({ config, tls, lanes, sites, reusesLanes }: DialRequestsDeps) {
     this.#config = config;
     this.#tls = tls;
     this.#lanes = lanes;
-    this.#downgrades = downgrades;
     this.#sites = sites;
     this.#reusesLanes = reusesLanes;
     this.#readSignature();
@@ -94,57 +88,36 @@ export class DialRequests {
     const setUp = async (): Promise<Lane | Exchange> => (warm = takeIdle()) ?? this.#openSealed(dial);
     const isNewLane = (result: Lane | Exchange): boolean => result instanceof Lane && result !== warm;
     const opened = warm ?? (await this.#lanes.paceSealed(dial.target, setUp, isNewLane));
-    const exchange = opened instanceof Lane ? await this.#sendSealed(opened, dial) : opened;
-    if (exchange.sealedTo !== undefined || !isConnected(exchange)) return exchange;
-    const grant = exchange.answer?.$case === 'outcome' ? exchange.answer.value.grant : undefined;
-    const protocol = parseDatabaseProtocol(grant?.databaseProtocol);
-    if (protocol !== undefined) rememberDatabases(this.#config.identityDir, [{ ...dial.target, protocol }]);
-    try {
-      this.#checkUnsealed(leaf);
-      await this.#downgrades.allow(dial.target);
-    } catch (error) {
-      exchange.lane.reset('cancelled', 'the client refused a connection without end-to-end encryption');
-      throw error;
-    }
-    return exchange;
+    return opened instanceof Lane ? this.#sendSealed(opened, dial) : opened;
   }
 
-  /**
-   * Resumes a sealed connection. Falls back to an unsealed lane only if the new route does not support sealed lanes and
-   * the policy allows unsealed connections.
-   */
   async #resumeSealed(dial: DialAttempt, agent: string): Promise<Exchange> {
     // This signed request only selects the agent. It omits the connection ID, so that a root proxy cannot use the
     // request to hijack the connection.
     const route = { connection: Buffer.alloc(16), agent, attempt: 0, receivedBytes: 0n };
     const setUp = (): Promise<Lane | Exchange> => this.#openSealed(dial, route);
     const exchange = await this.#lanes.paceSealed(dial.target, setUp, (result) => result instanceof Lane);
-    if (exchange instanceof Lane) return this.#sendSealed(exchange, dial);
-    const outcome = exchange.answer?.$case === 'outcome' ? outcomeFromWire(exchange.answer.value.code) : undefined;
-    if (outcome !== 'refused' && outcome !== 'connected') return exchange;
-    if (outcome === 'refused') this.#lanes.put(exchange.lane);
-    else exchange.lane.close();
-    this.#checkUnsealed(dial.target.leaf);
-    await this.#downgrades.allow(dial.target).catch((error: unknown) => {
-      // Throw a retryable error, because another root proxy may support sealed lanes.
-      throw new RouteLostError(STATUS.unavailable, errorMessage(error));
-    });
-    return this.#request(dial);
+    return exchange instanceof Lane ? this.#sendSealed(exchange, dial) : exchange;
   }
 
-  /** Throws a CommandError unless the user's pins allow an unsealed connection, on which a site can prove nothing. */
-  #checkUnsealed(site: string): void {
-    this.#sites.observe(site, undefined);
-    this.#sites.check(site, undefined);
-  }
-
-  /** Opens a new sealed lane. If the request is not granted, returns the root proxy's response. */
+  /**
+   * Opens a new sealed lane, or returns the root proxy's refusal. Rejects with a CommandError if the root proxy offers an
+   * unsealed connection instead.
+   */
   async #openSealed(dial: DialAttempt, resume?: carry.Resume, isRetry = false): Promise<Lane | Exchange> {
     const startedAt = performance.now();
     const grant = await this.#request({ ...dial, resume, seal: { reusable: this.#reusesLanes } });
-    if (grant.answer?.$case !== 'outcome' || !isConnected(grant) || grant.answer.value.sealed !== true) return grant;
+    if (grant.answer?.$case !== 'outcome' || !isConnected(grant)) return grant;
     const entry = this.#lanes.entryOf(grant.lane);
     const granted = grant.answer.value;
+    if (granted.sealed !== true) {
+      grant.lane.reset('cancelled', 'the client refused a connection without end-to-end encryption');
+      const name = formatTarget(dial.target);
+      throw new CommandError(
+        STATUS.denied,
+        `root proxy ${entry} offers no end-to-end encryption for the connection to ${name}, so no data was sent; upgrade the agent of site ${dial.target.leaf}, or if it is up to date, report the root proxy to your administrator`,
+      );
+    }
     const opening = this.#lanes.sealed.open(grant.lane, entry, dial.target, granted, performance.now() - startedAt);
     const lane = await opening.catch((error: unknown) => {
       if (error instanceof InvalidSiteProofError && !isRetry) return undefined;

@@ -42,7 +42,6 @@ import { isDeniedFor } from './dial-exchange.ts';
 import type { Exchange } from './dial-exchange.ts';
 import type { SharedLanes } from './shared-lanes.ts';
 import { SiteGuard } from './site-guard.ts';
-import { DowngradeGuard } from './downgrade-guard.ts';
 import { sendAccess } from '../access/access-requests.ts';
 import { TemporaryAccessWatch } from '../access/temporary-access.ts';
 import { traceDial } from './tracing.ts';
@@ -78,8 +77,6 @@ export interface DialOptions {
 export interface DiallerOptions {
   /** Whether the command opens only one connection. */
   readonly dialsOnce?: boolean;
-  /** Whether to refuse unsealed connections even if the policy allows them. Set for kubectl and `db connect`. */
-  readonly mustSeal?: boolean;
   /** Whether the user waits at this terminal, and can be asked for a second factor there. Defaults to `dialsOnce`. */
   readonly isWatched?: boolean;
   /**
@@ -126,15 +123,7 @@ export class Dialler {
   constructor(
     config: ClientConfig,
     note: (text: string) => void,
-    {
-      dialsOnce = false,
-      mustSeal = false,
-      isWatched = dialsOnce,
-      factorPrompt,
-      hooks = [],
-      alert = note,
-      shared,
-    }: DiallerOptions = {},
+    { dialsOnce = false, isWatched = dialsOnce, factorPrompt, hooks = [], alert = note, shared }: DiallerOptions = {},
   ) {
     this.#config = config;
     this.#dialsOnce = dialsOnce;
@@ -146,12 +135,10 @@ export class Dialler {
     this.#temporaryAccess = new TemporaryAccessWatch(listRequests, note, (leaf) => fetchNodes(config, leaf));
     this.#lanes = shared?.lanes ?? new ClientLanes(config, this.#tls);
     this.#ownsLanes = shared === undefined;
-    const downgrades = new DowngradeGuard(config, note, mustSeal);
     this.#requests = new DialRequests({
       config,
       tls: this.#tls,
       lanes: this.#lanes,
-      downgrades,
       sites: new SiteGuard(config.identityDir, alert),
       reusesLanes: !dialsOnce || shared !== undefined,
     });

@@ -55,7 +55,7 @@ export async function connectToDatabase(
   const { nodes } = cacheNames(config, response);
   const { protocol, ...target } = selectDatabase(config.identityDir, request.name, listDatabases(response), nodes);
   const program = request.client ?? findClientProgram(protocol, variable('PATH') ?? '');
-  const dialler = new Dialler(config, note, { mustSeal: true, isWatched: true, hooks: [DIAL_HOOKS] });
+  const dialler = new Dialler(config, note, { isWatched: true, hooks: [DIAL_HOOKS] });
   const dials = new PendingTasks();
   let listener: LocalListener | undefined;
   let first: Endpoint | undefined;

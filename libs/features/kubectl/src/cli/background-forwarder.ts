@@ -91,10 +91,7 @@ export async function runHelper(loadConfig: () => ClientConfig, target: Target):
   const currentDialler = (): Dialler => {
     const current = loadConfig();
     assertSameDeployment(endpoint, current.identityDir, target.leaf);
-    return diallers.getOrInsertComputed(
-      JSON.stringify(current),
-      () => new Dialler(current, () => undefined, { mustSeal: true }),
-    );
+    return diallers.getOrInsertComputed(JSON.stringify(current), () => new Dialler(current, () => undefined));
   };
   const sockets = new Set<TLSSocket>();
   let lastUsedAt = performance.now();
