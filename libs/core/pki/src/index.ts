@@ -68,6 +68,8 @@ export {
   loginId,
   delegationRevocationName,
   loginRevocationName,
+  MAX_LOGIN_NAME,
+  REVOCATION_FLOOR,
   revocationKey,
   inventoryKey,
   tokenKey,

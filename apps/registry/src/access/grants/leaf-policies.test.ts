@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeRecord, CertificateIssuer, createRootCa } from '@xylem/pki';
+import { REVOCATION_FLOOR, loginRevocationName, encodeRecord, CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementError, StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { LeafPolicy } from '@xylem/pki/statements';
 import type { Policy, Rule } from '@xylem/policy';
@@ -54,6 +54,7 @@ async function signing(rules: AccessSnapshot) {
         return store.revision;
       },
     },
+    userTtlMs: 720 * MINUTE_MS,
     now: () => store.now,
   });
   const read = async (leaf: string): Promise<LeafPolicy> => {
@@ -153,4 +154,43 @@ test('the revocation list is signed once per change, and not after 15 minutes wi
   assert.notEqual(policies.getRevocationList().statement, first.statement);
   store.now = store.behindMs = 15 * MINUTE_MS;
   assert.equal(policies.getRevocationList().validMs, 0);
+});
+
+test('a leaf policy covers every revoked certificate, however many there are, and as few others as it can', async () => {
+  const { store, read } = await signing(waitForRules({}));
+  const nowMs = Date.now();
+  const many = (count, make) => Array.from({ length: count }, (_, at) => make(at));
+  const user = (name, ageMs) => ({ name, identity: `user/${name}`, issuedAtMs: nowMs - ageMs });
+  const logout = (name, ageMs) => ({
+    ...user(name, ageMs),
+    identity: loginRevocationName(`user/${name}`, nowMs - ageMs),
+  });
+  const floodOf = (name) => many(1_500, (at) => logout(name, (at + 1) * 1_000));
+  const disabled = (name, ageMs = 0) => many(1_500, (at) => user(`${name}${at}`, ageMs + at));
+  // `isExact` means that no floor is needed, so agents of every release refuse all, and `spares` that others go on.
+  for (const [name, records, isExact, spares] of [
+    ['a few', [user('ada', 0), logout('bob', 0)], true, true],
+    ['logouts of one user', [...floodOf('eve'), user('ada', 600 * MINUTE_MS)], true, true],
+    ['logouts after a reset', [...floodOf('eve'), user('eve', 600 * MINUTE_MS)], true, true],
+    ['three logouts each', many(1_500, (at) => logout(`u${at % 500}`, at * 1_000)), true, true],
+    ['users who left last week', [...disabled('u', 10_000 * MINUTE_MS), logout('bob', 0)], false, true],
+    ['users who left today', disabled('u'), false, false],
+    ['long names', disabled('u'.repeat(90)), false, false],
+    ['logouts under a truncated name', floodOf('e'.repeat(120)), false, false],
+  ]) {
+    const proxy = { identity: 'proxy/p1', issuedAtMs: 0 };
+    store.records = [...records, proxy].map(({ identity, issuedAtMs }) =>
+      encodeRecord({ identity, beforeMs: issuedAtMs + 1, reason: '' }),
+    );
+    const { revoked } = await read('berlin');
+    const isRefused = ({ name: holder, identity, issuedAtMs }) =>
+      [identity, `user/${holder}`, REVOCATION_FLOOR].some((each) => issuedAtMs < (revoked.get(each) ?? 0));
+    const found = [records.every(isRefused), revoked.has('proxy/p1'), revoked.size <= 1_000];
+    assert.deepEqual(found, [true, true, true], name);
+    assert.deepEqual(
+      [!revoked.has(REVOCATION_FLOOR), !isRefused(user('zoe', 700 * MINUTE_MS))],
+      [isExact, spares],
+      name,
+    );
+  }
 });

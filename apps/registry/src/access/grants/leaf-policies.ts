@@ -19,6 +19,8 @@ export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy' | 'revocationList'>;
   readonly policy: Pick<ActivePolicy, 'rules'>;
   readonly mirror: Pick<StoreMirror, 'get' | 'under' | 'behindMs' | 'revision'>;
+  /** The configured lifetime of a login. */
+  readonly userTtlMs: number;
   /** Monotonic clock in milliseconds. Defaults to `performance.now()`. */
   readonly now?: () => number;
 }
@@ -152,7 +154,7 @@ export class LeafPolicySigner {
     this.#trust = trust;
     this.#distrusted = distrusted;
     const roots = listRootNames(distrusted).map((root) => [root, DISTRUSTED_BEFORE_MS] as const);
-    this.#revoked = new Map([...selectAgentRevocations(records).revoked, ...roots]);
+    this.#revoked = new Map([...selectAgentRevocations(records, Date.now() - this.#deps.userTtlMs), ...roots]);
   }
 }
 

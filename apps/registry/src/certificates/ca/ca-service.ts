@@ -36,7 +36,6 @@ export type CaEvent =
   | { readonly kind: 'renewed'; readonly notAfterMs: number }
   | { readonly kind: 'trust-changed'; readonly phase: string; readonly generation: number }
   | { readonly kind: 'rivals'; readonly duplicates: DuplicateIdentity }
-  | { readonly kind: 'revocations-omitted'; readonly omitted: number }
   | { readonly kind: 'tending-failed'; readonly detail: string };
 
 const MAINTENANCE_INTERVAL_MS = 60_000;
@@ -69,7 +68,6 @@ export class CaService {
     this.#revocations = new RevocationKeeper({
       store,
       hasExternalCa: options.hasExternalCa === true,
-      onOmitted: (omitted) => options.onEvent({ kind: 'revocations-omitted', omitted }),
       onError: (error) => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) }),
     });
     const now = (): number => Date.now();

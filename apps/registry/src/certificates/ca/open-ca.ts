@@ -10,7 +10,6 @@ import { migrateStore } from '../../store/migration/migrate.ts';
 import { writeStamp } from '../../store/migration/stamp.ts';
 import { awaitStore } from '../../store/await-store.ts';
 import { getAdminDirectory } from './own-identity.ts';
-import { MAX_AGENT_REVOCATIONS } from '../identities/agent-revocations.ts';
 import { CaService } from './ca-service.ts';
 import type { CaEvent, CaServiceOptions } from './ca-service.ts';
 import { storeRemedy } from '../../store/store-remedy.ts';
@@ -64,8 +63,6 @@ function logCaEvent(log: Log, duplicates: readonly Counter[], event: CaEvent): v
       for (const counter of duplicates) counter.add();
       log.error(EVENT.identityLocked, { ...event.duplicates, locked: false, remedy: DUPLICATE_IDENTITY_REMEDY });
       return log.error(EVENT.identityRivals, { ...event.duplicates, remedy: DUPLICATE_IDENTITY_REMEDY });
-    case 'revocations-omitted':
-      return log.warn(EVENT.revocationsOmitted, { omitted: event.omitted, limit: MAX_AGENT_REVOCATIONS });
     case 'tending-failed':
       return log.warn(EVENT.authorityFailed, { detail: event.detail });
   }

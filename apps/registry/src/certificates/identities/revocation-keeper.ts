@@ -16,14 +16,11 @@ import {
 import type { RevocationRecord, TransactionPlan, TransactionStep } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { decodeUser } from '../../store/records/user-record.ts';
-import { selectAgentRevocations } from './agent-revocations.ts';
 
 export interface RevocationKeeperDeps {
   readonly store: RegistryStore;
   /** An external CA may issue certificates of any lifetime, so their revocations never expire. */
   readonly hasExternalCa: boolean;
-  /** Called while leaf policies cannot list every revocation, at most once a minute. */
-  readonly onOmitted: (count: number) => void;
   readonly onError: (error: unknown) => void;
 }
 
@@ -35,7 +32,6 @@ interface ImpliedRevocation {
 }
 
 const RETRY_MS = 1_000;
-const REPORT_INTERVAL_MS = 60_000;
 
 /**
  * Keeps revocations stored for as long as they are needed. Safe to run on every replica, because all writes are
@@ -47,7 +43,6 @@ export class RevocationKeeper {
   #isRunning = false;
   #isClosed = false;
   #retry: NodeJS.Timeout | undefined;
-  #reportedAt = -Infinity;
 
   constructor(deps: RevocationKeeperDeps) {
     this.#deps = deps;
@@ -117,7 +112,6 @@ export class RevocationKeeper {
     this.#isRunning = true;
     clearTimeout(this.#retry);
     try {
-      this.#reportOmitted(texts);
       for (const record of texts.map(decodeRevocation)) if (record !== undefined) await this.#extend(record);
       this.#checked = texts;
     } catch (error) {
@@ -148,13 +142,5 @@ export class RevocationKeeper {
     if (!this.#deps.hasExternalCa) return putRevocation(record, Date.now(), latestExpiryMs);
     const value = encodeRecord({ ...record, untilMs: Number.MAX_SAFE_INTEGER });
     return { type: 'put', key: revocationKey(record.identity), value, lease: 0n };
-  }
-
-  #reportOmitted(texts: readonly string[]): void {
-    if (performance.now() - this.#reportedAt < REPORT_INTERVAL_MS) return;
-    const { omitted } = selectAgentRevocations(texts);
-    if (omitted === 0) return;
-    this.#reportedAt = performance.now();
-    this.#deps.onOmitted(omitted);
   }
 }

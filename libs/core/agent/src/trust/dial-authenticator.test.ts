@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import { test } from 'node:test';
-import { listRootNames, loginId, pemToDer } from '@xylem/pki';
+import { REVOCATION_FLOOR, listRootNames, loginId, pemToDer } from '@xylem/pki';
 import { endorseDelegation } from '@xylem/pki/signers';
 import { StatementSigner, StatementVerifier, signDial, unsignedDial } from '@xylem/pki/statements';
 import { createAuthority } from '../testing/grants.ts';
@@ -80,6 +80,8 @@ test('a dial needs a valid credential and a signature for its own target', async
     ['sealed', { who: byCertificate().who }, 'accepted', { isOnSealedLane: true }],
     ['sealed, another port', unsigned(byCertificate(), 23), 'invalid', { isOnSealedLane: true }],
     ['revoked user', byCertificate(), 'revoked', { revoked: 'user/alice' }],
+    ['certificate below the floor', byCertificate(), 'revoked', { revoked: REVOCATION_FLOOR }],
+    ['session below the floor', bySession(), 'accepted', { revoked: REVOCATION_FLOOR }],
     ['delegation', byCertificate(delegate), 'accepted', { nowMs: 4_999 }],
     ['expired delegation', byCertificate(delegate), 'revoked', { nowMs: 5_000 }],
     ['revoked delegation', byCertificate(delegate), 'revoked', { revoked: `login/${DELEGATION.id}-alice` }],

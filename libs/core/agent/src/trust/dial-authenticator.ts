@@ -11,7 +11,14 @@ import {
   DIAL_SIGNATURE_TTL_MS,
 } from '@xylem/pki/statements';
 import type { MfaStatement, StatementVerifier, SignedDialFields, VerifiedStatement } from '@xylem/pki/statements';
-import { describeIdentity, keyFingerprint, loginId, delegationRevocationName, isLogin } from '@xylem/pki';
+import {
+  REVOCATION_FLOOR,
+  describeIdentity,
+  keyFingerprint,
+  loginId,
+  delegationRevocationName,
+  isLogin,
+} from '@xylem/pki';
 import type { SignedLogin } from '@xylem/pki/signers';
 import { readEndorsement } from '@xylem/pki/signers';
 import type { DenialReason } from '@xylem/policy';
@@ -222,6 +229,8 @@ export class DialAuthenticator {
       return refused('invalid', `the certificate belongs to ${describeIdentity(identity)}; only users can dial`);
     }
     const { user, delegation } = identity;
+    if (this.#options.policy.findRevocation([[REVOCATION_FLOOR, issuedAtMs]]) !== undefined)
+      return refused('revoked', 'too many logins were revoked since yours began; run xylem login again');
     const own = `user/${user}`;
     const login = loginId(user, issuedAtMs);
     const delegated = delegation && delegationRevocationName(user, delegation.id);

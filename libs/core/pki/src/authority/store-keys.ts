@@ -1,7 +1,7 @@
 import { escapeUserName } from '@xylem/base';
 
 /** Maximum length of the user name in a login ID, which must fit in a 128-character access token claim. */
-const MAX_LOGIN_NAME = 100;
+export const MAX_LOGIN_NAME = 100;
 
 /** All CA state is stored under this prefix, so one watch covers it. */
 export const AUTHORITY_PREFIX = '/xylem/authority/v1/';
@@ -45,6 +45,12 @@ export function revocationKey(identity: string): string {
 export function loginId(user: string, issuedAtMs: number): string {
   return `${Math.floor(issuedAtMs / 1_000)}-${user.slice(0, MAX_LOGIN_NAME)}`;
 }
+
+/**
+ * The entry of a leaf policy's revocations that stands for those that did not fit. Agents refuse new dials with user
+ * certificates from before its time. A session needs no such check, because a registry issued it in the last 15 minutes.
+ */
+export const REVOCATION_FLOOR = 'floor/certificates';
 
 /** Returns the name under which a single login of a user identity, such as `user/alice`, is revoked. */
 export function loginRevocationName(identity: string, issuedAtMs: number): string {

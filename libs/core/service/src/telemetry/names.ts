@@ -664,11 +664,6 @@ export const EVENT = {
   authorityRenewed: 'authority.renewed',
   /** The set of trusted root CA certificates changed during a CA rotation. */
   authorityTrustChanged: 'authority.trust_changed',
-  /**
-   * More users and logins are revoked than a leaf policy can list. Only registries and root proxies enforce the omitted
-   * revocations.
-   */
-  revocationsOmitted: 'revocations.omitted',
   /** Periodic CA maintenance failed and will be retried. */
   authorityFailed: 'authority.failed',
   /** The root CA has expired, so no certificate is accepted. Repeated every minute. */
