@@ -36,6 +36,7 @@ import { getWebUiHostNames } from './config.ts';
 import type { RegistrySettings } from './config.ts';
 import { JoinTokenStore } from './machines/joining/join-tokens.ts';
 import { openFleet } from './machines/fleet/open-fleet.ts';
+import { findAppAccessEnd } from './access/grants/app-access-end.ts';
 import { GrantIssuer } from './access/grants/grant-issuer.ts';
 import { LeafPolicySigner } from './access/grants/leaf-policies.ts';
 import { UserStandings } from './access/grants/user-standings.ts';
@@ -258,7 +259,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
     verifier,
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
     findUserState: (user) => directory.get(user).state,
-    leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror }),
+    leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror, userTtlMs: authority.userTtlMs }),
     signAssertion: (user, app, lifetimeMs) => {
       const { state, record } = directory.get(user);
       return browserKeys.assertion(
@@ -270,6 +271,7 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
     },
     published: (at) => publications.at(at),
     findApp: (host) => activePolicy.rules.policy.apps?.get(host),
+    findAppAccessEnd: (user, host) => findAppAccessEnd(activePolicy, user, host),
     findSignInLimitMs: (host, expiresAtMs) =>
       findSignInLimitMs(mirror.decode(POLICY_KEY, decodePolicyRecord)?.signInLimits, host, expiresAtMs),
     loginStore: logins.loginStore,

@@ -103,8 +103,8 @@ export class StatementCache {
     if (this.#entries.get(key)?.statement === statement) this.#entries.delete(key);
   }
 
-  discardAll(isOutdated: (key: string) => boolean): void {
-    for (const key of this.#entries.keys()) if (isOutdated(key)) this.#entries.delete(key);
+  discardAll(isOutdated: (key: string, statement: string) => boolean): void {
+    for (const [key, { statement }] of this.#entries) if (isOutdated(key, statement)) this.#entries.delete(key);
   }
 
   /** Requests all missing statements, and repeats the requests in flight. Call it when a registry becomes reachable. */

@@ -46,7 +46,7 @@ test('a return to earlier groups or app settings does not find the session that 
     [[], undefined, 2],
   ]) {
     let fetches = 0;
-    const authorizer = {};
+    const authorizer = { findExpiry: () => undefined };
     const sessions = new TokenSessions({
       proxy: 'p1',
       domain: DOMAIN,
@@ -66,5 +66,39 @@ test('a return to earlier groups or app settings does not find the session that 
     change([], photos);
     const { assertion } = await sessions.enter(token, 'photos.example', photos);
     assert.equal(Number(assertion), expectedFetches, JSON.stringify([groups, app]));
+  }
+});
+
+test('an assertion is soon replaced if it lists groups that this root proxy never saw, or outlasts the access', async (t) => {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const signer = new StatementSigner({ issuer: () => authority });
+  const token = signer.accessToken({ user: 'bob', domain: DOMAIN, login: 'l1' }, HOUR_MS);
+  const exp = Math.floor((Date.now() + HOUR_MS / 4) / 1_000);
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => nowMs);
+  for (const [groups, endMs, expectedFetches] of [
+    [['a', 'b'], undefined, 1],
+    [undefined, undefined, 1],
+    [['a', 'admins', 'b'], undefined, 2],
+    [['a', 'b'], exp * 1_000, 1],
+    [['a', 'b'], Date.now() + 60_000, 2],
+  ]) {
+    let fetches = 0;
+    const assertion = `.${Buffer.from(JSON.stringify({ groups, exp })).toString('base64url')}.`;
+    const apps = new Map([['photos.example', { leaf: 'berlin', node: 'web', port: 80 }]]);
+    const sessions = new TokenSessions({
+      proxy: 'p1',
+      domain: DOMAIN,
+      trust: () => authority.ca,
+      fetchStatement: async () => ({ statement: String((fetches += 1)), assertion, validMs: HOUR_MS / 4 }),
+      refusal: () => undefined,
+      authorizer: { groupsOf: () => ['b', 'a'], served: { apps }, findExpiry: () => endMs },
+    });
+    await sessions.enter(token, 'photos.example');
+    sessions.dropOutdated();
+    nowMs += 5_000;
+    await sessions.enter(token, 'photos.example');
+    sessions.close();
+    assert.equal(fetches, expectedFetches, JSON.stringify([groups, endMs]));
   }
 });

@@ -8,6 +8,7 @@ import { BoundedMap, formatTarget } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
+import { readClaims } from './statement-claims.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
 import { findSharedAppHost } from '@xylem/policy';
@@ -22,7 +23,7 @@ export interface TokenSessionsDeps extends VerifierOptions {
    * revoked.
    */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
-  readonly authorizer: Pick<DialAuthorizer, 'served' | 'groupsOf'>;
+  readonly authorizer: Pick<DialAuthorizer, 'served' | 'groupsOf' | 'findExpiry'>;
 }
 
 export interface AuthorizedPublishedDial extends SignedDialFields {
@@ -37,6 +38,10 @@ const SESSION_IDLE_MS = 30 * 60_000;
 /** Maximum number of cached second-factor proofs. An evicted proof is fetched again when a dial needs it. */
 const MAX_MFA_PROOFS = 10_000;
 const MFA_TIMEOUT_MS = 2_000;
+/** How long an assertion is used that lists other groups than this root proxy knows. */
+const DISPUTED_MS = 5_000;
+/** An assertion's expiry is rounded to seconds, and the registry has another clock. */
+const EXPIRY_SLACK_MS = 5_000;
 
 /**
  * Signs dials for users who present an access token instead of a certificate. For each token, a registry issues a
@@ -63,7 +68,7 @@ export class TokenSessions {
     const key = this.#keys.publicKey.export({ type: 'spki', format: 'der' });
     this.#statements = new StatementCache({
       fetchStatement: async (what, deadlineMs) => {
-        const [app = '', accessToken = '', published = '', , , lasting] = what.split(' ');
+        const [app = '', accessToken = '', published = '', , groups, lasting] = what.split(' ');
         const origin = app !== '' && lasting !== undefined && { isFromCookie: true };
         const response = await deps.fetchStatement({ accessToken, key, app, published, ...origin }, deadlineMs);
         const { statement, assertion, validMs, mfaProof, userId = '', userCreatedAtMs = 0n } = response;
@@ -71,7 +76,10 @@ export class TokenSessions {
         const session = published === '' ? undefined : await this.#verifier.session(statement);
         const loginAtMs = session?.kind === 'verified' ? session.content.loginAtMs : 0;
         const fields = [statement, assertion, loginAtMs, userId, userCreatedAtMs, response.signedInUntilMs ?? 0n];
-        return { statement: fields.join(' '), validMs };
+        // The registry may have signed during a change that was reversed before it was sent to this root proxy.
+        const { groups: signed } = readClaims(assertion);
+        const isDisputed = Array.isArray(signed) && hashGroups(signed) !== groups;
+        return { statement: fields.join(' '), validMs: isDisputed ? Math.min(validMs, DISPUTED_MS) : validMs };
       },
       renewed: () => undefined,
       // Errors reach the waiting user through `obtain`.
@@ -134,7 +142,7 @@ export class TokenSessions {
   /** Returns a cache key that changes with whatever the registry's response depends on. */
   #formatKey(app: string, token: string, user: string, cookieOf: WebApp | undefined): string {
     // An app's assertion lists the user's groups.
-    const groups = app && hash('sha256', JSON.stringify(this.#deps.authorizer.groupsOf(user)));
+    const groups = app && hashGroups(this.#deps.authorizer.groupsOf(user));
     // A session that outlasts its login is valid for one upstream and one `signInTtl`.
     const lasting = cookieOf?.signInTtlMs === undefined ? '' : ` ${formatTarget(cookieOf)} ${cookieOf.signInTtlMs}`;
     return `${app} ${token}  ${encodeURIComponent(user)} ${groups}${lasting}`;
@@ -142,13 +150,21 @@ export class TokenSessions {
 
   /**
    * Drops the app sessions that a change of the policy or of groups has outdated. Otherwise they would go on being
-   * renewed, and a return to the earlier state would find them under their old key.
+   * renewed, and a return to the earlier state would find them under their old key. An assertion is also outdated if it
+   * outlasts the user's access, as one does that was signed before a temporary approval.
    */
   dropOutdated(): void {
-    this.#statements.discardAll((key) => {
-      const [app = '', token = '', , user = '', , lasting] = key.split(' ');
-      const cookieOf = lasting === undefined ? undefined : this.#deps.authorizer.served.apps.get(app);
-      return app !== '' && key !== this.#formatKey(app, token, decodeURIComponent(user), cookieOf);
+    const { authorizer } = this.#deps;
+    this.#statements.discardAll((key, cached) => {
+      const [app = '', token = '', , name = '', , lasting] = key.split(' ');
+      if (app === '') return false;
+      const [user, served] = [decodeURIComponent(name), authorizer.served.apps.get(app)];
+      if (key !== this.#formatKey(app, token, user, lasting === undefined ? undefined : served)) return true;
+      const endMs =
+        served && authorizer.findExpiry({ user, leaf: served.leaf, node: served.node, port: served.port, app });
+      return (
+        endMs !== undefined && Number(readClaims(cached.split(' ')[1] ?? '').exp) * 1_000 > endMs + EXPIRY_SLACK_MS
+      );
     });
   }
 
@@ -227,6 +243,10 @@ export class TokenSessions {
   close(): void {
     this.#statements.close();
   }
+}
+
+function hashGroups(groups: readonly unknown[]): string {
+  return hash('sha256', JSON.stringify(groups.map(String).sort()));
 }
 
 function refused(cause: TokenAuthFailure['cause'], detail: string): TokenAuthFailure {

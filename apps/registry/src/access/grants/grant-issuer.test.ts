@@ -23,6 +23,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
     ready: async () => true,
     published: () => undefined,
+    findAppAccessEnd: () => Infinity,
     mfaSessions: { peek: () => 0, read: async () => 0 },
     signAssertion: async (user, app) => `${user} at ${app}`,
     onProblem: (detail) => problems.push(detail),
@@ -63,6 +64,21 @@ test('a session expires no later than its access token', async () => {
   const { permission, token } = await opened();
   const { validMs } = await permission.session({ accessToken: token(60_000), key: KEY, app: '', published: '' }, 'p1');
   assert.ok(validMs > 50_000 && validMs <= 60_000, `${validMs} ms`);
+});
+
+test("an app's session and assertion expire no later than the access to the app", async () => {
+  for (const [leftMs, leastMs, mostMs] of [
+    [Infinity, 900_000, 900_000],
+    [60_000, 50_000, 60_000],
+    [10, 1_000, 1_000],
+  ]) {
+    const endMs = Date.now() + leftMs;
+    const signAssertion = async (_user, _app, lifetimeMs) => String(lifetimeMs);
+    const { permission, token } = await opened({ findAppAccessEnd: () => endMs, signAssertion });
+    const request = { accessToken: token(), key: KEY, app: 'wiki.example', published: '' };
+    const { validMs, assertion } = await permission.session(request, 'p1');
+    assert.ok(validMs >= leastMs && validMs <= mostMs && Number(assertion) === validMs, `${validMs} ms`);
+  }
 });
 
 test('no session is issued for an invalid token or a revoked user', async () => {

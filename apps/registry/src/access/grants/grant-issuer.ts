@@ -27,6 +27,7 @@ export interface GrantIssuerDeps {
   /** Signs the JWT that identifies a user to an app. */
   readonly signAssertion: (user: string, app: string, lifetimeMs: number) => Promise<string>;
   readonly findApp: (host: string) => WebApp | undefined;
+  readonly findAppAccessEnd: (user: string, host: string) => number;
   /** Returns how long a login that expires at that time may open the app at most, whatever its `signInTtl` is now. */
   readonly findSignInLimitMs: (host: string, expiresAtMs: number) => number;
   readonly loginStore: Pick<LoginStore, 'extendForApp'>;
@@ -146,7 +147,8 @@ export class GrantIssuer {
     const nowMs = Date.now();
     // Once the login has expired, agents accept the session only for the app's upstream.
     const only = cookieApp && expiresAtMs - nowMs < MIN_SESSION_MS ? { only: formatTarget(cookieApp) } : undefined;
-    const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, (only ? untilMs : expiresAtMs) - nowMs));
+    const accessMs = app === '' ? Infinity : Math.max(MIN_SESSION_MS, this.#deps.findAppAccessEnd(user, app) - nowMs);
+    const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, accessMs, (only ? untilMs : expiresAtMs) - nowMs));
     if (validMs < MIN_SESSION_MS) throw denied('the access token has expired');
     const assertion = app === '' ? '' : await signAssertion(user, app, validMs);
     const statement = signer.session({ user, proxy, login, loginAtMs, key, ...only }, validMs);

@@ -145,10 +145,17 @@ function createInteractionPolicy(): interactionPolicy.Prompt[] {
   return [...base().filter(({ name }) => name === 'login'), rule, ...unasked];
 }
 
-/** No token outlasts its sign-in. */
+/** Returns the seconds until the sign-in ends, or until `endMs` if that is sooner. */
+function countSecondsLeft(endMs = Infinity): number {
+  return Math.max(1, Math.floor((Math.min(endMs, current().signIn?.untilMs ?? 0) - Date.now()) / MS_PER_SECOND));
+}
+
+/** No token that an app may rely on outlasts the sign-in, or the access that allowed it. */
 function lifetime(mostS: number): () => number {
-  return () =>
-    Math.max(1, Math.min(mostS, Math.floor(((current().signIn?.untilMs ?? 0) - Date.now()) / MS_PER_SECOND)));
+  return () => {
+    const { verdict } = current();
+    return Math.min(mostS, countSecondsLeft(verdict?.kind === 'allowed' ? verdict.accessUntilMs : 0));
+  };
 }
 
 const CONFIGURATION: Configuration = {
@@ -191,7 +198,8 @@ const CONFIGURATION: Configuration = {
     AuthorizationCode: lifetime(CODE_LIFETIME_S),
     AccessToken: lifetime(TOKEN_LIFETIME_S),
     IdToken: lifetime(TOKEN_LIFETIME_S),
-    RefreshToken: lifetime(Infinity),
+    // Each use is decided anew, so an app carries on if the access is extended.
+    RefreshToken: () => countSecondsLeft(),
     Grant: CODE_LIFETIME_S,
     Interaction: CODE_LIFETIME_S,
     Session: CODE_LIFETIME_S,

@@ -29,7 +29,7 @@ function createDeps({ rule = '', more = '', refusal, id = 'id', mfaAtMs = 0, ext
     trust: () => pem,
     callers: { refusal: () => refusal },
     directory: { get: () => ({ record: ada, state: { id } }) },
-    activePolicy: { rules: { policy }, decisions: { decideApp }, users },
+    activePolicy: { rules: { policy }, decisions: { decideApp }, users, user: () => users[0] },
     mfaSessions: { readByHash: async () => mfaAtMs },
     grants: { extendLogin: async () => extendedMs },
   };
@@ -71,4 +71,21 @@ test("a revoked login, or that of an SSH key, is nobody's", async () => {
   assert.equal((await readLogin(createDeps(), 'token')).userId, 'id');
   for (const state of [{ by: 'ssh-key' }, { refusal: 'revoked' }])
     assert.equal(await readLogin(createDeps(state), 'token'), undefined);
+});
+
+test('access ends with the last rule that allows the app, or with the groups of a sign-on', async () => {
+  const endMs = Math.floor(Date.now() / 1_000) * 1_000 + HOUR / 2;
+  const rule = `until: '${new Date(endMs).toISOString()}'`;
+  const signedOn = (groups, untilMs) => ({ users: [{ ...ada, external: { groups, untilMs } }] });
+  for (const [state, expected] of [
+    [{}, Infinity],
+    [{ rule }, endMs],
+    [{ rule, more: '{ name: always, allow: [ada], apps: [wiki.example] }' }, Infinity],
+    [signedOn(['staff'], endMs), endMs],
+    [signedOn(['staff'], 1), Infinity],
+    [signedOn([], endMs), Infinity],
+  ]) {
+    const { accessUntilMs, untilMs } = await judgeSignIn(createDeps(state), login, 'wiki.example');
+    assert.deepEqual([accessUntilMs, untilMs], [expected, login.expiresAtMs], JSON.stringify(state));
+  }
 });

@@ -7,6 +7,7 @@ import type { MfaSessionStore } from '../../accounts/mfa/mfa-sessions.ts';
 import type { CallerChecker } from '../../accounts/users/callers.ts';
 import type { UserDirectory } from '../../accounts/users/user-directory.ts';
 import { hashSecret } from '../../store/hashed-secrets.ts';
+import { findAppAccessEnd } from '../grants/app-access-end.ts';
 import type { GrantIssuer } from '../grants/grant-issuer.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { buildClaims } from './claims.ts';
@@ -17,7 +18,7 @@ export interface SignInDeps {
   readonly trust: () => string;
   readonly callers: Pick<CallerChecker, 'refusal'>;
   readonly directory: Pick<UserDirectory, 'get'>;
-  readonly activePolicy: Pick<ActivePolicy, 'rules' | 'decisions' | 'users'>;
+  readonly activePolicy: Pick<ActivePolicy, 'rules' | 'decisions' | 'user' | 'users'>;
   readonly mfaSessions: Pick<MfaSessionStore, 'readByHash'>;
   readonly grants: Pick<GrantIssuer, 'extendLogin'>;
 }
@@ -39,7 +40,14 @@ export const loginSchema = z.object({
 export type Login = z.output<typeof loginSchema>;
 
 export type SignInVerdict =
-  | { readonly kind: 'allowed'; readonly untilMs: number; readonly claims: Readonly<Record<string, unknown>> }
+  | {
+      readonly kind: 'allowed';
+      /** When the sign-in ends. */
+      readonly untilMs: number;
+      /** When the access to the app ends, unless it is renewed. */
+      readonly accessUntilMs: number;
+      readonly claims: Readonly<Record<string, unknown>>;
+    }
   | { readonly kind: 'ended' | 'denied' | 'needs-second-factor'; readonly detail: string };
 
 /** Returns the login of a valid access token. A root proxy can obtain the token of an SSH key's login by itself. */
@@ -74,5 +82,6 @@ export async function judgeSignIn(deps: SignInDeps, login: Login, host: string):
   const stale =
     grant.mfa && findMfaDenial(grant.mfa, target, await mfaSessions.readByHash(login.tokenHash), Date.now());
   if (stale !== undefined) return { kind: 'needs-second-factor', detail: stale };
-  return { kind: 'allowed', untilMs, claims: buildClaims(record, activePolicy.users, policy) };
+  const accessUntilMs = findAppAccessEnd(activePolicy, user, host);
+  return { kind: 'allowed', untilMs, accessUntilMs, claims: buildClaims(record, activePolicy.users, policy) };
 }
