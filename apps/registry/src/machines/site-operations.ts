@@ -14,15 +14,23 @@ import { labelsKey } from '../store/records/label-record.ts';
 import { describeKnownAgent } from './inventory/inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { MachineServices } from './services.ts';
+import { FINGERPRINT_LENGTH, withdrawFromSite } from './site-end.ts';
 import { readPage } from '../store/paging.ts';
 
 type Services = Pick<
   MachineServices,
-  'activePolicy' | 'fleet' | 'identities' | 'joinTokens' | 'labels' | 'requests' | 'store'
+  | 'activePolicy'
+  | 'fleet'
+  | 'identities'
+  | 'joinTokens'
+  | 'labels'
+  | 'publications'
+  | 'requests'
+  | 'store'
+  | 'workloadRules'
 >;
 
 const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
-const FINGERPRINT_LENGTH = 8;
 
 export const SITE_OPERATIONS: readonly Operation<Services>[] = [
   operation(AdminService.listAgents, {
@@ -61,8 +69,9 @@ function isActive({ revoked }: IdentityRecord): boolean {
  */
 async function removeSite(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
-  { store, identities, joinTokens: tokens, activePolicy, requests, fleet, labels, actor }: Call & Services,
+  context: Call & Services,
 ): Promise<admin.RemoveSiteResponse> {
+  const { store, identities, joinTokens: tokens, activePolicy, fleet, labels, workloadRules, actor } = context;
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError(
       'invalid',
@@ -73,12 +82,14 @@ async function removeSite(
   const siteTokens = (await tokens.list()).filter((token) => token.leaf === leaf);
   const siteFleetTokens = (await fleet.tokens.list()).filter((token) => token.leaf === leaf);
   const fingerprints = siteTokens
-    .filter((token) => agent === '' || token.name === agent)
+    .filter(({ role, name }) => agent === '' || (role === 'agent' && name === agent))
     .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
   const fleetFingerprints = (agent === '' ? siteFleetTokens : []).map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
-  // Delete the join tokens first, so that no agent can join after the list of agents has been read.
+  const joinRules = (agent === '' ? await workloadRules.list() : []).filter((rule) => rule.leaf === leaf);
+  // Delete the join tokens and workload rules first, so that no agent can join after the list of agents has been read.
   if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
   if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const { name } of joinRules) await workloadRules.remove(name, actor);
   const records = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity)).flatMap(({ record }) => record ?? []);
   const all = records
     .filter(isActive)
@@ -92,7 +103,7 @@ async function removeSite(
   const isAwaited =
     agent !== '' &&
     [
-      ...siteTokens.filter(({ name, used }) => name !== agent && used === undefined),
+      ...siteTokens.filter(({ role, name }) => role === 'agent' && name !== agent),
       ...siteFleetTokens.filter(({ uses, maxUses }) => uses < maxUses),
     ].some(({ expiresAtMs }) => expiresAtMs > Date.now());
   const endsSite = removed.length > 0 && remaining.length === 0 && !isAwaited;
@@ -101,7 +112,7 @@ async function removeSite(
   const finalRemoval = await readFinalRemoval(store, leaf);
   const former = agent === '' && !endsSite ? records.find((each) => wasActiveSince(each, finalRemoval)) : undefined;
   // Revoke the last agent last, so that a repeated call still finds a site to end.
-  const revokedRequests = !checkOnly && (endsSite || agent === '') ? await requests.revokeForSite(leaf, actor) : [];
+  const withdrawn = !checkOnly && (endsSite || agent === '') ? await withdrawFromSite(context, leaf, actor) : undefined;
   for (const each of checkOnly ? [] : removed)
     await identities.revoke(each.identity, reason, actor, false, endsSite && each === removed.at(-1) ? end : undefined);
   if (!checkOnly && former !== undefined)
@@ -128,7 +139,7 @@ async function removeSite(
     hasLabels,
     retiresSshKeys: endsSite || former !== undefined,
     isReversible: endsSite && end.isReversible,
-    revokedRequests,
+    revokedRequests: withdrawn?.revokedRequests ?? [],
     ...findReferences(activePolicy, leaf, lostNodes),
   };
 }

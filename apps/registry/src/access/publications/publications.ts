@@ -27,7 +27,7 @@ import type { UserDirectory } from '../../accounts/users/user-directory.ts';
 import type { UserStore } from '../../accounts/users/users.ts';
 
 export interface PublicationServiceDeps {
-  readonly users: Pick<UserStore, 'changePublished'>;
+  readonly users: Pick<UserStore, 'changePublished' | 'unpublish'>;
   readonly directory: Pick<UserDirectory, 'get' | 'findUnrevokedTime'>;
   readonly activePolicy: ActivePolicy;
   /** Host names of the web UI, with the root cluster's host name first. Empty if none is configured. */
@@ -200,6 +200,20 @@ export class PublicationService {
     });
     this.#lastRemoval = this.#nextRemoval.catch(() => undefined);
     return this.#nextRemoval;
+  }
+
+  /** Returns the published ports and hosts, and the keys of apps, that lead to a site. */
+  listForSite(leaf: string): readonly { readonly user: string; readonly at: string }[] {
+    return this.#deps.activePolicy.users.flatMap(({ name: user, published }) =>
+      published.flatMap((each) => (each.leaf === leaf ? { user, at: each.at } : [])),
+    );
+  }
+
+  async removeForSite(leaf: string, actor: string): Promise<void> {
+    const { activePolicy, users } = this.#deps;
+    await activePolicy.catchUp();
+    for (const { user, at } of this.listForSite(leaf)) await users.unpublish(user, actor, at);
+    await activePolicy.catchUp();
   }
 
   async #removeObsoleteAppKeys(): Promise<void> {

@@ -1,11 +1,12 @@
 /** Chooses the names that devices receive. A device never receives a name that is in use or reserved. */
 import { isName } from '@xylem/base';
-import { IDENTITIES_PREFIX, TOKENS_PREFIX, decodeToken, identityKey } from '@xylem/pki';
+import { IDENTITIES_PREFIX, TOKENS_PREFIX, decodeIdentity, decodeToken, identityKey } from '@xylem/pki';
 import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 import { labelsKey } from '../../store/records/label-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../store/records/workload-records.ts';
+import { PROXIES_PREFIX, findServedSite } from '../site-end.ts';
 import { FLEET_TOKENS_PREFIX, decodeFleetToken, fleetOwnerKey, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord, FleetName } from './records.ts';
 
@@ -68,8 +69,8 @@ export class FleetNameChecker {
   }
 
   /**
-   * Reports whether a leaf cluster name is reserved because the policy, a publication, a token or a workload rule
-   * refers to it.
+   * Reports whether a leaf cluster name is reserved because the policy, a publication, a token, a workload rule or
+   * a site proxy refers to it.
    */
   #isReserved(leaf: string): boolean {
     if (!this.#policy.known) throw new StoreDownError('the registry has not loaded the policy yet');
@@ -78,6 +79,7 @@ export class FleetNameChecker {
       policy.rules.some(({ leaves }) => leaves.includes(leaf)) ||
       [...(policy.apps?.values() ?? []), ...published.values()].some((target) => target.leaf === leaf) ||
       this.#readNamed(TOKENS_PREFIX, (text) => decodeToken(text)?.leaf).has(leaf) ||
+      this.#readNamed(PROXIES_PREFIX, (text) => findServedSite(decodeIdentity(text))).has(leaf) ||
       this.#readNamed(FLEET_TOKENS_PREFIX, (text) => decodeFleetToken(text)?.leaf).has(leaf) ||
       this.#readNamed(WORKLOAD_RULES_PREFIX, (text) => decodeWorkloadRule(text)?.leaf).has(leaf)
     );

@@ -5,14 +5,13 @@ import type { Telemetry } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import type { ActivePolicy } from '../../access/policy/active-policy.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
-import type { IdentityStore } from '../../certificates/identities/identities.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent } from '../inventory/inventory.ts';
 import { FleetJoinService } from './joins.ts';
 import { FleetNameChecker } from './names.ts';
 import { FleetSweeper } from './sweeper.ts';
 import { FleetTokenStore } from './tokens.ts';
-import type { JoinTokenStore } from '../joining/join-tokens.ts';
+import type { SiteEndServices } from '../site-end.ts';
 
 /** The services behind fleet tokens, with which many devices join. See docs/operate/fleet-tokens.md. */
 export interface FleetServices {
@@ -22,13 +21,11 @@ export interface FleetServices {
   close(): void;
 }
 
-export interface FleetServicesDeps {
+export interface FleetServicesDeps extends SiteEndServices {
   readonly settings: RegistrySettings;
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
   readonly caService: CaService;
-  readonly joinTokens: JoinTokenStore;
-  readonly identities: IdentityStore;
   readonly activePolicy: ActivePolicy;
   readonly replica: RegistryRunner;
 }
@@ -40,7 +37,7 @@ export function openFleet(deps: FleetServicesDeps): FleetServices {
   const names = new FleetNameChecker(store, activePolicy);
   const onError = (error: unknown): void => telemetry.log.warn(EVENT.fleetSweepFailed, { detail: errorMessage(error) });
   const actor = `registry/${settings.id}`;
-  const sweeper = new FleetSweeper({ store, audit, actor, longestTtlMs, replica, onError });
+  const sweeper = new FleetSweeper({ ...deps, actor, longestTtlMs, onError });
   caService.returns.isConnected = (identity) => {
     if (!identity.identity.startsWith('leaf/')) return false;
     const { leaf, agent, absentMs } = describeKnownAgent(store.mirror, identity);

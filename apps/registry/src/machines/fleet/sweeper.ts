@@ -1,4 +1,4 @@
-/** Removes ephemeral devices that are offline, expired fleet tokens, and device records that are no longer needed. */
+/** Removes ephemeral devices that are offline, expired fleet tokens, and what removed devices and sites have left. */
 import type { RegistryRunner } from '@xylem/discovery';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/pki';
@@ -6,8 +6,9 @@ import type { IdentityRecord } from '@xylem/pki';
 import { describeKnownAgent } from '../inventory/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../../store/records/label-record.ts';
 import { isLegacyEphemeralRemoval } from '../../store/legacy-reasons.ts';
-import type { RegistryStore } from '../../store/registry-store.ts';
 import { createPacer } from '../../store/pacer.ts';
+import { revokeOutlivedSiteProxies, withdrawFromSite } from '../site-end.ts';
+import type { SiteEndServices } from '../site-end.ts';
 import { Absences } from './absences.ts';
 import {
   FLEET_DEVICES_PREFIX,
@@ -23,8 +24,7 @@ import {
 import type { FleetDeviceRecord } from './records.ts';
 import { mergeTransactions, planDeletion } from '../../store/transaction.ts';
 
-export interface FleetSweeperDeps {
-  readonly store: RegistryStore;
+export interface FleetSweeperDeps extends SiteEndServices {
   readonly audit: AuditLog;
   /** The identity of this registry, for the audit log. */
   readonly actor: string;
@@ -90,6 +90,7 @@ export class FleetSweeper {
     const isCurrent = mirror.revision > 0n && mirror.behindMs === 0;
     if (!isCurrent || replica.status().members === 0) this.#reachableSince = performance.now();
     if (!isCurrent) return;
+    await revokeOutlivedSiteProxies(this.#deps, this.#deps.actor);
     for (const token of mirror.under(FLEET_TOKENS_PREFIX).map(decodeFleetToken)) {
       if (token === undefined || token.expiresAtMs > Date.now()) continue;
       await store.commit(planDeletion(fleetTokenKey(token.hash)));
@@ -159,8 +160,10 @@ export class FleetSweeper {
     const own = active.find(({ key }) => key === identityKey(name));
     // The mirror may lag, so keep a device whose identity has been written since the mirror's revision.
     if (own !== undefined && own.modRevision > checkedRevision) return;
-    if (own !== undefined && !device.isShared && active.length === 1)
+    if (own !== undefined && !device.isShared && active.length === 1) {
+      await withdrawFromSite(this.#deps, device.leaf, actor);
       keys.push(labelsKey(device.leaf), labelRemovalsKey(device.leaf));
+    }
     const deletion = { ...planDeletion(...keys), compares: [compareUnchanged(read)] };
     if (own === undefined) {
       await store.commit(deletion);
