@@ -26,6 +26,7 @@ import { buildListeners } from './components/listeners.ts';
 import type { Listeners } from './components/listeners.ts';
 import { drainAndStop } from './drain.ts';
 import { ProxyReadiness } from './components/readiness.ts';
+import { closeWhenCutOff } from './site-proxy/cut-off.ts';
 
 /** Dependencies and limits that tests and `xylem server` can override. */
 export interface ProxyOverrides extends ProxyTuning {
@@ -114,8 +115,10 @@ async function openProxy(
   // The ops server closes last even though it opens last, so that health probes get a response throughout the shutdown.
   let listeners: OpenListeners | undefined = undefined;
   closers.push(() => listeners?.ops.close());
-  const components = buildComponents(await openContext(context, closers));
+  const opened = await openContext(context, closers);
+  const components = buildComponents(opened);
   pushComponentClosers(components, closers);
+  if (components.link.isSiteProxy) closers.push(closeWhenCutOff({ ...opened, ...components }));
   registerProxyGauges(telemetry.metrics, components);
   listeners = await openListeners(components, config, telemetry).catch((error: unknown) => {
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;

@@ -22,6 +22,10 @@ export class Administrator {
     await this.#channel.unary(AdminService.revoke, { identity, reason: 'key lost' }, WAIT_MS);
   }
 
+  removeSite(leaf: string): Promise<admin.RemoveSiteResponse> {
+    return this.#channel.unary(AdminService.removeSite, { leaf, agent: '', checkOnly: false }, WAIT_MS);
+  }
+
   async addSiteProxyToken(leaf: string): Promise<string> {
     const request = admin.AddTokenRequest.fromPartial({ role: admin.Role.ROLE_PROXY, leaf });
     return (await this.#channel.unary(AdminService.addToken, request, WAIT_MS)).token;

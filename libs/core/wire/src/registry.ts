@@ -17,3 +17,6 @@ export const SITE_PROXY_METHODS: ReadonlySet<string> = new Set(
     RenewalServiceService.renew,
   ].map(({ path }) => path),
 );
+
+/** How long a site proxy keeps its connections open without a registry. */
+export const SITE_PROXY_CUT_OFF_MS = 3_600_000;

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { createUnknownIdentity, encodeRecord, identityKey, revocationKey } from '@xylem/pki';
 import { ChangeConfirmations } from './confirmations.ts';
 
 test('a cloned root proxy is named once, until a minute after its last attempt to register', (t) => {
@@ -85,5 +86,42 @@ for (const [issuedAtMs, lost] of [
     confirmations.answered(session, 7n);
     confirmations.detach(session, false);
     assert.deepEqual(confirmations.listLost(), lost);
+  });
+}
+
+const HOUR_MS = 3_600_000;
+for (const [name, { ageMs, site, isRevoked, wasConnected }, expected] of [
+  ['lost just now', { ageMs: 0 }, /attic \(has no connection to a registry\)$/],
+  ['lost for two hours', { ageMs: 2 * HOUR_MS, site: 'home' }, /has no connection.*identities revoke proxy\/attic$/],
+  ['lost for two months', { ageMs: 1_440 * HOUR_MS }, /has no connection/],
+  ['lost and revoked', { ageMs: 1_000, isRevoked: true }, /^confirmed$/],
+  ['cut off at its site and revoked', { ageMs: 1_000, site: 'home', isRevoked: true }, /was revoked while/],
+  ['the same after its hour', { ageMs: 2 * HOUR_MS, site: 'home', isRevoked: true }, /^confirmed$/],
+  ['revoked while connected', { ageMs: 1_000, site: 'home', isRevoked: true, wasConnected: true }, /^confirmed$/],
+] as const) {
+  test(`a change is reported as enforced only if no root proxy may still serve: ${name}`, async (t) => {
+    t.mock.timers.enable({ apis: ['setInterval'] });
+    let stored = [JSON.stringify({ proxy: 'attic', atMs: Date.now() - ageMs, revision: '1' })];
+    const identity = 'proxy/attic';
+    const records = new Map([
+      [identityKey(identity), encodeRecord({ ...createUnknownIdentity(identity, 0), site })],
+      [revocationKey(identity), isRevoked && encodeRecord({ identity, beforeMs: Date.now(), reason: '' })],
+    ]);
+    const mirror = { onKeysChanged: () => undefined, trackOwnWrites: () => () => true, behindMs: 0, revision: 7n };
+    const confirmations = new ChangeConfirmations({
+      store: {
+        mirror: { ...mirror, get: (key) => records.get(key), under: () => stored },
+        commit: async ({ steps: [{ value }] }) => (stored = value === undefined ? [] : [value]),
+      },
+      replica: { listRunning: () => [], rollbackError: '' },
+      metrics: { observe: () => undefined },
+      flush: () => 7n,
+    });
+    t.after(() => confirmations.close());
+    const session = { proxy: 'attic', issuedAtMs: 0, ask: () => undefined };
+    if (wasConnected) confirmations.attach(session);
+    confirmations.detach(session, false);
+    t.mock.timers.tick(10_000);
+    assert.match((await confirmations.wait())?.warning ?? 'confirmed', expected);
   });
 }

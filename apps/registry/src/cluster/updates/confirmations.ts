@@ -4,16 +4,17 @@
  * A registry requests confirmations directly from the root proxies that are connected to it. To reach the others, it
  * writes `REQUEST_KEY`; every registry then queries its own root proxies and stores their confirmations. These records
  * outlive a root proxy's membership, because a root proxy that is cut off from the registries keeps serving users with
- * its last policy.
+ * its last policy. They last until the root proxy shuts down or is revoked.
  */
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { parseJson } from '@xylem/base';
 import type { RegistryRunner } from '@xylem/discovery';
-import { AUTHORITY_PREFIX, decodeRevocation, revocationKey } from '@xylem/pki';
+import { AUTHORITY_PREFIX, decodeIdentity, decodeRevocation, identityKey, revocationKey } from '@xylem/pki';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
 import type { access } from '@xylem/wire/access';
+import { SITE_PROXY_CUT_OFF_MS } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -41,12 +42,6 @@ const REQUEST_KEY = `${AUTHORITY_PREFIX}confirmation-request`;
 const CONFIRMATION_DEADLINE_MS = 2_000;
 const CHECK_INTERVAL_MS = 10_000;
 /**
- * Once a root proxy has been lost for this long, making a change no longer produces a warning about it. By then the
- * root proxy has stopped accepting connections, and a certificate with the default lifetime has expired.
- */
-const HARMLESS_AFTER_MS = 3_600_000;
-const FORGET_AFTER_MS = 30 * 86_400_000;
-/**
  * How long to keep warning about a duplicate root proxy after refusing it. A running duplicate keeps retrying, at each
  * registry in turn.
  */
@@ -59,6 +54,7 @@ const CAUSES = {
   silent: 'has not confirmed the latest change',
   unsent: 'will receive the change once the store responds and any large xylem apply has finished',
   lost: 'has no connection to a registry',
+  revoked: 'was revoked while it had no connection to a registry, and closes its connections within an hour',
   unsupported: 'cannot confirm changes until it and its registry are upgraded',
 } as const;
 
@@ -108,7 +104,14 @@ export class ChangeConfirmations {
 
   /** @param hasLeft Whether the root proxy has shut down, and so has nothing left to enforce. */
   detach(session: ConfirmingSession, hasLeft: boolean): void {
-    if (this.#sessions.delete(session) && hasLeft) this.#forget(session.proxy);
+    if (!this.#sessions.delete(session)) return;
+    if (hasLeft) this.#forget(session.proxy);
+    // It was revoked while it was connected, so there is no hour to wait for.
+    else if (this.#isSessionRevoked(session) && this.#findSession(session.proxy) === undefined) {
+      const stored = this.#readRecords().get(session.proxy);
+      if (stored !== undefined && this.#isRevoked(stored) && !this.#isRetired(stored))
+        this.#put(RECORDS_PREFIX + session.proxy, JSON.stringify({ ...stored, atMs: 0 }));
+    }
   }
 
   answered(session: ConfirmingSession, revision: bigint): void {
@@ -119,7 +122,7 @@ export class ChangeConfirmations {
     if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
     state.revisionToSave = undefined;
     // A revoked root proxy may still answer while its connection closes. A newer record would report it as lost.
-    if (this.#isRevoked({ proxy: session.proxy, atMs: (session.issuedAtMs ?? Infinity) + 1 })) return;
+    if (this.#isSessionRevoked(session)) return;
     this.#save(session.proxy, revision);
   }
 
@@ -130,7 +133,10 @@ export class ChangeConfirmations {
   async wait(maxMs = Infinity): Promise<access.UnconfirmedChange | undefined> {
     const unconfirmed = await this.#collect(Math.min(maxMs, CONFIRMATION_DEADLINE_MS));
     if (unconfirmed.length === 0) return undefined;
-    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}`;
+    const lost = unconfirmed.find(({ proxy, cause }) => cause === 'lost' && this.#seemsGone(proxy));
+    const remedy =
+      lost === undefined ? '' : `; if it is gone for good, run: xylem identities revoke proxy/${lost.proxy}`;
+    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}${remedy}`;
     return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
   }
 
@@ -142,13 +148,10 @@ export class ChangeConfirmations {
   /** Describes the root proxies that did not confirm a change in time, or that are lost or cloned. */
   listWarnings(): access.HealthProblem[] {
     const overdue = this.#listOverdue();
-    const records = this.#readRecords();
     const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string => {
       // A root proxy that is still a member holds a lease, so it is running.
       if (cause !== 'lost') return 'it is still registered, so check its load and the latency of the store';
-      // A slow store also ends the leases of healthy root proxies, which then register again.
-      const isStale = Date.now() - (records.get(proxy)?.atMs ?? 0) > GONE_AFTER_MS;
-      return isStale && this.#deps.store.mirror.behindMs === 0
+      return this.#seemsGone(proxy)
         ? `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`
         : 'check that it is running, and the latency of the store';
     };
@@ -222,9 +225,8 @@ export class ChangeConfirmations {
       const [stored, session] = [records.get(proxy), this.#findSession(proxy)];
       const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];
       if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
-      if (session === undefined && stored !== undefined && this.#isRevoked(stored)) return [];
-      if (!members.has(proxy))
-        return Date.now() - (stored?.atMs ?? 0) > HARMLESS_AFTER_MS ? [] : { proxy, cause: 'lost' };
+      if (session === undefined && stored !== undefined && this.#isRetired(stored)) return [];
+      if (!members.has(proxy)) return { proxy, cause: stored && this.#isRevoked(stored) ? 'revoked' : 'lost' };
       return {
         proxy,
         cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
@@ -235,8 +237,28 @@ export class ChangeConfirmations {
   #listOverdue(): readonly UnconfirmedProxy[] {
     const { revision, proxies } = this.#overdue;
     return this.#listUnconfirmed(revision).filter(
-      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported',
+      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported' && cause !== 'revoked',
     );
+  }
+
+  /** A slow store also ends the leases of healthy root proxies, which then register again. */
+  #seemsGone(proxy: string): boolean {
+    const isStale = Date.now() - (this.#readRecords().get(proxy)?.atMs ?? 0) > GONE_AFTER_MS;
+    return isStale && this.#deps.store.mirror.behindMs === 0;
+  }
+
+  /**
+   * Whether a root proxy can no longer carry a connection. Agents close their tunnels to a revoked root proxy, but those
+   * of a site proxy may be cut off with it.
+   */
+  #isRetired(stored: z.output<typeof record>): boolean {
+    if (!this.#isRevoked(stored)) return false;
+    const site = decodeIdentity(this.#deps.store.mirror.get(identityKey(`proxy/${stored.proxy}`)) ?? '')?.site;
+    return site === undefined || Date.now() - stored.atMs > GONE_AFTER_MS + SITE_PROXY_CUT_OFF_MS;
+  }
+
+  #isSessionRevoked({ proxy, issuedAtMs = Infinity }: ConfirmingSession): boolean {
+    return this.#isRevoked({ proxy, atMs: issuedAtMs + 1 });
   }
 
   #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
@@ -265,8 +287,7 @@ export class ChangeConfirmations {
     const ageOf = (proxy: string): number => Date.now() - (records.get(proxy)?.atMs ?? 0);
     for (const [proxy, { atMs }] of this.#clones) if (Date.now() - atMs > CLONE_MEMORY_MS) this.#clones.delete(proxy);
     for (const [proxy, stored] of records)
-      if ((ageOf(proxy) > FORGET_AFTER_MS || this.#isRevoked(stored)) && this.#findSession(proxy) === undefined)
-        this.#forget(proxy);
+      if (this.#isRetired(stored) && this.#findSession(proxy) === undefined) this.#forget(proxy);
     this.#askAndSave([...this.#sessions.keys()].filter(({ proxy }) => ageOf(proxy) > REFRESH_MS));
     this.#requested = 0n;
     await this.#collect();
