@@ -30,11 +30,8 @@ export type RecordedActivity =
       readonly channel: number;
       /** The exit status or the name of the signal. Absent if the channel closed without one. */
       readonly status?: number | string | undefined;
-      /**
-       * Stream sizes and the hash of the input. Absent for terminal sessions, where the hash could reveal a short typed
-       * password.
-       */
-      readonly streams?: { readonly inputBytes: number; readonly inputSha256: string; readonly outputBytes: number };
+      /** Absent for terminal sessions. The input is not hashed, because a hash lets readers guess a password in it. */
+      readonly streams?: { readonly inputBytes: number; readonly outputBytes: number };
     }
   | FileOperation
   | { readonly kind: 'forward'; readonly type: string; readonly address: string };
@@ -91,8 +88,7 @@ export function describeActivity(activity: RecordedActivity, isRaw = false): str
     case 'exit': {
       const { status = 'unknown', streams } = activity;
       if (streams === undefined) return '';
-      const input =
-        streams.inputBytes === 0 ? '' : `, input ${streams.inputBytes} bytes, SHA-256 ${streams.inputSha256}`;
+      const input = streams.inputBytes === 0 ? '' : `, input ${streams.inputBytes} bytes`;
       return bracket(`exit status ${status}${input}, output ${streams.outputBytes} bytes`);
     }
     case 'file': {

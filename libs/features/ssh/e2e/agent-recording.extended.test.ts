@@ -1,7 +1,7 @@
 /** OpenSSH's client and server on a recorded node, with the agent between them. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
@@ -153,10 +153,9 @@ function defineTests(isForwarded: boolean): void {
     await eventually(async () => (await ssh('web.berlin', 'true')).status === 0);
     const command = await xylem(['ssh', 'web.berlin', 'tr a-z A-Z; exit 3'], 'secret input');
     assert.deepEqual([command.status, command.out], [3, 'SECRET INPUT']);
-    const hash = createHash('sha256').update('secret input').digest('hex');
     assert.equal(
       (await findRecording('tr a-z')).output,
-      `$ tr a-z A-Z; exit 3\r\n[exit status 3, input 12 bytes, SHA-256 ${hash}, output 12 bytes]\r\n`,
+      '$ tr a-z A-Z; exit 3\r\n[exit status 3, input 12 bytes, output 12 bytes]\r\n',
     );
 
     const [source, copy] = ['source', 'copy'].map((name) => join(deployment.directory, name));

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
 import type { RecordedChannel } from '@xylem/policy';
 import type { TerminalSize } from '@xylem/recordings';
@@ -35,7 +34,6 @@ export class RecordedSession {
   #kind: RecordedChannel | undefined;
   #use: RecordingUse | undefined;
   #sftp: SftpObserver | undefined;
-  readonly #input = createHash('sha256');
   #inputBytes = 0;
   #outputBytes = 0;
   #status: number | string | undefined;
@@ -84,7 +82,6 @@ export class RecordedSession {
     if (this.#kind === undefined || isStderr)
       throw new Error('a recorded session cannot take input before its program has started, or on an extended stream');
     this.#sftp?.fromClient(data);
-    if (this.#kind === 'command') this.#input.update(data);
     this.#inputBytes += data.length;
     return this.#backlog();
   }
@@ -108,11 +105,7 @@ export class RecordedSession {
     const { recording, channel, release } = this.#use;
     this.#use = undefined;
     this.#sftp?.end();
-    const streams = {
-      inputBytes: this.#inputBytes,
-      inputSha256: this.#input.digest('hex'),
-      outputBytes: this.#outputBytes,
-    };
+    const streams = { inputBytes: this.#inputBytes, outputBytes: this.#outputBytes };
     recording.note({ kind: 'exit', channel, status: this.#status, ...(this.#kind === 'command' && { streams }) });
     release();
   }

@@ -162,7 +162,7 @@ for (const protocol of ['v4.channel.k8s.io', 'v5.channel.k8s.io'])
     const { header, text } = await play();
     assert.deepEqual([header.user, header.login], ['alice', 'shop/web/app']);
     assert.match(text, /o \$ kubectl exec -n shop web -c app -i -t -- sh\r\n\nr 101x31\no hello\n[^]*"status":3}$/);
-    assert.doesNotMatch(text, /secret|Sha256/);
+    assert.doesNotMatch(text, /secret|inputBytes/);
   });
 
 test('a command over SPDY is recorded with the size and hash of its input', async () => {
@@ -175,7 +175,8 @@ test('a command over SPDY is recorded with the size and hash of its input', asyn
   client.write(spdyFrame(9, ''));
   const { text } = await play();
   const hash = createHash('sha256').update('secret').digest('hex');
-  assert.match(text, new RegExp(`-i -- sh -c 'a b'[^]*exit status 3, input 6 bytes, SHA-256 ${hash}, output 7 bytes`));
+  assert.match(text, /-i -- sh -c 'a b'[^]*exit status 3, input 6 bytes, output 7 bytes/);
+  assert.ok(!text.includes(hash), 'a reader could test guesses at the input');
   assert.doesNotMatch(text, /secret|private/);
 });
 

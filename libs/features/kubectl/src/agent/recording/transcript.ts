@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { decodeLosslessUtf8, parseJson } from '@xylem/base';
 import type { SessionRecording } from '@xylem/recordings';
 import * as z from 'zod';
@@ -20,7 +19,6 @@ const statusSchema = z.object({
 export class SessionTranscript {
   readonly #recording: SessionRecording;
   readonly #hasTerminal: boolean;
-  readonly #input = createHash('sha256');
   #inputBytes = 0;
   #outputBytes = 0;
   #size = '';
@@ -35,7 +33,6 @@ export class SessionTranscript {
   /** Throws if the data cannot be recorded. */
   fromClient(stream: StreamName, data: Buffer): void {
     if (stream === 'resize') return this.#resize(data);
-    if (!this.#hasTerminal) this.#input.update(data);
     this.#inputBytes += data.length;
   }
 
@@ -60,11 +57,7 @@ export class SessionTranscript {
     // prints the message too.
     const failure = cause ?? (status === undefined ? (data?.message ?? text) : '');
     if (failure !== '') this.#recording.output(Buffer.from(`\r\n[error: ${JSON.stringify(failure)}]\r\n`));
-    const streams = {
-      inputBytes: this.#inputBytes,
-      inputSha256: this.#input.digest('hex'),
-      outputBytes: this.#outputBytes,
-    };
+    const streams = { inputBytes: this.#inputBytes, outputBytes: this.#outputBytes };
     this.#recording.note({ kind: 'exit', channel: 1, status, ...(!this.#hasTerminal && { streams }) });
     void this.#recording.end();
   }
