@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
 import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/pki';
-import { readPolicy } from '@xylem/policy';
+import { readPolicy, redactPolicyText } from '@xylem/policy';
 import { encodeSiteLabels } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../store/records/label-record.ts';
 import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../store/records/openid-records.ts';
@@ -77,7 +77,8 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     const ownership = owners.get(id)?.instance === instance ? owners.get(id) : undefined;
     resources.set(id, { resource, instance, ownership, isImplicit: isImplicit && ownership === undefined });
   };
-  for (const { yaml } of list(POLICY_KEY, decodePolicyRecord)) add({ kind: 'Policy', name: 'policy', text: yaml });
+  const [policy] = list(POLICY_KEY, decodePolicyRecord);
+  if (policy !== undefined) add({ kind: 'Policy', name: 'policy', text: policy.yaml });
   const clients = list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
   const hasApp = clients.length === 0 ? undefined : createAppTest(resources.get('Policy/policy')?.resource);
   // An older release leaves the client of a removed app behind. The next change of the policy deletes that client.
@@ -121,7 +122,14 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     list(SCIM_USERS_PREFIX, decodeScimUser),
     list(SCIM_DELETED_USERS_PREFIX, decodeDeletedUser),
   );
-  return { resources: sorted, users, inactiveNames, keyedHosts, orphans, revision: computeRevision(sorted) };
+  return {
+    resources: sorted,
+    users,
+    inactiveNames,
+    keyedHosts,
+    orphans,
+    revision: computeRevision(sorted, policy?.version),
+  };
 }
 
 /** Returns a function that reports whether the policy has an app. An unreadable policy may have any app. */
@@ -186,10 +194,16 @@ function isImplicitUser(record: UserRecord): boolean {
   return isBare && record.external !== undefined && record.password === undefined;
 }
 
-function computeRevision(resources: ReadonlyMap<string, DeployedResource>): string {
+/** Auditors see the revision, so the policy's version stands in for the values that are hidden from them. */
+function computeRevision(resources: ReadonlyMap<string, DeployedResource>, policyVersion: number | undefined): string {
+  const hide = (resource: Resource): object => {
+    if (resource.kind !== 'Policy') return resource;
+    const text = redactPolicyText(resource.text);
+    return text === resource.text ? resource : { ...resource, text, policyVersion };
+  };
   const hash = createHash('sha256');
   for (const { resource, instance, ownership, isImplicit } of resources.values())
-    if (!isImplicit) hash.update(JSON.stringify([resource, instance, ownership?.owner]));
+    if (!isImplicit) hash.update(JSON.stringify([hide(resource), instance, ownership?.owner]));
   return hash.digest('hex').slice(0, 16);
 }
 

@@ -236,10 +236,11 @@ export class PolicyStore {
     // Write the text first, under a random key, so that the record never refers to a missing text.
     const copy = { type: 'put' as const, key: policyTextKey(text), value: yaml, lease: 0n };
     await store.commit({ compares: [], steps: [copy] });
-    const details = { version, before: version - 1, sha256: createHash('sha256').update(yaml).digest('hex') };
+    const change = { yaml: redactPolicyText(yaml) };
+    // A hash of the full text would let auditors test guesses at the hidden values.
+    const details = { version, before: version - 1, sha256: createHash('sha256').update(change.yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [compareUnchanged(read)], steps: [put] };
-    const change = { yaml: redactPolicyText(yaml) };
     const entry = { kind: 'policy.set', actor, subject: 'policy', details, change } as const;
     const done = await runAudited(audit, entry, () => store.commit(plan));
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
@@ -50,4 +51,23 @@ test('auditors see no value of a request header, and their copy cannot overwrite
   assert.match((await bench.setPolicy(shown.current)).problems.join(), refusal);
   const edited = await bench.tryApply(shown.exported);
   assert.match(JSON.stringify(edited.plan?.problems), refusal);
+  const logged = JSON.stringify(bench.readAudit());
+  assert.ok(logged.includes(hash('sha256', policyWith('"(hidden from auditors)"'))));
+  assert.ok(!logged.includes(hash('sha256', policyWith('secret-2'))), 'an auditor could test guesses at the value');
+});
+
+test("an export's revision does not depend on a hidden value, but changes with it", async (t) => {
+  const readRevisions = async (...values: string[]): Promise<string[]> => {
+    const bench = await openResourceBench(t, await embedded(t));
+    const revisions = [];
+    for (const value of values) {
+      const expectedVersion = BigInt(revisions.length);
+      await bench.call(AdminService.setPolicy, { yaml: policyWith(value), expectedVersion, checkOnly: false });
+      revisions.push((await bench.call(ResourceService.exportResources, { owner: '' })).revision);
+    }
+    return revisions;
+  };
+  const [first, second] = await readRevisions('secret-1', 'secret-2');
+  assert.notEqual(first, second);
+  assert.deepEqual(await readRevisions('secret-3'), [first]);
 });

@@ -1,4 +1,9 @@
+import { hash } from 'node:crypto';
+import { redactPolicyText } from '@xylem/policy';
 import { testRestores } from '../../testing/replay-cases.ts';
+
+const WITH_SECRET = 'apps: {a.example: {upstream: web.berlin:80, requestHeaders: {X-Key: secret}}}';
+const REDACTED_HASH = hash('sha256', redactPolicyText(WITH_SECRET));
 
 const HISTORY = Array.from(
   { length: 20 },
@@ -71,6 +76,15 @@ saved policy {version: 2}
 # a later policy with the same text is not reported
 saved policy {yaml: 'rules: []'}
 110s policy.set policy {version: 2, sha256: 'sha(rules: [])'}
+
+# a later policy that may differ only in a hidden value is reported
+saved policy {yaml: '${WITH_SECRET}'}
+110s policy.set policy {version: 2, sha256: '${REDACTED_HASH}'}
+> undecided: ... older than policy version 2... => xylem policy set FILE
+
+# a policy with a hidden value that was logged after the backup had stored it is not reported
+saved policy {version: 2, yaml: '${WITH_SECRET}'}
+110s policy.set policy {version: 2, sha256: '${REDACTED_HASH}'}
 
 # a group restricts if it does so in the latest policy
 110s policy.set policy {version: 2, change: {yaml: {admins: [ann], requireMfa: [group:mfa], rules: [{allow: [group:ops]}]}}}

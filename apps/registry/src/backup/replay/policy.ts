@@ -72,11 +72,14 @@ export class PolicyReplay {
     const yaml = store.get(POLICY_KEY, decodePolicyRecord)?.yaml ?? '';
     const restored = parse(yaml);
     // The log omits the values of request headers, so redact those values before comparing the policies.
-    this.#restored = restored === undefined ? NO_POLICY : (parse(redactPolicyText(yaml)) ?? restored);
+    const redacted = redactPolicyText(yaml);
+    this.#restored = restored === undefined ? NO_POLICY : (parse(redacted) ?? restored);
     if (last === undefined || (lastVersion <= savedVersion && store.includes(last))) return;
     const sha256 = last.values.sha256;
-    if (sha256 === undefined ? replacement !== undefined : sha256 === createHash('sha256').update(yaml).digest('hex'))
-      return;
+    // The hash omits those values too, so it cannot vouch for a backup that is older than the change.
+    const texts = replacement === undefined && lastVersion > savedVersion ? [yaml] : [yaml, redacted];
+    const isLogged = texts.some((text) => sha256 === createHash('sha256').update(text).digest('hex'));
+    if (sha256 === undefined ? replacement !== undefined : isLogged) return;
     const logged = policyChange.safeParse(last.change).data;
     this.#missed = last;
     this.#latest = logged && parse(logged.yaml);
