@@ -1,5 +1,5 @@
 /** Atomic and durable file replacement, and reading of optional files. */
-import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdir, open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { THIS_SYSTEM } from './config.ts';
@@ -72,7 +72,9 @@ function listChangedParents(path: string, firstCreated: string | undefined): rea
  * writers.
  */
 export function writeFileDurably(path: string, content: string | Buffer, mode: number): void {
-  writeFileSync(`${path}.new`, content, { mode, flush: true });
+  // A file that is already there would keep its mode and owner.
+  rmSync(`${path}.new`, { force: true });
+  writeFileSync(`${path}.new`, content, { flag: 'wx', mode, flush: true });
   replaceFile(`${path}.new`, path);
   syncDirectory(dirname(path));
 }

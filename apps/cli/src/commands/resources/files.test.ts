@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { test } from 'node:test';
@@ -51,4 +51,5 @@ test('exports only into a directory without resource files, and only under plain
   writeResourceFiles(directory, [{ path: 'users.yaml', text: 'first' }]);
   assert.throws(() => writeResourceFiles(directory, [{ path: 'users.yaml', text: 'second' }]), /already contains/);
   assert.equal(readFileSync(join(directory, 'users.yaml'), 'utf8'), 'first');
+  assert.equal(statSync(join(directory, 'users.yaml')).mode & 0o777, 0o600);
 });

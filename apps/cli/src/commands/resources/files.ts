@@ -1,12 +1,12 @@
 /** Reads and writes the files of `xylem apply`, `diff` and `export`. The registry parses the files. */
-import { readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { TextFileError, expandHome } from '@xylem/pki';
+import { TextFileError, expandHome, writeKeyFile } from '@xylem/pki';
 import type { resources } from '@xylem/wire/admin';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-import { makeDirectory, syncDirectory } from '@xylem/platform';
+import { makeDirectory } from '@xylem/platform';
 
 /** Limit on the files' total size. It leaves room for other fields within the request limit of 16 MiB. */
 const MAX_BYTES = 15_000_000;
@@ -57,7 +57,10 @@ function listFiles(path: string, seen: Set<string>): string[] {
   return names.flatMap((name) => listFiles(join(path, name), seen));
 }
 
-/** Writes files into a directory that has no resource files yet. Throws a CommandError. */
+/**
+ * Writes files that only this account can read, because the policy may hold secrets, into a directory that has no
+ * resource files yet. Throws a CommandError.
+ */
 export function writeResourceFiles(directory: string, files: readonly resources.ResourceFile[]): void {
   if (files.some(({ path }) => !/^[a-z-]+\.yaml$/.test(path)))
     throw new CommandError(STATUS.protocol, 'the registry sent an invalid file name');
@@ -66,8 +69,7 @@ export function writeResourceFiles(directory: string, files: readonly resources.
     makeDirectory(target);
     const [existing] = listFiles(target, new Set());
     if (existing !== undefined) throw new Error(`it already contains ${existing}; choose an empty directory`);
-    for (const { path, text } of files) writeFileSync(join(target, path), text, { flag: 'wx', flush: true });
-    syncDirectory(target);
+    for (const { path, text } of files) writeKeyFile(join(target, path), text);
   } catch (error) {
     throw new CommandError(STATUS.usage, `cannot export to ${directory}: ${errorMessage(error)}`, { cause: error });
   }
