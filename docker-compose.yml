@@ -5,7 +5,7 @@
 #   docker-compose run --rm user welcome
 #
 # The `ha` profile adds two etcd members and a second registry. The `metrics` profile adds Prometheus and Grafana.
-# The xylem/* images are built here and never pulled, because on Docker Hub those names may belong to anyone.
+# The localhost/* images are built here.
 
 x-limits: &limits
   restart: unless-stopped
@@ -29,7 +29,7 @@ x-service: &service
 # The registry, root proxies and leaf agents share one image, which contains a single executable.
 x-root-proxy: &root-proxy
   <<: *service
-  image: &image xylem/xylem
+  image: &image localhost/xylem
   pull_policy: never
   build:
     &build {
@@ -62,7 +62,7 @@ x-leaf-agent: &leaf-agent
 
 x-node: &node
   <<: *limits
-  image: xylem/demo-node
+  image: localhost/xylem-demo-node
   pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
   depends_on:
@@ -70,7 +70,7 @@ x-node: &node
 
 x-etcd: &etcd
   <<: *limits
-  image: xylem/etcd
+  image: localhost/xylem-etcd
   pull_policy: never
   build: { context: ., dockerfile: deploy/Dockerfile, target: etcd, args: *bases }
   healthcheck: { test: [CMD, etcdctl, endpoint, health], interval: 30s, timeout: 10s, retries: 2 }
@@ -89,7 +89,7 @@ services:
   # Issues a join token to each service on demand: at its first start, and after its certificate expired while it was down.
   enrolment:
     <<: *service
-    image: xylem/enrolment
+    image: localhost/xylem-enrolment
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: enrolment, args: *bases }
     environment:
@@ -114,7 +114,7 @@ services:
 
   # Generates the SSH keys of the demo user and the nodes on first start. They are unrelated to Xylem's certificates.
   ssh-keys:
-    image: xylem/demo-node
+    image: localhost/xylem-demo-node
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: demo-node, args: *bases }
     entrypoint: [sh, /usr/local/bin/keys.sh]
@@ -233,7 +233,7 @@ services:
 
   # A client machine with curl, ssh and xylem that logs in by password. Start it with `docker-compose run --rm user ...`.
   user:
-    image: xylem/user
+    image: localhost/xylem-user
     pull_policy: never
     build: { context: ., dockerfile: deploy/Dockerfile, target: user, args: *bases }
     profiles: [tools]

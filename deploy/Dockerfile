@@ -1,5 +1,5 @@
 # The `xylem` target contains the executable with all commands and services, and the libraries that it needs.
-#   docker build -f deploy/Dockerfile --target xylem -t xylem/xylem . && docker run xylem/xylem leaf-agent --help
+#   docker build -f deploy/Dockerfile --target xylem -t localhost/xylem . && docker run localhost/xylem leaf-agent --help
 # The base images can be replaced if no image registry is reachable; see docs/operate/docker.md.
 ARG NODE_IMAGE=node:26.15.1-bookworm-slim
 ARG DEBIAN_IMAGE=debian:bookworm-slim

@@ -382,10 +382,13 @@ async function expectUpgradeWithoutGap(): Promise<void> {
   );
   const next = join(HOME, 'next');
   mkdirSync(next, { recursive: true });
-  writeFileSync(join(next, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+  writeFileSync(join(next, 'Dockerfile'), `FROM localhost/xylem\nLABEL upgraded=${String(Date.now())}\n`);
   // Where the documented commands would build an image, create a modified image instead.
   const started = performance.now();
-  runDocumented(upgrade.replace('docker-compose build', `docker build -q -t xylem/xylem ${next}`), UPGRADE_LIMIT_MS);
+  runDocumented(
+    upgrade.replace('docker-compose build', `docker build -q -t localhost/xylem ${next}`),
+    UPGRADE_LIMIT_MS,
+  );
   const took = seconds(started);
   runOrThrow('docker', ['exec', load, 'touch', '/tmp/stop']);
   runOrThrow('docker', ['wait', load]);
@@ -429,7 +432,7 @@ async function importImage(): Promise<void> {
   const executable = process.env['SHIPPED_XYLEM'] ?? (await temporaryExecutable(ROOT));
   const script = `files=$PWD/deploy/image-files.sh; image=$(mktemp -d); trap 'rm -r "$image"' EXIT; cd "$image"; chmod 755 .
     sh "$files" "$(uname -m)"; install "$0" usr/bin/xylem
-    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - xylem/xylem`;
+    tar -c . | docker import -c 'USER 10001:10001' -c 'ENTRYPOINT ["/usr/bin/xylem"]' - localhost/xylem`;
   runOrThrow('sh', ['-ec', script, executable], BUILD_LIMIT_MS);
 }
 

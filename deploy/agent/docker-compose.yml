@@ -6,9 +6,7 @@ services:
     restart: unless-stopped
 
   agent:
-    # The image is built here. On Docker Hub its default name may belong to anyone, and some updaters ignore
-    # pull_policy, so set XYLEM_IMAGE=localhost/xylem in .env.
-    image: ${XYLEM_IMAGE:-xylem/xylem}
+    image: ${XYLEM_IMAGE:-localhost/xylem}
     pull_policy: never
     build: { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
     # Offers the service `app` as the node `photos`. Each agent of a site needs its own --name.

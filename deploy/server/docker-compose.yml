@@ -1,9 +1,7 @@
 # A single server. Set SERVER_NAME and ACME_EMAIL in .env beside this file; see docs/operate/docker.md.
 services:
   server:
-    # The image is built here. On Docker Hub its default name may belong to anyone, and some updaters ignore
-    # pull_policy, so set XYLEM_IMAGE=localhost/xylem in .env.
-    image: ${XYLEM_IMAGE:-xylem/xylem}
+    image: ${XYLEM_IMAGE:-localhost/xylem}
     pull_policy: never
     build: { context: ../.., dockerfile: deploy/Dockerfile, target: xylem }
     command:

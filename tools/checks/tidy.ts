@@ -3,6 +3,7 @@ import { join } from 'node:path';
 
 import { toCheckOutcome, type Check, type Problem } from './check.ts';
 import { findHttpClientProblems } from './http-clients.ts';
+import { findImageNameProblems } from './image-names.ts';
 import { OPERATION_TABLE, findJsonRouteProblems } from './json-routes.ts';
 import { findMessageTextProblems } from './message-text.ts';
 import { findPrivateInterfaceProblems } from './private-interfaces.ts';
@@ -25,7 +26,7 @@ const EXEMPT_FILES = new Set(['.oxlintrc.json', 'tools/checks/tidy.ts', 'tools/c
 export const tidy: Check = {
   name: 'tidy',
   purpose:
-    'no unfinished-work markers, vague file names, local paths, scattered test deadlines, stray private interfaces, second HTTP clients, new hand-written routes or branching on message text, and one index.ts per library',
+    'no unfinished-work markers, vague file names, local paths, scattered test deadlines, stray private interfaces, second HTTP clients, image names that a stranger can publish, new hand-written routes or branching on message text, and one index.ts per library',
   run: async (root) => toCheckOutcome(await tidyProblems(root)),
 };
 
@@ -69,6 +70,7 @@ function fileProblems(root: string, file: string): readonly Problem[] {
     ...named,
     ...inText,
     ...findHttpClientProblems(file, content),
+    ...findImageNameProblems(file, content),
     ...findMessageTextProblems(file, content),
     ...findPrivateInterfaceProblems(file, content),
   ];

@@ -16,7 +16,7 @@ interface ComposeTools {
   readonly home: string;
   /** The engine's Unix socket. */
   readonly socket: string;
-  /** Runs a program against an engine that has the image xylem/xylem. Returns its output, or throws if it fails. */
+  /** Runs a program against an engine that has the image localhost/xylem. Returns its output, or throws if it fails. */
   readonly run: (command: string, args: readonly string[], limitMs?: number) => string;
   readonly log: (text: string) => void;
 }
@@ -28,7 +28,7 @@ const WIKI = 'wiki.example.com';
 function describeApp(answer: string): object {
   const entrypoint = ['/node', '-e', `http.createServer((_, response) => response.end('${answer}')).listen(80)`];
   const volumes = [`${process.execPath}:/node:ro`];
-  return { image: 'xylem/xylem', entrypoint, volumes, expose: [80], stop_signal: 'SIGKILL' };
+  return { image: 'localhost/xylem', entrypoint, volumes, expose: [80], stop_signal: 'SIGKILL' };
 }
 
 /** Joins both files into one project that contacts no image registry, CA or DNS server. Returns its `-f` options. */
@@ -88,8 +88,8 @@ async function checkOfferedNetwork(
 
 /** Builds an image that differs from the running one, as an upgrade does. */
 function rebuildImage({ home, run }: ComposeTools): void {
-  writeFileSync(join(home, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
-  run('docker', ['build', '-q', '-t', 'xylem/xylem', home], LONG_WAIT_MS);
+  writeFileSync(join(home, 'Dockerfile'), `FROM localhost/xylem\nLABEL upgraded=${String(Date.now())}\n`);
+  run('docker', ['build', '-q', '-t', 'localhost/xylem', home], LONG_WAIT_MS);
 }
 
 export async function checkSelfHosting(tools: ComposeTools): Promise<void> {

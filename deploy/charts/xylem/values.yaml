@@ -2,10 +2,10 @@
 address: '' # root.example.com:443
 
 image:
-  repository: xylem/xylem # a local build; the charts of a release name its image here
+  repository: localhost/xylem # a local build; the charts of a release name its image here
   tag: '' # default: the chart's appVersion
   digest: '' # sha256:...
-  pullPolicy: '' # default: Never for xylem/xylem without a digest, otherwise IfNotPresent
+  pullPolicy: '' # default: Never for localhost/xylem without a digest, otherwise IfNotPresent
   pullSecrets: []
 
 # The initial access policy; see docs/operate/policy.md. Change it later with `xylem policy set`.

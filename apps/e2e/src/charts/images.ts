@@ -18,7 +18,7 @@ export async function importImages(directory: string): Promise<void> {
   const variables = /^ENV (LD_PRELOAD.*)/m.exec(dockerfile)?.[1]?.split(' ');
   await importImage(
     join(directory, 'xylem'),
-    [VERSION, NEXT_TAG].map((tag) => `xylem/xylem:${tag}`),
+    [VERSION, NEXT_TAG].map((tag) => `localhost/xylem:${tag}`),
     ['/usr/bin/xylem'],
     `sh '${REPOSITORY}/deploy/image-files.sh' $(uname -m); install '${executable}' usr/bin/xylem`,
     variables,

@@ -102,7 +102,7 @@ async function upgradeUnderLoad(cluster) {
   console.log(`upgraded under ${dials} dials and ${connections} new TCP connections; ${failures.length} failed`);
   assert.deepEqual(failures, []);
   const images = await cluster.run('kubectl get pods -o jsonpath={.items[*].spec.containers[*].image}');
-  assert.deepEqual(new Set(images.split(' ')), new Set([`xylem/xylem:${NEXT_TAG}`]));
+  assert.deepEqual(new Set(images.split(' ')), new Set([`localhost/xylem:${NEXT_TAG}`]));
 }
 
 async function restore(cluster) {

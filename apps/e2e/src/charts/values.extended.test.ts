@@ -110,13 +110,14 @@ for (const chart of ['xylem', 'xylem-agent']) {
   });
 }
 
-test('the default image is pulled only on request, and then with a warning', () => {
+test('the default image, and that of 0.8, are pulled only on request', () => {
   for (const chart of ['xylem', 'xylem-agent'])
     for (const [image, policy, note] of [
       [{}, 'Never', 'The default image'],
       [{ pullPolicy: null }, 'Never', 'The default image'],
       [{ pullPolicy: 'Never' }, 'Never'],
-      [{ pullPolicy: 'IfNotPresent' }, 'IfNotPresent', 'WARNING: The default image'],
+      [{ pullPolicy: 'IfNotPresent' }, 'IfNotPresent'],
+      [{ repository: 'xylem/xylem' }, 'Never', 'The default image'],
       [{ repository: 'registry.example/xylem' }, 'IfNotPresent'],
       [{ repository: 'registry.example/xylem', pullPolicy: 'Always' }, 'Always'],
       [{ digest: `sha256:${'0'.repeat(64)}` }, 'IfNotPresent'],

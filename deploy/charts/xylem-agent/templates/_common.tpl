@@ -50,23 +50,17 @@ Defaults are here and not in values.yaml, because `helm upgrade --reuse-values` 
 {{- end }}
 {{- end }}
 
-{{- /* Called with the image's values. Anyone may own the default name on Docker Hub, but a digest pins the content. */}}
+{{- /* Called with the image's values. --reuse-values keeps the default of 0.8, which anyone may own on Docker Hub. */}}
 {{- define "xylem.common.pullPolicy" -}}
-{{- .pullPolicy | default (ternary "Never" "IfNotPresent" (and (eq .repository "xylem/xylem") (not .digest))) }}
+{{- $isLocal := and (has .repository (list "localhost/xylem" "xylem/xylem")) (not .digest) }}
+{{- .pullPolicy | default (ternary "Never" "IfNotPresent" $isLocal) }}
 {{- end }}
 
 {{- define "xylem.common.imageNote" -}}
-{{- $image := .Values.image }}
-{{- if and (eq $image.repository "xylem/xylem") (not $image.digest) }}
-{{- if not $image.pullPolicy }}
+{{- if and (not .Values.image.pullPolicy) (eq (include "xylem.common.pullPolicy" .Values.image) "Never") }}
 
-The default image, xylem/xylem, names a local build and is not pulled. If a pod reports ErrImageNeverPull, load the image
-onto its node, or upgrade with --set image.repository=<your image>.
-{{- else if ne $image.pullPolicy "Never" }}
-
-WARNING: The default image, xylem/xylem, names a local build. A node that lacks it pulls that name from Docker Hub, where
-it may belong to anyone. Upgrade with --set image.repository=<your image>, or with --set image.pullPolicy=Never.
-{{- end }}
+The default image, {{ .Values.image.repository }}, names a local build and is not pulled. If a pod reports ErrImageNeverPull, load
+the image onto its node, or upgrade with --set image.repository=<your image>.
 {{- end }}
 {{- end }}
 
