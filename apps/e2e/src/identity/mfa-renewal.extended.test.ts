@@ -128,7 +128,7 @@ describe('renewing a second factor', () => {
   test('the CLI asks only the user whose provider does not vouch for a factor', async (t) => {
     const [vouched, single] = await Promise.all([logIn(t, 'dora'), logIn(t, 'single')]);
     assert.equal(vouched.status, 0, vouched.err);
-    assert.equal(vouched.query.get('max_age'), null);
+    assert.equal(vouched.query.get('prompt'), null);
     assert.equal((await connect(vouched.own)).out, 'hello');
     assert.equal(single.status, 77);
     assert.match(single.err, /cannot set up a second factor without a terminal/);

@@ -1,8 +1,12 @@
 /** Tests single sign-on with a confidential client and one redirect URI, on real processes. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { after, before, describe, test } from 'node:test';
+import { promisify } from 'node:util';
 import { Balancer } from '@xylem/harness';
-import { LocalOidcProvider, simulateBrowserLogin } from '@xylem/testkit';
+import { userKey } from '@xylem/pki';
+import { LocalOidcProvider, SshKeys, etcdctl, simulateBrowserLogin } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { startCliLogin, startWebLogin } from '@xylem/e2e-kit/single-sign-on';
 
@@ -79,6 +83,36 @@ describe('single sign-on through the registry', () => {
     assert.match(elsewhere.text, /started in another browser/);
     assert.equal((await login.finish(returned)).status, 200);
     assert.equal((await login.finish(returned)).status, 401);
+  });
+
+  test('the gateway refuses an SSH key 58 days after the last sign-on, and says how to renew it', async (t) => {
+    const signOn = async (): Promise<void> => {
+      const login = await startWebLogin(origin);
+      assert.equal((await login.finish(await simulateBrowserLogin(login.url, 'fred', origin))).status, 200);
+    };
+    const [keys, user] = [new SshKeys(), 'fred@example.com'];
+    t.after(() => keys.close());
+    keys.create('key');
+    await signOn();
+    await deployment.administer('users', 'set', user, '--add-ssh-key', keys.path('key.pub'));
+    const stored = await etcdctl(deployment.storeEndpoint, ['get', '--print-value-only', userKey(user)]);
+    const record = JSON.parse(stored.stdout);
+    record.external.confirmedAtMs -= 58 * 86_400_000;
+    await etcdctl(deployment.storeEndpoint, ['put', userKey(user)], JSON.stringify(record));
+    const options = ['BatchMode=yes', 'IdentitiesOnly=yes', 'StrictHostKeyChecking=no', 'UserKnownHostsFile=/dev/null'];
+    const args = [
+      '-F',
+      'none',
+      ...options.map((each) => `-o${each}`),
+      '-i',
+      keys.path('key'),
+      `ssh://any@${root}`,
+      'true',
+    ];
+    const connect = (): Promise<string> => promisify(execFile)('ssh', args).then(({ stderr }) => stderr, String);
+    await eventually(connect, /your SSH key has lapsed.*; to renew it, use single sign-on at [^]*Permission denied/);
+    await signOn();
+    await eventually(connect, /no node specified/);
   });
 
   test("the CLI and the web UI show the provider's error", async (t) => {

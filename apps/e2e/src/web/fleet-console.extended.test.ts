@@ -209,6 +209,11 @@ describe('the console of a fleet', () => {
     const opened = own.context().waitForEvent('page');
     await own.getByRole('button', { name: /^Continue with/ }).click();
     const window = await opened;
+    // The provider still has a session, so it shows this form only because it was told to ask again.
+    await window.locator('[name=login]').fill('erin');
+    await window.locator('[name=password]').fill('x');
+    await window.locator('[type=submit]').click();
+    await window.locator('[name=login]').waitFor({ state: 'detached' });
     // The provider asks a native client's user for consent each time.
     window
       .locator('[type=submit]')

@@ -6,6 +6,7 @@ import { identityUri } from '@xylem/pki';
 import type { AccessToken } from '@xylem/pki/statements';
 import { AdminService, ResourceService, WorkloadService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
+import { LoginService } from '../accounts/login/logins.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { MAX_MESSAGE_BYTES } from '../config/request-sizes.ts';
 import { OPERATIONS } from './table.ts';
@@ -29,9 +30,14 @@ const PROXY: StreamPeer = {
 async function administer(
   method: typeof AdminService.addToken | typeof AdminService.getPolicy,
   request: admin.AddTokenRequest,
-  login: { readonly ageMs?: number; readonly user?: string; readonly by?: AccessToken['by'] } = {},
+  login: {
+    readonly ageMs?: number;
+    readonly providerAgeMs?: number;
+    readonly user?: string;
+    readonly by?: AccessToken['by'];
+  } = {},
 ): Promise<string> {
-  const { ageMs = 0, user = 'root', by } = login;
+  const { ageMs = 0, providerAgeMs, user = 'root', by } = login;
   let actor = '';
   const activePolicy = { isAdmin: (name: string) => name === 'root', mayAudit: (name: string) => name === 'root' };
   const tokens = {
@@ -45,7 +51,9 @@ async function administer(
   const content = { user, domain: DOMAIN, login: 'x', by };
   const token = { kind: 'verified', content, issuedAtMs, expiresAtMs: Date.now() + MINUTE_MS, registry: 'r1' } as const;
   const verifier = { accessToken: async () => Promise.resolve(token) };
+  const record = providerAgeMs === undefined ? undefined : { authenticatedAtMs: Date.now() - providerAgeMs };
   const services = {
+    logins: new LoginService({ loginStore: { find: async () => record } } as never),
     settings: {},
     rollbacks: {},
     revoked: { keepConnected: (_, response) => response },
@@ -81,6 +89,13 @@ test('A39: web UI administrators need a recent login to make changes, but not to
   assert.equal(await administer(AdminService.addToken, AGENT, { ageMs: 14 * MINUTE_MS }), 'user/root');
   await assert.doesNotReject(administer(AdminService.getPolicy, AGENT, { ageMs: 600 * MINUTE_MS }));
   await assert.rejects(administer(AdminService.addToken, AGENT, { ageMs: 16 * MINUTE_MS }), refuses(/^Sign in again/));
+});
+
+test('a silent single sign-on is only as recent as the last authentication at the provider', async () => {
+  assert.equal(await administer(AdminService.addToken, AGENT, { providerAgeMs: 14 * MINUTE_MS }), 'user/root');
+  const silent = { providerAgeMs: 16 * MINUTE_MS };
+  await assert.doesNotReject(administer(AdminService.getPolicy, AGENT, silent));
+  await assert.rejects(administer(AdminService.addToken, AGENT, silent), refuses(/^Sign in again/));
 });
 
 test('A39: tokens of non-administrators and tokens from SSH key logins are rejected', async () => {

@@ -8,6 +8,7 @@ import type {
   EnrolmentCall,
   EnrolmentOperation,
   EnrolmentResponse,
+  ProvenLogin,
   Relay,
   Role,
   RootProxyAccess,
@@ -20,7 +21,6 @@ import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
-import { isRecentLogin } from '../accounts/users/issue-times.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type { CallTracer } from './call-tracer.ts';
@@ -178,7 +178,7 @@ export class Dispatcher implements Relay {
     const peer = { ...proxy, uris, notBeforeMs: issuedAtMs - BACKDATE_MS, notAfterMs, certificate: undefined };
     const context = this.#authorize(operation, peer);
     const { viaRootProxy, run } = operation.prepare(request);
-    checkRootProxyAccess(operation, viaRootProxy, issuedAtMs);
+    await this.#checkRootProxyAccess(operation, viaRootProxy, { user: content.user, issuedAtMs });
     return run(context);
   }
 
@@ -244,9 +244,9 @@ export class Dispatcher implements Relay {
       const { viaRootProxy, mustConfirm, login, run } = await operation.prepare(input, { ...this.#services, ...from });
       // Apply the root proxy restrictions to every request with an access token, even a direct request, because a root
       // proxy may hold the token. A root proxy cannot forge the signature of a CLI login.
-      const tokenIssuedAtMs = login?.token === undefined ? undefined : login.issuedAtMs;
-      if (from.isReadableByRootProxy || tokenIssuedAtMs !== undefined)
-        checkRootProxyAccess(operation, viaRootProxy, tokenIssuedAtMs);
+      const tokenLogin = login?.token === undefined ? undefined : login;
+      if (from.isReadableByRootProxy || tokenLogin !== undefined)
+        await this.#checkRootProxyAccess(operation, viaRootProxy, tokenLogin);
       return { response: await run(), mustConfirm };
     };
     // The handler keeps running after a timeout, so a client that retries with the same key can still get the result.
@@ -309,16 +309,24 @@ export class Dispatcher implements Relay {
   #findEnrolment(path: string): readonly EnrolmentOperation<RegistryServices>[] {
     return this.#operations.flatMap((each) => (each.kind === 'enrolment' && each.path === path ? each : []));
   }
-}
 
-/** @param issuedAtMs The issue time of the access token, if the request has one. */
-function checkRootProxyAccess(operation: Operation, access: RootProxyAccess, issuedAtMs: number | undefined): void {
-  if (access === 'never') {
-    const what = operation.viaRootProxy === 'never' ? 'do this' : operation.except?.what;
-    throw new RegistryRequestError('denied', `the web UI cannot ${what}`, 'use the xylem command');
+  /** @param login The login of the access token, if the request has one. */
+  async #checkRootProxyAccess(
+    operation: Operation,
+    access: RootProxyAccess,
+    login: ProvenLogin | undefined,
+  ): Promise<void> {
+    if (access === 'never') {
+      const what = operation.viaRootProxy === 'never' ? 'do this' : operation.except?.what;
+      throw new RegistryRequestError('denied', `the web UI cannot ${what}`, 'use the xylem command');
+    }
+    if (
+      access === 'recent-login' &&
+      login !== undefined &&
+      !(await this.#services.logins.isRecent(login.user ?? '', login.issuedAtMs))
+    )
+      throw new RegistryRequestError('login-too-old', 'Sign in again to make this change.');
   }
-  if (access === 'recent-login' && issuedAtMs !== undefined && !isRecentLogin(issuedAtMs))
-    throw new RegistryRequestError('login-too-old', 'Sign in again to make this change.');
 }
 
 async function withStatusErrors<T>(run: () => Promise<T>): Promise<T> {

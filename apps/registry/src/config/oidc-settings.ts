@@ -89,7 +89,7 @@ const keys = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      'refuse a login if the claim named by groupsClaim is missing; by default the user logs in with no groups',
+      'if the claim named by groupsClaim is missing, true refuses the login and false means no groups; by default the groups are unknown, so every restriction on a group applies',
     ),
   groupsFilter: z
     .array(z.string().min(1).max(256))

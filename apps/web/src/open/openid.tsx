@@ -77,8 +77,7 @@ async function authorize(isSignedIn: boolean): Promise<Answer> {
     location.replace(answer.location);
   }
   if (answer.outcome !== 'needs-login') return answer;
-  const options = { reauthenticate: demandsAuthentication() };
-  if (isSignedIn && !(await askForFreshSignIn('The app asks you to sign in again.', options)))
+  if (isSignedIn && !(await askForFreshSignIn('The app asks you to sign in again.')))
     return refuse('The app needs a new sign-in.', answer.location);
   sessionStorage.setItem(ASKED, query);
   return isSignedIn ? authorize(true) : answer;

@@ -9,11 +9,9 @@ import { reword } from '../ui/reword.ts';
 import { showDialog } from '../ui/show-dialog.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { explainSignInError, signInByPasskey } from './sign-in.tsx';
-import type { SignInOptions } from './sign-in.tsx';
 
 /** Single sign-on navigates to the provider, so it runs in a second window, which opens at this path. */
 const WINDOW_PATH = '/sign-in-again';
-const REAUTHENTICATE = '#reauthenticate';
 const DONE = '#done';
 /**
  * The BroadcastChannel on which the sign-in window reports success. `window.opener` cannot be used, because the
@@ -27,31 +25,30 @@ let asking: Promise<boolean> | undefined;
 /** Resolves with true once the same user has signed in again, and with false if they cancel. */
 export function askForFreshSignIn(
   reason = 'This change needs a recent sign-in. It continues afterwards, with everything that you typed.',
-  options: SignInOptions = {},
 ): Promise<boolean> {
-  asking ??= ask(session.value?.user ?? '', reason, options).finally(() => (asking = undefined));
+  asking ??= ask(session.value?.user ?? '', reason).finally(() => (asking = undefined));
   return asking;
 }
 
-async function ask(user: string, reason: string, options: SignInOptions): Promise<boolean> {
+async function ask(user: string, reason: string): Promise<boolean> {
   const methods = await fetchSignInMethods().catch((): SignInMethods => ({}));
   const isDone = await showDialog<true>('Sign in again', (done) => (
     <>
       <p class="dim">{reason}</p>
-      <FreshSignInForm {...options} user={user} methods={methods} onDone={() => done(true)} />
+      <FreshSignInForm user={user} methods={methods} onDone={() => done(true)} />
     </>
   ));
   // The passkey or the provider may have signed in a different user, in whose name the change must not be made.
   return isDone === true && session.value?.user === user;
 }
 
-interface FormProps extends SignInOptions {
+interface FormProps {
   readonly user: string;
   readonly methods: SignInMethods;
   readonly onDone: () => void;
 }
 
-function FreshSignInForm({ user, methods: { passkey, oidc }, onDone, reauthenticate = false }: FormProps) {
+function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps) {
   const problem = useSignal('');
   const finish = (attempt: Promise<void>): void => {
     attempt.then(onDone, (error: unknown) => (problem.value = explainSignInError(error)));
@@ -62,11 +59,7 @@ function FreshSignInForm({ user, methods: { passkey, oidc }, onDone, reauthentic
     return () => channel.close();
   }, []);
   const openProvider = (): void => {
-    const opened = window.open(
-      WINDOW_PATH + (reauthenticate ? REAUTHENTICATE : ''),
-      '_blank',
-      'popup,width=520,height=680',
-    );
+    const opened = window.open(WINDOW_PATH, '_blank', 'popup,width=520,height=680');
     problem.value = opened === null ? 'The browser blocked the sign-in window. Allow pop-ups for this site.' : '';
   };
   return (
@@ -110,8 +103,7 @@ export function SignInWindowScreen() {
       window.close();
       return;
     }
-    const reauthenticate = location.hash === REAUTHENTICATE;
-    startSingleSignOn({ reauthenticate, returnTo: WINDOW_PATH + DONE }).catch((error: unknown) => {
+    startSingleSignOn({ reauthenticate: true, returnTo: WINDOW_PATH + DONE }).catch((error: unknown) => {
       problem.value = errorMessage(error);
     });
   }, []);

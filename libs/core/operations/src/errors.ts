@@ -22,6 +22,7 @@ const STATUSES = {
   'mfa-refused': [403, Status.PERMISSION_DENIED],
   'mfa-stale': [403, Status.PERMISSION_DENIED],
   'mfa-missing': [403, Status.FAILED_PRECONDITION],
+  'sign-on-required': [403, Status.FAILED_PRECONDITION],
   'login-too-old': [403, Status.UNAUTHENTICATED],
   revoked: [403, Status.FAILED_PRECONDITION],
   absent: [403, Status.FAILED_PRECONDITION],

@@ -204,6 +204,8 @@ export interface EnrolmentCall {
 
 /** The login with which a request was authenticated. */
 export interface ProvenLogin {
+  /** Absent if the login is an agent's. */
+  readonly user?: string | undefined;
   readonly issuedAtMs: number;
   /**
    * Present if the request was authenticated by an access token rather than a signature. A root proxy may hold such a

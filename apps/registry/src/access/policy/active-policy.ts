@@ -48,8 +48,8 @@ export interface AccessSnapshot {
   /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
   readonly published: ReadonlyMap<string, UserPublication>;
   /**
-   * The names of the server under which a user who is no administrator has a publication. Root proxies are not told of
-   * it, so that the name reaches the server whatever a root proxy's release.
+   * The publications of which root proxies are not told, so that none serves them whatever its release: those whose
+   * owner's sign-on has lapsed, and those of a user who is no administrator under a name of the server.
    */
   readonly withheld: ReadonlySet<string>;
 }
@@ -64,6 +64,8 @@ export interface ActivePolicyHooks {
   readonly onUnreadable: (detail: string) => void;
   /** Called when the stored policy was loaded but part of it needs an administrator's attention. */
   readonly onNotice?: (detail: string) => void;
+  /** Whether a user's last single sign-on is too old for their publications to be served. */
+  readonly hasLapsed?: (user: UserRecord | undefined) => boolean;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -345,8 +347,8 @@ export class ActivePolicy {
   }
 
   /**
-   * Returns the current `withheld` set if nothing has changed, and reports each new use of a name of the server. What an
-   * administrator has put there stays served, because earlier releases allowed that.
+   * Returns the current `withheld` set if nothing has changed, and reports each new cause. What an administrator has
+   * put under a name of the server stays served, because earlier releases allowed that.
    */
   #findWithheld(published: AccessSnapshot['published'], groups: AccessSnapshot['groups']): AccessSnapshot['withheld'] {
     const [{ policy }, before] = [this.#stored, this.#rules.withheld];
@@ -360,6 +362,13 @@ export class ActivePolicy {
       if (publisher && !isAdmin(policy, publisher.user, publisher.groups)) withheld.add(host);
       const holder = isApp ? 'an app' : `a publication by ${user}`;
       notices.add(`${holder} ${withheld.has(host) ? 'is not served' : 'has a name of the server'}: ${conflict}`);
+    }
+    for (const { at, user } of published.values()) {
+      if (this.#hooks.hasLapsed?.(this.#usersByName.get(user)) !== true) continue;
+      withheld.add(at);
+      notices.add(
+        `the publication ${at} is not served, because the single sign-on of ${user} has lapsed; the next one resumes it`,
+      );
     }
     for (const notice of notices) if (!this.#nameNotices.has(notice)) this.#hooks.onNotice?.(notice);
     this.#nameNotices = notices;

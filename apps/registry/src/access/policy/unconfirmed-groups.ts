@@ -8,7 +8,7 @@ import type { UserRecord } from '../../store/records/user-record.ts';
 /**
  * A user's SSO groups expire with the login that reported them. However, the user can still sign in with a passkey or
  * SSH key, and their published ports stay open. An expired membership must stop granting access, but the deny and
- * record rules for that group must still apply.
+ * record rules for that group must still apply. If the provider sent no groups claim, every membership is unconfirmed.
  *
  * To achieve this, every deny or record rule that names a group gets an additional group, `unconfirmed:<rule>`. The
  * registry adds a user to that group if the user's membership of a group in the rule is unconfirmed. Root proxies and
@@ -63,10 +63,6 @@ export function withUnconfirmedGroups(policy: Policy): Policy {
 /** Finds the `unconfirmed:` groups that a user belongs to under one policy. */
 export class UnconfirmedGroups {
   readonly #byGroup = new Map<string, string[]>();
-  /**
-   * The `unconfirmed:` groups of rules that name a group which a 0.2 registry would omit when it records a login.
-   */
-  readonly #ifIncomplete: string[] = [];
   /** Maps each `unconfirmed:` group to its rule, for allow rules only. */
   readonly #allowRules = new Map<string, Rule>();
   readonly #policy: Policy;
@@ -78,15 +74,13 @@ export class UnconfirmedGroups {
       const own = unconfirmedGroup(rule);
       for (const group of groups) this.#byGroup.set(group, [...(this.#byGroup.get(group) ?? []), own]);
       if (rule.effect === 'allow') this.#allowRules.set(own, rule);
-      if (!groups.every(isBasicGroupName)) this.#ifIncomplete.push(own);
     }
   }
 
   of(record: UserRecord, nowMs: number): readonly string[] {
-    const { external } = record;
-    if (external === undefined) return [];
-    const found = listLapsedGroups(record, nowMs).flatMap((group) => this.#byGroup.get(group) ?? []);
-    const all = new Set(external.complete === true ? found : [...found, ...this.#ifIncomplete]);
+    if (record.external === undefined) return [];
+    const possible = [...listLapsedGroups(record, nowMs), ...listUnreported(record, this.#byGroup.keys())];
+    const all = new Set(possible.flatMap((group) => this.#byGroup.get(group) ?? []));
     return [...all].filter((own) => !this.#stillMatches(this.#allowRules.get(own), record, nowMs)).sort();
   }
 
@@ -103,10 +97,16 @@ export class UnconfirmedGroups {
   }
 }
 
+/** Returns the groups of which the last sign-on does not show whether the user is a member. */
+function listUnreported({ external }: UserRecord, groups: Iterable<string>): readonly string[] {
+  if (external === undefined || external.complete === true) return [];
+  // A 0.2 registry omits only the names that it does not support.
+  return [...groups].filter((group) => external.complete === false || !isBasicGroupName(group));
+}
+
 /** Whether the policy's `requireMfa` covers a user. Unconfirmed SSO group memberships count too. */
-export function isMfaRequiredFor(policy: Policy, { name, groups, external }: UserRecord): boolean {
+export function isMfaRequiredFor(policy: Policy, record: UserRecord): boolean {
+  const { name, groups, external } = record;
   const named = (policy.requireMfa ?? []).flatMap((subject) => (subject.kind === 'group' ? [subject.group] : []));
-  const omitted =
-    external === undefined || external.complete === true ? [] : named.filter((group) => !isBasicGroupName(group));
-  return requiresMfaToLogIn(policy, name, [...groups, ...(external?.groups ?? []), ...omitted]);
+  return requiresMfaToLogIn(policy, name, [...groups, ...(external?.groups ?? []), ...listUnreported(record, named)]);
 }

@@ -8,7 +8,7 @@ const MS_PER_SECOND = 1_000;
 /** Records a login and builds its response. */
 export async function completeLogin(
   { logins, domain }: { readonly logins: LoginService; readonly domain: string },
-  { user, enrolled, accessToken, isFromWeb = false, mfaAtMs }: UserLoginResult,
+  { user, enrolled, accessToken, isFromWeb = false, mfaAtMs, authenticatedAtMs }: UserLoginResult,
   from: Pick<LoginRecord, 'by' | 'address' | 'client'>,
   isReadableByRootProxy: boolean,
 ): Promise<object> {
@@ -17,7 +17,8 @@ export async function completeLogin(
   const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
   const { certificate, trustGeneration: trust } = enrolled;
   const approver = isReadableByRootProxy || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
-  await logins.loginStore.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
+  const times = { notAfterMs, issuedAtMs, authenticatedAtMs };
+  await logins.loginStore.add(user, { ...from, ...approver, ...times, root: certificate.root, trust });
   // If the OpenID provider reports a second factor but no `auth_time`, the verification time is recorded as 0.
   if (mfaAtMs !== undefined)
     await logins.mfa.sessions.record(hashSecret(accessToken.token.reveal()), mfaAtMs, notAfterMs);

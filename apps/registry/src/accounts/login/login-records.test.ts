@@ -24,7 +24,7 @@ test('only a current login by password or passkey is extended, and an expired on
     const login = { issuedAtMs: 0, notAfterMs: earlierMs, by: 'password', address: '', client: '', root: '', trust: 1 };
     const [record, commits] = [changes && { ...login, ...changes }, []];
     const store = new LoginStore({
-      mirror: { get: () => JSON.stringify(record) },
+      mirror: { get: () => JSON.stringify(record), decode: () => undefined },
       read: async (key) => ({ key, record, modRevision: 7n }),
       commit: async (plan) => commits.push(plan) > 0,
     });
@@ -32,5 +32,30 @@ test('only a current login by password or passkey is extended, and an expired on
     assert.deepEqual([untilMs, commits.length], [expectedMs, writes], JSON.stringify(changes));
     for (const { compares, steps } of commits)
       assert.deepEqual([compares[0].modRevision, Math.round(steps[0].ttlMs / DAY_MS)], [7n, 14]);
+  }
+});
+
+test("a passkey's sign-in to an app ends seven days after the user's last single sign-on", async () => {
+  const nowMs = Date.now();
+  for (const [daysAgo, expectedMs] of [
+    [2, nowMs + 5 * DAY_MS],
+    [6.5, 0],
+  ]) {
+    const record = {
+      issuedAtMs: 0,
+      notAfterMs: nowMs + DAY_MS,
+      by: 'passkey',
+      address: '',
+      client: '',
+      root: '',
+      trust: 1,
+    };
+    const user = { name: 'carol', external: { confirmedAtMs: nowMs - daysAgo * DAY_MS } };
+    const store = new LoginStore({
+      mirror: { get: () => JSON.stringify(record), decode: () => user, under: () => [] },
+      read: async (key) => ({ key, record, modRevision: 7n }),
+      commit: async () => true,
+    });
+    assert.equal(await store.extendForApp('carol', 0, 'photos', nowMs + 14 * DAY_MS), expectedMs);
   }
 });

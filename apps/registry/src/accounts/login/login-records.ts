@@ -1,15 +1,19 @@
-import { LOGINS_PREFIX, compareUnchanged } from '@xylem/pki';
+import { LOGINS_PREFIX, compareUnchanged, userKey } from '@xylem/pki';
 import type { CertificateHolder } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
+import { decodeUser } from '../../store/records/user-record.ts';
 import { retryOnConflict } from '../../store/transaction.ts';
+import { findLapseMs } from '../sso/sign-on-lapse.ts';
 
 const loginRecord = z.object({
   /** Issue time in Unix milliseconds, which also identifies the login among the user's logins. */
   issuedAtMs: z.int(),
   notAfterMs: z.int(),
   by: z.enum(['password', 'single sign-on', 'passkey', 'ID token', 'API key']),
+  /** When the user last presented a credential to the identity provider, or 0 if the provider withheld that. */
+  authenticatedAtMs: z.int().optional(),
   /** Client IP address. */
   address: z.string(),
   /** The client's self-reported name, which may be empty. */
@@ -63,11 +67,14 @@ export class LoginStore {
 
   /**
    * Extends a login for one app, unless the login has expired. Returns when the sign-in to the app ends, which is at
-   * most `untilMs`, or 0 if the login was never extended. Rejects with a StoreDownError.
+   * most `wantedMs`, or 0 if the login was never extended. Rejects with a StoreDownError.
    */
-  async extendForApp(user: string, issuedAtMs: number, host: string, untilMs: number): Promise<number> {
+  async extendForApp(user: string, issuedAtMs: number, host: string, wantedMs: number): Promise<number> {
+    const { mirror } = this.#store;
+    const untilMs = Math.min(wantedMs, findLapseMs(mirror, mirror.decode(userKey(user), decodeUser)));
     const id = loginId(user, issuedAtMs);
     const mirrored = this.#logins.peek(id);
+    if (untilMs <= (mirrored?.notAfterMs ?? Date.now())) return 0;
     const knownMs = Math.min(untilMs, mirrored?.apps?.[host] ?? 0);
     if (mirrored !== undefined && (knownMs === untilMs || !isExtensible(mirrored))) return knownMs;
     return retryOnConflict(async () => {

@@ -22,12 +22,14 @@ import type { EnrolmentResult, EnrolmentService } from '../../certificates/ident
 import { MfaService } from '../mfa/mfa.ts';
 import type { ChallengePurpose } from '../mfa/mfa-challenges.ts';
 import { readProviderMfa, supportsReauthentication } from '../sso/provider-mfa.ts';
+import { findLapseMs, lapsedError } from '../sso/sign-on-lapse.ts';
+import { isRecentLogin } from '../users/issue-times.ts';
 import { recordSshKeyLogin } from '../users/last-login.ts';
 import { LoginStore, findLoginEndMs } from './login-records.ts';
 import type { LoginRecord } from './login-records.ts';
 import { OidcRelyingParty } from '../sso/oidc.ts';
 import { OidcError } from '../sso/oidc-error.ts';
-import type { ExternalIdentity, ProviderAuthentication } from '../sso/oidc-identity.ts';
+import type { ExternalIdentity } from '../sso/oidc-identity.ts';
 import { PasskeyService } from '../mfa/passkeys.ts';
 import { PendingPasskeys } from '../mfa/pending-passkeys.ts';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
@@ -44,6 +46,8 @@ export interface LoginServiceDeps {
   readonly enrolments: EnrolmentService;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
   readonly domain: string;
+  /** The web UI's host:port, or an empty string if it is not configured. */
+  readonly page: string;
   readonly userTtlMs: number;
   readonly audit: AuditLog;
   /** Undefined if SSO is not configured. */
@@ -77,8 +81,8 @@ export interface UserLoginResult {
    * key.
    */
   readonly isFromWeb?: boolean;
-  /** How the OpenID provider authenticated the user. Only single sign-on sets it. */
-  readonly authentication?: ProviderAuthentication;
+  /** See `LoginRecord`. Only single sign-on sets it. */
+  readonly authenticatedAtMs?: number | undefined;
   /** When the user presented a second factor, in Unix milliseconds. */
   readonly mfaAtMs?: number | undefined;
 }
@@ -214,6 +218,7 @@ export class LoginService {
     if (read.record === undefined) throw this.#refused(identity.user, address, 'removed meanwhile', userRemovedError());
     const { isFromWeb, authentication } = identity;
     const mfaAtMs = oidc && readProviderMfa(authentication, oidc.settings, Date.now());
+    const authenticatedAtMs = await this.#withProvider(address, (each) => each.findAuthenticationTime(authentication));
     if (mfaAtMs === undefined) {
       await this.#requireSecondFactor(
         read.record,
@@ -224,7 +229,7 @@ export class LoginService {
     return {
       ...(await this.#issueCredentials(read, read.record, request, address)),
       isFromWeb,
-      authentication,
+      authenticatedAtMs,
       mfaAtMs,
     };
   }
@@ -235,6 +240,7 @@ export class LoginService {
     if (user !== undefined) this.#takePermit(user, address);
     const read = user === undefined ? undefined : await users.find(user);
     if (read?.record !== undefined && (await passkeys.verifyAssertion(read.record, response))) {
+      this.#checkNotLapsed(read.record, 'passkey', address);
       // A passkey with user verification counts as two factors. Use the challenge's creation time, so that replaying
       // the response cannot make the verification appear more recent.
       const mfaAtMs = passkeys.challengeTime(response);
@@ -256,8 +262,18 @@ export class LoginService {
   async withSshKey(user: string, key: string, proof: SshAuthSignature, address: string): Promise<IssuedToken> {
     if (!(await isSignedBy(key, proof))) throw this.#refused(user, address, 'wrong signature', sshKeyError());
     const { record } = await this.#deps.users.find(user);
-    if (record !== undefined) await this.#requireSecondFactor(record, { kind: 'ssh-key', key }, address);
+    if (record !== undefined) {
+      this.#checkNotLapsed(record, 'SSH key', address);
+      await this.#requireSecondFactor(record, { kind: 'ssh-key', key }, address);
+    }
     return this.issueForSshKey(user, key, address);
+  }
+
+  /** Call this only after the credential was verified, because the error describes the account. */
+  #checkNotLapsed(record: UserRecord, credential: 'SSH key' | 'passkey', address: string): void {
+    const { store, page } = this.#deps;
+    if (record.disabled || Date.now() < findLapseMs(store.mirror, record)) return;
+    throw this.#refused(record.name, address, 'no recent single sign-on', lapsedError(credential, page));
   }
 
   /**
@@ -299,6 +315,12 @@ export class LoginService {
     const refusal = findUserRefusal(read, issuedAtMs);
     if (refusal === undefined && read.record !== undefined) return read.record;
     throw new RegistryRequestError('revoked', refusal ?? '', chooseLoginRemedy(read), { status: 401 });
+  }
+
+  /** Whether the user has presented a credential recently. A single sign-on alone does not show that; it can be silent. */
+  async isRecent(user: string, issuedAtMs: number): Promise<boolean> {
+    if (!isRecentLogin(issuedAtMs)) return false;
+    return isRecentLogin((await this.#deps.loginStore.find(user, issuedAtMs))?.authenticatedAtMs ?? issuedAtMs);
   }
 
   /**
@@ -471,7 +493,7 @@ export function openLogins(options: LoginOptions): LoginService {
   const { userTtlMs } = authority;
   const canReauthenticate = oidc === undefined || supportsReauthentication(oidc);
   const mfa = new MfaService({ ...options, store, passkeys, page, canReauthenticate });
-  const deps = { ...options, store, enrolments, domain, userTtlMs, passkeys, loginStore, mfa };
+  const deps = { ...options, store, enrolments, domain, page, userTtlMs, passkeys, loginStore, mfa };
   return new LoginService({ ...deps, oidc: relyingParty });
 }
 

@@ -1,9 +1,10 @@
 import { GROUP_NAME_RULE, normalizeGroupName, toPrintableAscii } from '@xylem/base';
 
 /**
- * The user's groups, or the reason why they are unknown. The reason is one line of ASCII and contains no token data.
+ * The user's groups, which are undefined if the claim is missing, or the reason to refuse the login. The reason is one
+ * line of ASCII and contains no token data.
  */
-export type ClaimedGroups = { readonly groups: readonly string[] } | { readonly problem: string };
+export type ClaimedGroups = { readonly groups: readonly string[] | undefined } | { readonly problem: string };
 
 export type OidcClaims = Readonly<Record<string, unknown>>;
 
@@ -13,13 +14,14 @@ const MAX_GROUPS = 256;
  * Reads the groups claim of an ID token. No entry is ever dropped, because a deny rule may name it.
  *
  * @param name A claim name, or a path into nested claims such as `realm_access.roles`.
- * @param isRequired Whether a missing claim is an error. Most providers omit the claim for a user without groups.
+ * @param isRequired True if a missing claim is an error, and false if it means "no groups". If undefined, it leaves the
+ * groups unknown: providers omit the claim for a user without groups, but also for one who drops its scope from the URL.
  * @param filter The only groups to import, if the operator has listed them.
  */
 export function readGroupsClaim(
   claims: OidcClaims,
   name: string,
-  isRequired: boolean,
+  isRequired: boolean | undefined,
   filter?: readonly string[],
 ): ClaimedGroups {
   const unknown = (cause: string): ClaimedGroups => ({
@@ -32,9 +34,8 @@ export function readGroupsClaim(
     );
   }
   if (value === undefined) {
-    return isRequired
-      ? unknown('is missing from the ID token; check oidc.groupsClaim and oidc.scopes')
-      : { groups: [] };
+    if (isRequired === true) return unknown('is missing from the ID token; check oidc.groupsClaim and oidc.scopes');
+    return { groups: isRequired === false ? [] : undefined };
   }
   const wanted = filter && new Set(filter.map(normalizeGroupName));
   const groups = new Set<string>();

@@ -22,7 +22,8 @@ export interface ExternalIdentity {
   readonly issuer: string;
   readonly subject: string;
   readonly email?: string;
-  readonly groups: readonly string[];
+  /** Undefined if the groups are unknown, because the provider sent no groups claim. */
+  readonly groups: readonly string[] | undefined;
   /** Whether the token was issued to `webClientId`, which means that a root proxy handled the login. */
   readonly isFromWeb: boolean;
   readonly authentication: ProviderAuthentication;
@@ -97,8 +98,8 @@ function checkVerified(sources: readonly OidcClaims[], userClaim: string): void 
   throw loginRefused(`${problem}; verify it at the provider, choose another oidc.userClaim${optOut}`);
 }
 
-function readGroups(token: OidcClaims, fetched: OidcClaims, settings: OidcSettings): readonly string[] {
-  const { groupsClaim, requireGroupsClaim = false, groupsFilter } = settings;
+function readGroups(token: OidcClaims, fetched: OidcClaims, settings: OidcSettings): ExternalIdentity['groups'] {
+  const { groupsClaim, requireGroupsClaim, groupsFilter } = settings;
   if (groupsClaim === undefined) return [];
   const source = [token, fetched].find((claims) => claimAt(claims, groupsClaim) !== undefined);
   // If neither source lists the groups, check both for a group overage marker.

@@ -16,6 +16,7 @@ const discovery = z.object({
   token_endpoint: z.string().nullish(),
   userinfo_endpoint: z.string().nullish(),
   token_endpoint_auth_methods_supported: z.array(z.string()).nullish(),
+  claims_supported: z.array(z.string()).nullish().catch(undefined),
   authorization_response_iss_parameter_supported: z.boolean().nullish(),
   /** The host of Microsoft Graph in the provider's cloud. Only Microsoft Entra ID sends this field. */
   msgraph_host: z.string().nullish(),

@@ -134,7 +134,7 @@ describe('an ID token', () => {
   it('may name a user by any ordinary e-mail address', async (t) => {
     const { verify } = await open(t, { groupsClaim: 'groups' });
     for (const email of ["sean.o'brien@example.com", 'first+tag@example.com']) {
-      const verdict = await verify({ email });
+      const verdict = await verify({ email, groups: [] });
       assert.deepEqual(verdict.kind === 'identity' && [verdict.user, verdict.groups], [email, []]);
     }
   });
@@ -151,6 +151,20 @@ describe('an ID token', () => {
       ['https://a.example/groups', { 'https://a.example/groups': ['ops'] }, ['ops']],
     ] as const) {
       const verdict = await (await open(t, { groupsClaim })).verify(claims);
+      assert.deepEqual(verdict.kind === 'identity' && verdict.groups, expected);
+    }
+  });
+
+  it('leaves the groups unknown if the claim is missing, unless requireGroupsClaim is false', async (t) => {
+    for (const [settings, claims, expected] of [
+      [{ groupsClaim: 'groups' }, {}, undefined],
+      [{ groupsClaim: 'groups' }, { groups: null }, undefined],
+      [{ groupsClaim: 'realm_access.roles' }, { realm_access: {} }, undefined],
+      [{ groupsClaim: 'groups' }, { groups: [] }, []],
+      [{ groupsClaim: 'groups', requireGroupsClaim: false }, {}, []],
+      [{}, {}, []],
+    ] as const) {
+      const verdict = await (await open(t, settings)).verify(claims);
       assert.deepEqual(verdict.kind === 'identity' && verdict.groups, expected);
     }
   });

@@ -17,10 +17,10 @@ import { buildAuthorizationUrl, redeemCode } from './oidc-code-flow.ts';
 import { loginRefused, providerUnavailable } from './oidc-error.ts';
 import { ProviderHttpClient, describeProviderError } from './oidc-http.ts';
 import { lacksClaims, readIdentity } from './oidc-identity.ts';
-import type { ExternalIdentity } from './oidc-identity.ts';
+import type { ExternalIdentity, ProviderAuthentication } from './oidc-identity.ts';
 import { OidcProvider } from './oidc-provider.ts';
 import type { OidcProviderMetadata } from './oidc-provider.ts';
-import { buildMfaParameters } from './provider-mfa.ts';
+import { buildMfaParameters, readAuthenticationTime } from './provider-mfa.ts';
 
 interface Registration {
   readonly clientId: string;
@@ -137,6 +137,11 @@ export class OidcRelyingParty {
     const { nonce } = await deriveSecrets(request, salt);
     const claims = await this.#tokens.verify(idToken, { clientIds, nonce, isFromProvider: false });
     return readIdentity(claims, {}, this.settings);
+  }
+
+  /** See `readAuthenticationTime`. */
+  async findAuthenticationTime({ authTimeMs }: ProviderAuthentication): Promise<number | undefined> {
+    return readAuthenticationTime(authTimeMs, { ...(await this.#provider.metadata()), issuer: this.settings.issuer });
   }
 
   /** @param callback Where the client receives the authorization response. */

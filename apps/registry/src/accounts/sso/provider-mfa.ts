@@ -1,11 +1,15 @@
 import { GOOGLE_ISSUER } from '../../config/oidc-settings.ts';
 import type { OidcSettings } from '../../config/oidc-settings.ts';
 import type { ProviderAuthentication } from './oidc-identity.ts';
+import type { OidcProviderMetadata } from './oidc-provider.ts';
 
 /** Methods of RFC 8176 that prove possession of a device or key. */
 const POSSESSION: ReadonlySet<string> = new Set(['otp', 'hwk', 'swk', 'sc', 'sms', 'tel']);
 /** Methods that prove knowledge or a biometric trait. */
 const KNOWLEDGE_OR_TRAIT: ReadonlySet<string> = new Set(['pwd', 'pin', 'fpt', 'face', 'iris', 'retina', 'vbm']);
+
+/** A `max_age` of one year. It makes the provider report `auth_time` without asking the user for anything. */
+const ANY_AGE_S = '31536000';
 
 const GOOGLE_CLAIMS = JSON.stringify({ id_token: { amr: { essential: true }, auth_time: { essential: true } } });
 
@@ -21,6 +25,7 @@ export function buildMfaParameters(
 ): Readonly<Record<string, string>> {
   const { issuer, mfaAcrValues = [], requestMfaAcr = true } = settings;
   return {
+    ...(supportsReauthentication(settings) && { max_age: ANY_AGE_S }),
     // Send both parameters: only `max_age` obliges the provider to report `auth_time`, but Authentik ignores
     // `max_age=0` and needs `prompt`.
     ...(reauthenticate && { max_age: '0' }),
@@ -28,6 +33,18 @@ export function buildMfaParameters(
     ...(requestMfaAcr && mfaAcrValues.length > 0 && { acr_values: mfaAcrValues.join(' ') }),
     ...(issuer === GOOGLE_ISSUER && { claims: GOOGLE_CLAIMS }),
   };
+}
+
+/**
+ * Returns when the user last presented a credential to the provider, or undefined if the provider cannot be made to tell.
+ * Returns 0 if it could have told but did not, because whoever is at the browser can remove `max_age` from the URL.
+ */
+export function readAuthenticationTime(
+  authTimeMs: number | undefined,
+  provider: Pick<OidcProviderMetadata, 'issuer' | 'claims_supported'>,
+): number | undefined {
+  if (!supportsReauthentication(provider)) return undefined;
+  return authTimeMs ?? (provider.claims_supported?.includes('auth_time') === true ? 0 : undefined);
 }
 
 /**

@@ -22,7 +22,6 @@ import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { AccountServices } from '../services.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
-import { isRecentLogin } from './issue-times.ts';
 import { checkMayChangeCredentials } from './own-credentials.ts';
 import type { AccountOwner } from './own-credentials.ts';
 import { fingerprintSshKey } from './ssh-key.ts';
@@ -254,10 +253,10 @@ async function authorizeChange(
   checkMayChangeCredentials(record, content);
   const hasPassword = hasUsablePassword(record);
   if (hasPassword && currentPassword !== undefined) return logins.confirmPassword(record, currentPassword, address);
-  if (isRecentLogin(issuedAtMs) && !(hasPassword && action === 'set-password')) return undefined;
-  throw hasPassword
-    ? new RegistryRequestError('password-required', 'this change requires your current password')
-    : new RegistryRequestError('login-too-old', 'this change requires a recent login; sign in again');
+  if (!(hasPassword && action === 'set-password') && (await logins.isRecent(record.name, issuedAtMs))) return undefined;
+  if (hasPassword) throw new RegistryRequestError('password-required', 'this change requires your current password');
+  const remedy = record.external === undefined ? '' : 'with the CLI, run: xylem login --oidc --reauthenticate';
+  throw new RegistryRequestError('login-too-old', 'this change requires a recent login; sign in again', remedy);
 }
 
 /** The updated user record, and any new secrets, which are returned only once. */

@@ -18,8 +18,13 @@ export const userChange = z.object({
   email: z.string().optional(),
 });
 
-/** What the identity provider reported at a single sign-on. */
-export const signOnChange = z.object({ issuer: identifier, subject: identifier, groups });
+/** What the identity provider reported at a single sign-on. `complete` is false if it sent no groups claim. */
+export const signOnChange = z.object({
+  issuer: identifier,
+  subject: identifier,
+  groups,
+  complete: z.boolean().optional(),
+});
 
 export type SignOnChange = z.output<typeof signOnChange>;
 

@@ -47,14 +47,20 @@ export interface UserTransaction extends UserView {
 
 /**
  * Resolves a user's state. Publications that predate the user's revocation are omitted, even if an older registry wrote
- * the revocation.
+ * the revocation. A sign-on whose time an older registry did not record counts from now.
  */
 export function viewUser(records: UserRecords, nowMs: number): UserView {
-  const { user } = records;
+  const user = records.user && withSignOnTime(records.user, nowMs);
   const state = resolveUserState(records, nowMs);
   const published = user?.published.filter(({ sinceMs }) => sinceMs >= (state?.revokedBeforeMs ?? 0)) ?? [];
   const isUnchanged = user === undefined || published.length === user.published.length;
   return { record: isUnchanged ? user : { ...user, published }, state };
+}
+
+function withSignOnTime(user: UserRecord, confirmedAtMs: number): UserRecord {
+  const { external } = user;
+  if (external === undefined || external.confirmedAtMs !== undefined) return user;
+  return { ...user, external: { ...external, confirmedAtMs } };
 }
 
 /** Rejects with a StoreDownError or a RecordError. */

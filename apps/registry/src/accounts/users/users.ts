@@ -68,7 +68,8 @@ export interface ExternalLogin {
   readonly issuer: string;
   readonly subject: string;
   readonly email?: string | undefined;
-  readonly groups: readonly string[];
+  /** Undefined if the groups are unknown. */
+  readonly groups: readonly string[] | undefined;
 }
 
 interface Change {
@@ -238,7 +239,9 @@ export class UserStore {
           `the name ${login.user} belongs to a different single sign-on account; ask an administrator`,
         );
       }
-      const groups = [...new Set(login.groups)].sort();
+      const [groups, complete] = [[...new Set(login.groups)].sort(), login.groups !== undefined];
+      // Older registries do not know that a user can be in any group, so leave them the earlier groups as restrictions.
+      const earlier = complete ? [] : (record?.external?.groups ?? []);
       const changed: UserRecord = {
         ...(record ?? { createdAtMs: now() }),
         name: login.user,
@@ -247,8 +250,10 @@ export class UserStore {
           issuer,
           subject,
           groups,
+          ...(earlier.length > 0 && { groups: earlier, withdrawnGroups: earlier }),
           untilMs: now() + userTtlMs,
-          complete: true,
+          complete,
+          confirmedAtMs: now(),
           ...(login.email && { email: login.email }),
         },
         sshKeys: record?.sshKeys ?? [],

@@ -125,10 +125,11 @@ export class GroupReplay {
     const saved = this.#saved.external;
     const account = this.#signOn ?? saved;
     if (account === undefined) return undefined;
-    if (this.#lapsesAtMs === Infinity && isDeepStrictEqual(latest, saved?.groups)) return saved;
+    const complete = this.#signOn?.complete ?? true;
+    if (complete && this.#lapsesAtMs === Infinity && isDeepStrictEqual(latest, saved?.groups)) return saved;
     const groups = [...new Set([...latest, ...(saved?.groups ?? [])])].slice(0, MAX_GROUPS).sort();
     const untilMs = Math.min(saved?.untilMs ?? 0, this.#lapsesAtMs, this.#store.nowMs);
     const { issuer, subject } = saved ?? account;
-    return { ...saved, issuer, subject, groups, untilMs, ...(this.#signOn && { complete: true }) };
+    return { ...saved, issuer, subject, groups, untilMs, ...(this.#signOn && { complete }) };
   }
 }

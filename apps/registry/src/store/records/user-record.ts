@@ -54,10 +54,12 @@ const external = z.object({
    */
   withdrawnGroups: z.array(text).optional(),
   /**
-   * Whether `groups` is complete. Absent if an older registry recorded the login, because older registries omit group
-   * names that they do not support.
+   * Whether `groups` is complete. False if the provider sent no groups claim, so that the user may be in any group.
+   * Absent if an older registry recorded the login, because older registries omit group names that they do not support.
    */
   complete: z.boolean().optional(),
+  /** When the user last signed on. If an older registry wrote the record: when this release first saw it. */
+  confirmedAtMs: instant.optional(),
   /** The address that the provider had verified at the last SSO login. */
   email: text.optional(),
 });

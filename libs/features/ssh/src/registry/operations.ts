@@ -254,7 +254,11 @@ async function logInBySsh(
   try {
     return { user, accessToken: (await logins.withSshKey(user, key, proof, address)).token.reveal() };
   } catch (error) {
-    if (!(error instanceof RegistryRequestError) || error.code === 'mfa-missing' || error.code === 'unavailable')
+    // The gateway shows these causes to the holder of the key.
+    if (
+      !(error instanceof RegistryRequestError) ||
+      ['mfa-missing', 'sign-on-required', 'unavailable'].includes(error.code)
+    )
       throw error;
     // An older root proxy ignores the challenge, but still rejects the login because the token is missing.
     if (error.challenge !== undefined) return { user, accessToken: '', mfaChallenge: JSON.stringify(error.challenge) };
