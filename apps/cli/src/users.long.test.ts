@@ -279,10 +279,7 @@ describe('users, the policy and logins', () => {
     );
     const password = ['--password-file', join(tempDir, 'password')];
     const added = await administer('users', 'add', typed, '--group', 'CN=R&D,OU=Geschäft', ...password);
-    assert.ok(
-      added.out.includes(`--user "${name}"`) && !added.out.includes('the policy already names'),
-      added.out + added.err,
-    );
+    assert.ok(added.out.includes(`--user "${name}"`), added.out + added.err);
     assert.equal((await administer('policy', 'set', policy)).status, 0);
     const login = await xylem(['login', '--root', enrol, '--user', typed, '--pin', pin, ...password]);
     assert.ok(login.err.includes(`logged in as ${name} `), login.err);
@@ -291,12 +288,11 @@ describe('users, the policy and logins', () => {
       /^denied: rule no-db denies group:CN=R&D/,
     );
 
-    const removed = await administer('users', 'rm', typed);
-    assert.ok(removed.out.includes(`warning: the policy still names ${name} (rule sean)`), removed.out);
+    await administer('users', 'rm', typed);
     assert.match((await administer('identities', 'ls')).out, /user\/sean\S+ +removed /);
-    assert.match((await administer('policy', 'set', '--check', policy)).out, /rule sean: user sean\S+ was removed/);
     const again = await administer('users', 'add', name, '--no-password');
-    assert.match(again.out, /warning: the policy already names sean\S+ \(rule sean\), so the new user inherits/);
+    assert.match(again.err, /an earlier user was called sean\S+, and the new user would inherit: rule sean; /);
+    assert.equal((await administer('users', 'add', name, '--no-password', '--inherit')).status, 0);
     await administer('users', 'disable', name);
     const regrouped = await administer('users', 'add', name, '--replace', '--group', 'web');
     assert.match(regrouped.out, /warning: sean\S+ is still disabled/);

@@ -8,7 +8,7 @@ import type { Telemetry } from '@xylem/service';
 import type { RegistryStore } from './store/registry-store.ts';
 import type { RegistrySettings } from './config.ts';
 import { ActivePolicy } from './access/policy/active-policy.ts';
-import { creationWarnings, listPastLoginNames } from './access/policy/name-reuse.ts';
+import { checkNoInheritance } from './access/policy/name-reuse.ts';
 import { FactorStore } from './accounts/mfa/factors.ts';
 import { guardPasswords } from './accounts/mfa/password-guard.ts';
 import { InvitationService } from './accounts/users/invitations.ts';
@@ -23,7 +23,8 @@ import { Receivers } from './cluster/notifications/receivers.ts';
 import { readSecretFiles } from './cluster/notifications/webhook.ts';
 import { AccessRequestService } from './access/requests/requests.ts';
 import { ScimService } from './accounts/scim/service.ts';
-import { checkNotDeactivated } from './accounts/scim/users.ts';
+import { checkFirstSignOn } from './accounts/sso/first-sign-on.ts';
+import { findLapseMs } from './accounts/sso/sign-on-lapse.ts';
 import { ServiceAccountStore } from './accounts/workloads/service-accounts.ts';
 import { UserDirectory } from './accounts/users/user-directory.ts';
 import { UserStore } from './accounts/users/users.ts';
@@ -80,22 +81,22 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
   const now = (): number => Date.now();
   const passwords = new PasswordHasher(passwordCost);
   const serverNames = getServerNameSettings(settings);
-  const warn = (detail: string): void => telemetry.log.warn(EVENT.policyWarning, { detail });
   const activePolicy = new ActivePolicy(records.mirror, {
     serverNames,
     now,
-    onNotice: warn,
+    onNotice: (detail) => telemetry.log.warn(EVENT.policyWarning, { detail }),
+    hasLapsed: (user) => now() >= findLapseMs(records.mirror, user),
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),
   });
   const closed = new AbortController();
   const { userTtlMs } = settings.authority;
   const shared = { ...serverNames, store: records, audit, now };
-  const users = new UserStore({
+  const users: UserStore = new UserStore({
     ...shared,
     passwords,
     userTtlMs,
-    checkExternalUser: (login) => checkNotDeactivated(records, login),
-    onExternalUser: (name) => warnOfNameReuse(activePolicy, records, name, warn),
+    checkExternalUser: (login) => checkFirstSignOn({ store: records, users, activePolicy }, login),
+    checkNewName: (name) => checkNoInheritance(records, name),
     releaseServiceAccount: (name, actor): Promise<void> => workloadRules.removeForAccount(name, actor),
   });
   const policies = new PolicyStore({ ...shared, unpublish: users.unpublish.bind(users) });
@@ -143,17 +144,6 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
       activePolicy.close();
     },
   };
-}
-
-/** Warns if single sign-on has created a user under a name that the policy gave to an earlier user. */
-function warnOfNameReuse(
-  activePolicy: ActivePolicy,
-  { mirror }: RegistryStore,
-  name: string,
-  warn: (detail: string) => void,
-): void {
-  const warnings = creationWarnings(activePolicy.rules.policy, name, true);
-  if (warnings.length > 0 && listPastLoginNames(mirror).includes(name)) warn(warnings.join('; '));
 }
 
 async function checkWebhookFiles({ accessRequests }: RegistrySettings): Promise<void> {

@@ -31,8 +31,7 @@ import { stageChange } from './stage-change.ts';
 import type { Run } from './stage-change.ts';
 import { StagedStore } from './staged-store.ts';
 import { writeResourceFiles } from './write-files.ts';
-import { appAccountWarnings } from '../access/policy/name-reuse.ts';
-import { decodeUserState, isFirstHolder, userStateKey } from '../store/records/user-state-record.ts';
+import { inheritanceError, listInheritance } from '../access/policy/name-reuse.ts';
 
 export interface ResourceReconcilerDeps extends RolloutDeps {
   readonly activePolicy: ActivePolicy;
@@ -207,6 +206,7 @@ export class ResourceReconciler {
       return refuse([{ ...scope.source, message: excess }, ...planned.problems]);
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
+    problems.push(...(await findHeirs(new StagedStore(this.#deps.store, snapshot), stage, changes)));
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
     const removals = changes.filter(isCountedRemoval);
@@ -218,13 +218,10 @@ export class ResourceReconciler {
       const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
       return refuse([{ ...NO_SOURCE, message }]);
     }
-    const reused = await findReusedNames(stage, changes);
-    const { policy } = this.#deps.activePolicy.rules;
     const all = [
       ...files.emptyPaths.map((path) => `${path} is empty; if that is intended, delete it or write a comment in it`),
       ...review.warnings,
       ...planned.warnings,
-      ...reused.flatMap((name) => appAccountWarnings(policy, name)),
       ...(await findPolicyWarnings(stage, changes, actor)),
     ];
     const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
@@ -320,12 +317,20 @@ async function findPolicyWarnings(
   return outcome.kind === 'invalid' ? [] : outcome.warnings;
 }
 
-/** Returns the created users whose name had an earlier holder. */
-async function findReusedNames(stage: StagedStore, changes: readonly Change[]): Promise<readonly string[]> {
-  const names: string[] = [];
-  for (const { name } of changes.filter(({ action, after }) => action === 'create' && isUserResource(after))) {
-    const { record } = await stage.read(userStateKey(name), decodeUserState);
-    if (record !== undefined && !isFirstHolder(record)) names.push(name);
+/** Reports the created users who would inherit from an earlier user. What the run itself grants or deletes does not count. */
+async function findHeirs(
+  before: StagedStore,
+  after: StagedStore,
+  changes: readonly Change[],
+): Promise<readonly Problem[]> {
+  const problems: Problem[] = [];
+  for (const change of changes.filter((each) => each.action === 'create' && isUserResource(each.after))) {
+    const left = await listInheritance(before, change.name);
+    const kept =
+      left.length === 0 ? [] : (await listInheritance(after, change.name)).filter((each) => left.includes(each));
+    if (kept.length === 0) continue;
+    const message = `${formatResource(change)}: ${explainError(inheritanceError(change.name, kept))} before you apply`;
+    problems.push({ ...change.source, message });
   }
-  return names;
+  return problems;
 }

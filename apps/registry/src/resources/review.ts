@@ -7,7 +7,6 @@ import type { SiteLabelMap } from '@xylem/policy/labels';
 import { diffAccess, sortByRisk } from '@xylem/policy/review';
 import type { AccessRisk, AccessState } from '@xylem/policy/review';
 import type { resources as wire } from '@xylem/wire/admin';
-import { removalWarnings } from '../access/policy/name-reuse.ts';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { parsePublishedTarget } from '../access/publications/publications.ts';
 import { fingerprintSshKey } from '../accounts/users/ssh-key.ts';
@@ -156,7 +155,6 @@ function findLockout(before: AccessState, after: AccessState): string[] {
 }
 
 function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {
-  if (action === 'remove' && isUserResource(before)) return removalWarnings(policy, before.name);
   if (isUserResource(before) && isUserResource(after)) {
     const kept = after.sshKeys.map(fingerprintSshKey);
     if (before.sshKeys.some((line) => !kept.includes(fingerprintSshKey(line))))

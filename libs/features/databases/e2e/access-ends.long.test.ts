@@ -126,7 +126,7 @@ test("a removal ends every session, and the name's next user inherits nothing", 
     listed.err,
   );
   assert.match((await site.deployment.onAgent('doctor')).out, /warn .*role writer can create .*databaseSessionRole/);
-  await site.deployment.addUser('bob');
+  await site.deployment.addUser('bob', '--inherit');
   await site.deployment.logIn('bob', 'successor');
   assert.match(await site.run('bob', 'TABLE notes', 'successor'), /permission denied for table notes/);
   assert.match(await sleeping, /FATAL: +xylem: .*revoked/);

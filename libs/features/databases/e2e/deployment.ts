@@ -88,8 +88,11 @@ export class DatabaseDeployment {
     await this.joined.startAgent('berlin', agent, root, { keys: { databases, ...this.#options.agentKeys } });
   }
 
-  async addUser(user: string): Promise<void> {
-    const added = await this.#run(['users', 'add', user, '--password-file', '-', ...this.joined.adminFlags], PASSWORD);
+  async addUser(user: string, ...flags: readonly string[]): Promise<void> {
+    const added = await this.#run(
+      ['users', 'add', user, '--password-file', '-', ...flags, ...this.joined.adminFlags],
+      PASSWORD,
+    );
     this.#pin = /sha256:[0-9a-f]{64}/.exec(added)?.[0] ?? assert.fail(added);
     await this.logIn(user);
   }

@@ -16,6 +16,7 @@ interface LinkFlags {
   readonly email?: string;
   readonly group?: string[];
   readonly login?: string[];
+  readonly inherit?: boolean;
   readonly ttl: string;
   readonly json?: boolean;
 }
@@ -28,6 +29,11 @@ const MAX_SECONDS = 2 ** 31;
 export const KEEP_PUBLICATIONS_OPTION = [
   '--keep-publications',
   "keep the user's published ports, share links and keys, which are normally removed when credentials are reset; do not use this if a credential was stolen",
+] as const;
+
+export const INHERIT_OPTION = [
+  '--inherit',
+  "reuse a removed user's name although that passes on their rights in the policy and their accounts in apps",
 ] as const;
 
 export const EMAIL_OPTION = ['--email <address>', "email address that web apps receive; '' removes it"] as const;
@@ -71,6 +77,7 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     .option('--group <name>', 'add the user to a group that policy rules can refer to (repeatable)', append)
     .option('--login <account>', USER_LOGIN_HELP, append)
     .option(...EMAIL_OPTION)
+    .option(...INHERIT_OPTION)
     .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '3d')
     .option('--json', 'print as JSON, including the link')
     .action(async (name: string, flags: LinkFlags, self: Command) => {
@@ -79,6 +86,7 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
         groups: flags.group ?? [],
         logins: flags.login ?? [],
         email: flags.email,
+        inherit: flags.inherit,
         ttlSeconds: readSeconds(flags),
       };
       const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>

@@ -7,8 +7,14 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { INHERIT_OPTION } from './invitations.ts';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 import { warnIfManaged } from './preview.ts';
+
+interface AddFlags extends JsonFlag {
+  readonly group?: string[];
+  readonly inherit?: boolean;
+}
 
 export function addServiceAccountsCommand(program: Command, terminal: Terminal): void {
   const warn = (warnings: readonly string[]): void =>
@@ -17,10 +23,15 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
   withAdminOptions(accounts.command('add <name>'))
     .description('create a service account, which logs in with an ID token or an API key')
     .option('--group <name>', 'add the account to a group that policy rules can refer to (repeatable)', append)
+    .option(...INHERIT_OPTION)
     .option(...JSON_OPTION)
-    .action((name: string, { group = [], json }: JsonFlag & { readonly group?: string[] }, self: Command) =>
+    .action((name: string, { group = [], inherit, json }: AddFlags, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
-        const added = await channel.unary(WorkloadService.addServiceAccount, { name, groups: group }, deadlineMs);
+        const added = await channel.unary(
+          WorkloadService.addServiceAccount,
+          { name, groups: group, inherit },
+          deadlineMs,
+        );
         if (json === true) return formatJsonOutput({ ...added.account, warnings: added.warnings });
         warn(added.warnings);
         const stored = escapeUnprintable(added.account?.name ?? name);

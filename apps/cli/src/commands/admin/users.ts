@@ -15,6 +15,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import {
+  INHERIT_OPTION,
   KEEP_PUBLICATIONS_OPTION,
   USER_LOGIN_HELP,
   addInvitationCommands,
@@ -41,6 +42,7 @@ export interface AddUserOptions {
   readonly logins?: readonly string[] | undefined;
   readonly email?: string | undefined;
   readonly replace: boolean;
+  readonly inherit?: boolean | undefined;
   readonly keepPublications?: boolean | undefined;
 }
 
@@ -86,6 +88,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     disabled: before?.disabled ?? false,
     keepDisabled: true,
     email: options.email,
+    inherit: options.inherit,
     keepPublications: options.keepPublications,
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
@@ -233,6 +236,7 @@ interface AddUserFlags {
   readonly passwordFile?: string;
   readonly password: boolean;
   readonly replace?: boolean;
+  readonly inherit?: boolean;
   readonly sshKey?: readonly string[];
   /** False for `--no-login`. */
   readonly login?: readonly string[] | false;
@@ -268,12 +272,13 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       'update an existing user: replace the given groups, SSH logins or SSH keys; if none are given, replace the password',
     )
     .option(...EMAIL_OPTION)
+    .option(...INHERIT_OPTION)
     .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--yes', LAST_ADMIN_YES_HELP)
     .option('--json', 'print as JSON')
     .action(async (name: string, options: AddUserFlags, self: Command) => {
       const known = readUserName(name);
-      const { group: groups, replace = false } = options;
+      const { group: groups, replace = false, email, inherit } = options;
       // This also verifies the administrator credentials before prompting for a password.
       if (!replace) await withRegistry(adminFlags(self), (registry) => assertUserIsNew(registry, known));
       if (replace && groups !== undefined)
@@ -282,7 +287,7 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       const keepPublications = await readKeepPublications(self, known);
       const password = await newPassword(options, known, terminal);
       const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
-      const user = { name: known, groups, password, sshKeys, logins, email: options.email, replace, keepPublications };
+      const user = { name: known, groups, password, sshKeys, logins, email, replace, inherit, keepPublications };
       await printFromRegistry(terminal, self, async (registry) => {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);

@@ -107,7 +107,7 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
 
   // Users and their requests.
   [/production\.md.*: xylem diff/, { before: 'cd /opt/xylem/deploy/production', status: 1, output: /\+ User bob/ }],
-  [/OPERATIONS\.md.*: xylem users add alice --group/, { before: 'xylem users rm alice --yes' }],
+  [/OPERATIONS\.md.*: xylem users add alice --group/, { before: 'xylem users rm alice --yes', add: '--inherit' }],
   [/OPERATIONS\.md.*: xylem login .*--user/, { before: 'restore_alice' }],
   [/xylem\.internal:7280/, { before: 'log_in; open_front_door' }],
   [/reset-mfa carol|access report --user bob/, { before: 'add_user carol; add_user bob' }],

@@ -9,7 +9,7 @@ import { TOTP } from 'otpauth';
 import { factorKey, pendingPasskeyKey } from '../../accounts/mfa/factor-record.ts';
 import { userStateKey } from '../../store/records/user-state-record.ts';
 import { readAllRecords } from '../../testing/records.ts';
-import { changeRecords, openUserBench, readAsOldRegistry } from '../../testing/user-bench.ts';
+import { PASSWORD, changeRecords, openUserBench, readAsOldRegistry } from '../../testing/user-bench.ts';
 import { embedded } from '../../testing/world.ts';
 
 const POLICY = `rules:
@@ -22,7 +22,7 @@ type Bench = Awaited<ReturnType<typeof openUserBench>>;
 const REPLACEMENTS: Record<string, (bench: Bench, store: RecordStore) => Promise<void>> = {
   'this registry, and a 0.2 registry rewrites the new user': async ({ call, putUser }, store) => {
     await call(AdminService.removeUser, { name: 'alice' });
-    await putUser('alice');
+    await putUser('alice', { password: PASSWORD, inherit: true });
     await changeRecords(store, { [userKey('alice')]: await readAsOldRegistry(store, 'alice') });
   },
   'a 0.2 registry': async (_, store) => {

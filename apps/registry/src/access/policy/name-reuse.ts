@@ -1,45 +1,93 @@
+/**
+ * The policy, apps and workload rules know users by name. A user is therefore not created under an earlier user's name
+ * while that would pass anything on. The policy is never edited, so its restrictions apply to the next user too.
+ */
 import { listFirst } from '@xylem/base';
-import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { findUserMentions } from '@xylem/policy';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { IDENTITIES_PREFIX, POLICY_KEY, decodeIdentity, identityKey } from '@xylem/pki';
+import { listSubjectUses, matchesSubject, readPolicy, resolvePrincipals } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { StoreMirror } from '../../store/mirror.ts';
+import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { userStateKey } from '../../store/records/user-state-record.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../store/records/workload-records.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
 
-/* The policy grants rights to user names. If a user is removed, a new user with the same name inherits those rights. */
+type SubjectUse = ReturnType<typeof listSubjectUses>[number];
 
 const MAX_MENTIONS = 8;
+const GRANTING_ROLES: ReadonlySet<SubjectUse['role']> = new Set(['admin', 'auditor', 'allow', 'request', 'approve']);
 
-/** Returns a warning if the policy still refers to a user who has just been removed. */
-export function removalWarnings(policy: Policy, user: string): string[] {
-  const places = formatMentions(policy, user);
-  if (places === undefined) return [];
+/** Returns what a new user of this name would get from an earlier one. Call it only if no user has the name. */
+export async function listInheritance(store: RegistryStore, name: string): Promise<readonly string[]> {
+  const [state, login] = await Promise.all([
+    store.read(userStateKey(name), String),
+    store.read(identityKey(`user/${name}`), String),
+  ]);
+  // A user whom a 0.2 registry removed has no state record.
+  if (state.record === undefined && login.record === undefined) return [];
+  const [{ record }, rules] = await Promise.all([
+    store.read(POLICY_KEY, decodePolicyRecord),
+    store.list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule),
+  ]);
+  const read = readPolicy(record?.yaml ?? 'rules: []');
+  if (!read.ok) return ['whatever the unreadable policy grants'];
+  const hasAppAccounts = login.record !== undefined && hasApps(read.policy);
   return [
-    `the policy still names ${user} (${places}); delete the name there, or a new user of that name inherits these rights`,
+    ...listGrants(read.policy, name),
+    ...rules.flatMap(({ record: rule }) => (rule?.account === name ? `workload rule ${rule.name}` : [])),
+    ...(hasAppAccounts ? ['any account of that name in an app'] : []),
   ];
 }
 
-/** Returns warnings about what a user who has just been created inherits with the name. */
-export function creationWarnings(policy: Policy, user: string, isReused = false): string[] {
-  const places = formatMentions(policy, user);
-  const rights = `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`;
-  return [...(places === undefined ? [] : [rights]), ...(isReused ? appAccountWarnings(policy, user) : [])];
+export async function checkNoInheritance(store: RegistryStore, name: string): Promise<void> {
+  const inheritance = await listInheritance(store, name);
+  if (inheritance.length > 0) throw inheritanceError(name, inheritance);
 }
 
-/** Returns a warning if the new holder of a reused name could inherit an account in an app. */
-export function appAccountWarnings({ apps }: Policy, user: string): string[] {
-  if ((apps?.size ?? 0) === 0) return [];
-  return [
-    `an earlier user was also called ${user}, and an app that identifies users by name gives the new user the earlier user's account; remove the account in the app, or choose another name`,
-  ];
+export function inheritanceError(name: string, inheritance: readonly string[]): RegistryRequestError {
+  return new RegistryRequestError(
+    'exists',
+    `an earlier user was called ${name}, and the new user would inherit: ${listFirst(inheritance, MAX_MENTIONS)}`,
+    'choose another name, or delete the name there; to pass on what remains, add the user with --inherit',
+  );
+}
+
+/** Returns the places where the policy grants something to a name, such as `admins`, `group dba` or `rule databases`. */
+function listGrants(policy: Policy, name: string): readonly string[] {
+  const uses = listUses(policy, name, []);
+  const places = uses.flatMap(({ subject, role, rule }) => {
+    if (!GRANTING_ROLES.has(role)) return [];
+    if (subject.kind === 'group') return `group ${subject.group}`;
+    return rule === undefined ? `${role}s` : `rule ${rule.name}`;
+  });
+  // Apps are told the user's groups, so a group that the policy does not use may grant something there.
+  const unused = [...resolvePrincipals(policy, name, []).groups].filter(
+    (group) => hasApps(policy) && !uses.some(({ subject }) => subject.kind === 'group' && subject.group === group),
+  );
+  return [...new Set([...places, ...unused.map((group) => `group ${group}`)])];
+}
+
+function hasApps({ apps }: Policy): boolean {
+  return (apps?.size ?? 0) > 0;
+}
+
+/** Whether the policy restricts a user by name, or through one of its own groups or of `groups`. */
+export function isRestricted(policy: Policy, name: string, groups: readonly string[]): boolean {
+  return listUses(policy, name, groups).some(
+    ({ role, rule }) => !GRANTING_ROLES.has(role) || rule?.mfaMs !== undefined,
+  );
+}
+
+function listUses(policy: Policy, name: string, groups: readonly string[]): readonly SubjectUse[] {
+  const principals = resolvePrincipals(policy, name, groups);
+  return listSubjectUses(policy).filter(
+    ({ subject }) => subject.kind !== 'everyone' && matchesSubject(subject, principals),
+  );
 }
 
 /** Returns the names of all users who have ever logged in, including removed ones. */
 export function listPastLoginNames(mirror: Pick<StoreMirror, 'under'>): readonly string[] {
   const records = mirror.under(`${IDENTITIES_PREFIX}user/`).flatMap((text) => decodeIdentity(text) ?? []);
   return records.map(({ identity }) => identity.slice('user/'.length));
-}
-
-function formatMentions(policy: Policy, user: string): string | undefined {
-  const places = findUserMentions(policy).get(user);
-  if (places === undefined) return undefined;
-  return listFirst(places, MAX_MENTIONS);
 }

@@ -85,8 +85,12 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
     if (person === undefined || (isActive && before?.attributes.active === true)) return { plans: [], entries: [] };
     const reads = await this.findUsers(person, await this.#findBySubject(person, isActive));
     const effects: Effect[] = [];
-    for (const read of reads)
-      effects.push(...(isActive ? planUnblock(read, actor) : await this.#planBlock(read, actor)));
+    for (const read of reads) {
+      const planned = isActive
+        ? this.#planUnblock(read, person, actor)
+        : this.#planBlock(read, after === undefined, actor);
+      effects.push(...(await planned));
+    }
     const remembered = after === undefined ? await this.#planDeletedUser(person, reads) : [];
     return { plans: [...effects.map(([plan]) => plan), ...remembered], entries: effects.map(([, entry]) => entry) };
   }
@@ -138,13 +142,17 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
    * Returns the changes that disable the user and remove their SSH keys, passkeys and invitation, all of which work
    * without the identity provider. The password is kept.
    */
-  async #planBlock(read: PersonRead, actor: string): Promise<Effect[]> {
+  async #planBlock(read: PersonRead, isDeleted: boolean, actor: string): Promise<Effect[]> {
     const { record } = read;
-    if (isDisabledByScim(record) && record.sshKeys.length === 0 && record.passkeys.length === 0) return [];
+    // Until the first sign-on only the name ties a user to a person, and the provider may give it to somebody else.
+    const isOrphaned = isDeleted && record.external === undefined && record.changedBy !== SCIM_LASTING_BLOCK;
+    if (isDisabledByScim(record) && !isOrphaned && record.sshKeys.length === 0 && record.passkeys.length === 0)
+      return [];
     const nowMs = Date.now();
     // If an administrator or `xylem apply` has also disabled the user, neither SCIM nor `xylem apply` may re-enable
     // them.
-    const isLasting = record.disabled ? record.changedBy !== SCIM_BLOCK : await this.#needsAdministrator(record);
+    const isLasting =
+      isOrphaned || (record.disabled ? record.changedBy !== SCIM_BLOCK : await this.#needsAdministrator(record));
     const blocked: UserRecord = {
       ...record,
       // Expire the provider's groups. They still restrict access, but grant none until the next sign-on.
@@ -174,14 +182,19 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
     if (passkeys.length === 0 || (activePolicy.known && !usesMfa(activePolicy.rules.policy))) return false;
     return (await factors.of(name)).totp === undefined;
   }
-}
 
-function planUnblock(read: PersonRead, actor: string): Effect[] {
-  const { record } = read;
-  if (!record.disabled || record.changedBy !== SCIM_BLOCK) return [];
-  const enabled = { ...record, disabled: false, changedAtMs: Date.now() };
-  const change = describeUserChange(enabled);
-  return [[read.plan(enabled), { kind: 'user.reactivated', actor, subject: `user/${record.name}`, change }]];
+  /** A user who has never signed on stays disabled for a person who has taken over the name of a renamed one. */
+  async #planUnblock(read: PersonRead, person: ScimUserRecord, actor: string): Promise<Effect[]> {
+    const { record, state } = read;
+    if (!record.disabled || record.changedBy !== SCIM_BLOCK) return [];
+    const people =
+      record.external === undefined ? await new Collection(this.#deps.store, this.prefix, this.decode).list() : [];
+    if (people.some(({ id, formerUsers }) => id !== person.id && formerUsers.some((each) => each.id === state?.id)))
+      return [];
+    const enabled = { ...record, disabled: false, changedAtMs: Date.now() };
+    const change = describeUserChange(enabled);
+    return [[read.plan(enabled), { kind: 'user.reactivated', actor, subject: `user/${record.name}`, change }]];
+  }
 }
 
 /**

@@ -87,7 +87,7 @@ test("a new user with a removed user's name inherits neither factors nor request
   const { channel, putUser, enrol, waitUntilAllowed, run, bob } = await openApproved(t);
   await channel.unary(AdminService.removeUser, { name: 'alice' }, WAIT_MS);
   await waitUntilAllowed(false);
-  await putUser('alice');
+  await putUser('alice', { password: PASSWORD, inherit: true });
   const successor = await enrol('alice');
   // The registry rejects a new user's commands until its store mirror includes that user.
   await eventually(async () => (await run(successor, { action: 'list' })).code !== 'denied');

@@ -101,7 +101,7 @@ test("A102: without any revocation record, a removed user's login works neither 
   await call(AdminService.removeUser, { name: 'alice' });
   await withoutRevocation();
   assert.deepEqual(await listAllowed(), []);
-  await putUser('alice');
+  await putUser('alice', { inherit: true });
   await withoutRevocation();
   assert.deepEqual(await listAllowed(), []);
 });

@@ -29,6 +29,8 @@ export interface InvitationRequest {
   readonly email?: string | undefined;
   /** Lifetime of the link in seconds, or 0 for the default. */
   readonly ttlSeconds: number;
+  /** See `UserStore.change`. */
+  readonly inherits?: boolean | undefined;
 }
 
 export interface IssuedInvitation {
@@ -65,7 +67,7 @@ export class InvitationService {
 
   /** Creates a user who cannot log in yet. Inviting again before the link is used replaces the link. */
   async invite(
-    { name, groups, logins, email, ttlSeconds }: InvitationRequest,
+    { name, groups, logins, email, ttlSeconds, inherits }: InvitationRequest,
     actor: string,
   ): Promise<IssuedInvitation> {
     const { users, passwords, now } = this.#deps;
@@ -73,27 +75,31 @@ export class InvitationService {
     checkAssignableGroups(groups ?? []);
     checkUserLogins(logins ?? []);
     const { token, invitation } = this.#create(name, 'invite', ttlSeconds);
-    const record = await users.change(name, ({ record: earlier }) => {
-      if (earlier !== undefined && earlier.invitation?.purpose !== 'invite') {
-        const remedy = `to let the user choose a new password, run: xylem users reset ${name}`;
-        throw new RegistryRequestError('exists', `user ${name} already exists`, remedy);
-      }
-      const changed: UserRecord = {
-        ...(earlier ?? { name, sshKeys: [], passkeys: [], published: [], disabled: false, createdAtMs: now() }),
-        groups: [...new Set(groups ?? earlier?.groups)].sort(),
-        logins: [...new Set(logins ?? earlier?.logins)],
-        ...editEmail(email),
-        password: passwords.unusable(),
-        invitation,
-        changedBy: actor,
-        changedAtMs: now(),
-      };
-      const details = {
-        groups: changed.groups.join(',').slice(0, 200),
-        logins: changed.logins?.join(',').slice(0, 200) ?? '',
-      };
-      return { record: changed, steps: [], entry: { kind: 'user.invited', actor, subject: `user/${name}`, details } };
-    });
+    const record = await users.change(
+      name,
+      ({ record: earlier }) => {
+        if (earlier !== undefined && earlier.invitation?.purpose !== 'invite') {
+          const remedy = `to let the user choose a new password, run: xylem users reset ${name}`;
+          throw new RegistryRequestError('exists', `user ${name} already exists`, remedy);
+        }
+        const changed: UserRecord = {
+          ...(earlier ?? { name, sshKeys: [], passkeys: [], published: [], disabled: false, createdAtMs: now() }),
+          groups: [...new Set(groups ?? earlier?.groups)].sort(),
+          logins: [...new Set(logins ?? earlier?.logins)],
+          ...editEmail(email),
+          password: passwords.unusable(),
+          invitation,
+          changedBy: actor,
+          changedAtMs: now(),
+        };
+        const details = {
+          groups: changed.groups.join(',').slice(0, 200),
+          logins: changed.logins?.join(',').slice(0, 200) ?? '',
+        };
+        return { record: changed, steps: [], entry: { kind: 'user.invited', actor, subject: `user/${name}`, details } };
+      },
+      inherits,
+    );
     return { token, expiresAtMs: invitation.expiresAtMs, record };
   }
 

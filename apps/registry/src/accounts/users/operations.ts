@@ -7,7 +7,6 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { mayAudit } from '@xylem/policy';
 import type { IssuedInvitation } from './invitations.ts';
-import { creationWarnings, removalWarnings } from '../../access/policy/name-reuse.ts';
 import { isMfaRequiredFor } from '../../access/policy/unconfirmed-groups.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import type { UserEdit } from './user-edit.ts';
@@ -49,13 +48,14 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
         disabled,
         replace,
         keepsPublications,
+        inherits: request.inherit,
       };
       const listLosses = isNew ? undefined : await trackLosses(context, name);
       const record = await context.users.put(
         { ...update, password: password === '' ? undefined : password },
         context.actor,
       );
-      const warnings = [...((await listLosses?.()) ?? []), ...(await warningsAfterChange(context, record, isNew))];
+      const warnings = [...((await listLosses?.()) ?? []), ...warningsAfterChange(context, record)];
       return { pin: context.pin(), root: context.root, warnings, logins: { names: record.logins ?? [] } };
     },
   }),
@@ -68,7 +68,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
     handle: async (request, context) => {
       const listLosses = await trackLosses(context, normalizeName(request.name));
       const record = await context.users.edit(editFromWire(request), context.actor);
-      const warnings = [...(await listLosses()), ...(await warningsAfterChange(context, record, false))];
+      const warnings = [...(await listLosses()), ...warningsAfterChange(context, record)];
       return { user: userToWire(record, context), warnings };
     },
   }),
@@ -109,8 +109,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
       const name = normalizeName(request.name);
       const listLosses = await trackLosses(context, name);
       const removed = await context.users.remove(name, context.actor);
-      const warnings = removed ? removalWarnings(context.activePolicy.rules.policy, name) : [];
-      return { removed, warnings: [...warnings, ...(await listLosses())] };
+      return { removed, warnings: await listLosses() };
     },
   }),
   operation(AdminService.checkUserChange, {
@@ -143,15 +142,16 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'recent-login',
     maxBodyBytes: MAX_USER_BYTES,
     creates: true,
-    handle: async ({ name, groups, logins, email, ttlSeconds }, context) => {
+    handle: async ({ name, groups, logins, email, ttlSeconds, inherit }, context) => {
       const request = {
         name: normalizeName(name),
         groups: groups.length === 0 ? undefined : normalizeGroups(groups),
         logins: logins.length === 0 ? undefined : logins,
         email,
         ttlSeconds,
+        inherits: inherit,
       };
-      return { link: await linkToWire(await context.invitations.invite(request, context.actor), true, context) };
+      return { link: linkToWire(await context.invitations.invite(request, context.actor), context) };
     },
   }),
   operation(AdminService.resetUser, {
@@ -163,18 +163,14 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
       const { invitations, actor } = context;
       const listLosses = await trackLosses(context, normalizeName(name));
       const issued = await invitations.reset(normalizeName(name), ttlSeconds, actor, keepPublications);
-      const link = await linkToWire(issued, false, context);
+      const link = linkToWire(issued, context);
       return { link: { ...link, warnings: [...(await listLosses()), ...link.warnings] } };
     },
   }),
 ];
 
-async function linkToWire(
-  { token, expiresAtMs, record }: IssuedInvitation,
-  isNew: boolean,
-  services: Services,
-): Promise<admin.InvitationLink> {
-  const warnings = await warningsAfterChange(services, record, isNew);
+function linkToWire({ token, expiresAtMs, record }: IssuedInvitation, services: Services): admin.InvitationLink {
+  const warnings = warningsAfterChange(services, record);
   return { path: `/invite#${token}`, root: services.root, expiresAtMs: BigInt(expiresAtMs), warnings };
 }
 
@@ -204,11 +200,8 @@ function warningContext({ activePolicy, hasSingleSignOn }: Services): UserWarnin
   return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
 }
 
-async function warningsAfterChange(services: Services, record: UserRecord, isNew: boolean): Promise<string[]> {
+function warningsAfterChange(services: Services, record: UserRecord): string[] {
   const context = warningContext(services);
-  const ofName = isNew
-    ? creationWarnings(context.policy, record.name, await services.users.hadEarlierHolder(record.name))
-    : [];
   const email = record.email?.toLowerCase();
   const other =
     email &&
@@ -216,7 +209,7 @@ async function warningsAfterChange(services: Services, record: UserRecord, isNew
       (each) => each.name !== record.name && getUserEmail(each)?.toLowerCase() === email,
     );
   const ofEmail = other ? [`${other.name} has the same email address, so an app may give both users one account`] : [];
-  return [...ofName, ...ofEmail, ...findUserWarnings(record, context)];
+  return [...ofEmail, ...findUserWarnings(record, context)];
 }
 
 function userToWire(record: UserRecord, services: Services): admin.User {

@@ -16,7 +16,7 @@ import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
 import { describeWithdrawals } from './user-withdrawals.ts';
-import { DISABLING_REASON, REMOVAL_REASON, isFirstHolder } from '../../store/records/user-state-record.ts';
+import { DISABLING_REASON, REMOVAL_REASON } from '../../store/records/user-state-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, RESERVED_NAMES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
@@ -38,8 +38,8 @@ export interface UserStoreDeps extends HostNameDeps {
   readonly releaseServiceAccount?: (name: string, actor: string) => Promise<void>;
   /** Rejects if a single sign-on must not create this user. */
   readonly checkExternalUser?: (login: ExternalLogin) => Promise<void>;
-  /** Called when a single sign-on has created a user. */
-  readonly onExternalUser?: (name: string) => void;
+  /** Rejects if a new user of this name would inherit from an earlier one. `xylem apply` checks its whole plan instead. */
+  readonly checkNewName?: (name: string) => Promise<void>;
 }
 
 export interface UserUpdate extends DisablingUpdate {
@@ -58,6 +58,8 @@ export interface UserUpdate extends DisablingUpdate {
   readonly sshKeys: readonly string[] | undefined;
   /** Whether an existing user may be updated. */
   readonly replace: boolean;
+  /** See `UserStore.change`. */
+  readonly inherits?: boolean | undefined;
 }
 
 type HashedUpdate = Omit<UserUpdate, 'password' | 'replace'> & { readonly password: PasswordHash | undefined };
@@ -105,11 +107,6 @@ export class UserStore {
     return beginUserTransaction(this.#deps.store, name, this.#deps.now);
   }
 
-  async hadEarlierHolder(name: string): Promise<boolean> {
-    const { state } = await this.read(name);
-    return state !== undefined && !isFirstHolder(state);
-  }
-
   /** Returns all users, sorted by name. */
   list(): Promise<readonly UserRecord[]> {
     return new Collection(this.#deps.store, USERS_PREFIX, decodeUser).list();
@@ -121,14 +118,18 @@ export class UserStore {
     checkUserName(name);
     const sshKeys = update.sshKeys && (await this.checkedSshKeys(name, update.sshKeys));
     const password = await this.#hash(name, update.password);
-    return this.change(name, ({ record }) => {
-      if (record !== undefined && !update.replace)
-        throw new RegistryRequestError(
-          'exists',
-          `user ${name} already exists; replace the user or choose another name`,
-        );
-      return this.#planUpdate(record, { ...update, sshKeys, password }, actor);
-    });
+    return this.change(
+      name,
+      ({ record }) => {
+        if (record !== undefined && !update.replace)
+          throw new RegistryRequestError(
+            'exists',
+            `user ${name} already exists; replace the user or choose another name`,
+          );
+        return this.#planUpdate(record, { ...update, sshKeys, password }, actor);
+      },
+      update.inherits,
+    );
   }
 
   /** Adds and removes single groups, logins and SSH keys of an existing user, so that concurrent edits all apply. */
@@ -217,13 +218,11 @@ export class UserStore {
    * account takeover.
    */
   async recordExternal(login: ExternalLogin): Promise<UserRecord> {
-    const { now, userTtlMs, onExternalUser } = this.#deps;
+    const { now, userTtlMs } = this.#deps;
     checkUserName(login.user);
-    checkGroups(login.groups);
+    checkGroups(login.groups ?? []);
     if ((await this.find(login.user)).record === undefined) await this.#deps.checkExternalUser?.(login);
-    let isNew = false;
-    const stored = await this.change(login.user, ({ record }) => {
-      isNew = record === undefined;
+    return this.change(login.user, ({ record }) => {
       if (record?.disabled === true)
         throw new RegistryRequestError('denied', 'the user is disabled; ask an administrator');
       if (record?.password !== undefined) {
@@ -263,13 +262,11 @@ export class UserStore {
         changedBy: record?.changedBy ?? 'single sign-on',
         changedAtMs: record?.changedAtMs ?? now(),
       };
-      const [identity, change] = [`user/${login.user}`, { issuer, subject, groups }];
-      const details = { groups: formatGroupList(groups) };
+      const [identity, change] = [`user/${login.user}`, { issuer, subject, groups, ...(!complete && { complete }) }];
+      const details = { groups: complete ? formatGroupList(groups) : 'unknown (no groups claim)' };
       const entry = { kind: 'user.signed-on', actor: identity, subject: identity, details, change } as const;
       return { record: changed, steps: [], entry };
     });
-    if (isNew) onExternalUser?.(login.user);
-    return stored;
   }
 
   /** Updates a user's passkeys. `change` may throw a RegistryRequestError to reject the update. */
@@ -366,11 +363,16 @@ export class UserStore {
     throw new RegistryRequestError('exists', `this SSH key already belongs to ${who}`);
   }
 
-  /** Writes the record that `decide` returns. If the user changes concurrently, `decide` is called again. */
-  async change(name: string, decide: (read: UserView) => Change): Promise<UserRecord> {
+  /**
+   * Writes the record that `decide` returns. If the user changes concurrently, `decide` is called again.
+   *
+   * @param inherits Whether a new user may get what an earlier user of the name has left.
+   */
+  async change(name: string, decide: (read: UserView) => Change, inherits = false): Promise<UserRecord> {
     return retryOnConflict(async () => {
       const read = await this.read(name);
       const { record, steps, revocation, entry: given } = decide(read);
+      if (read.record === undefined && !inherits) await this.#deps.checkNewName?.(name);
       const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
       const entry = given && {
         change: describeUserChange(record),

@@ -4,7 +4,6 @@ import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { WorkloadService, selectPage } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
-import { creationWarnings, removalWarnings } from '../../access/policy/name-reuse.ts';
 import { findPastedKeyWarnings } from './pasted-keys.ts';
 import type { CreatedApiKey } from './service-accounts.ts';
 import { findUserWarnings } from '../users/user-warnings.ts';
@@ -28,16 +27,11 @@ export const WORKLOAD_OPERATIONS: readonly Operation<Services>[] = [
     creates: true,
     needsBuiltInCa: true,
     maxBodyBytes: MAX_USER_BYTES,
-    handle: async ({ name, groups }, { serviceAccounts, users, activePolicy, hasSingleSignOn, actor }) => {
+    handle: async ({ name, groups, inherit }, { serviceAccounts, activePolicy, hasSingleSignOn, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
-      const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor);
+      const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor, inherit);
       const context = { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
-      const isReused = await users.hadEarlierHolder(record.name);
-      const warnings = [
-        ...creationWarnings(context.policy, record.name, isReused),
-        ...findUserWarnings(record, context),
-      ];
-      return { account: accountToWire(record), warnings };
+      return { account: accountToWire(record), warnings: findUserWarnings(record, context) };
     },
   }),
   operation(WorkloadService.listServiceAccounts, {
@@ -58,19 +52,10 @@ export const WORKLOAD_OPERATIONS: readonly Operation<Services>[] = [
     foundIf: 'removed',
     needsBuiltInCa: true,
     handle: async (request, context) => {
-      const { serviceAccounts, workloadRules, activePolicy, actor } = context;
       const name = normalizeAccount(request.name);
       const listLosses = await trackLosses(context, name);
-      const removed = await serviceAccounts.remove(name, actor);
-      const ruleWarnings = workloadRules.cached
-        .filter(({ account }) => account === name)
-        .map((rule) => `a workload rule still names ${name}; remove it: xylem workload-rules rm ${rule.name}`);
-      return {
-        removed,
-        warnings: removed
-          ? [...removalWarnings(activePolicy.rules.policy, name), ...ruleWarnings, ...(await listLosses())]
-          : [],
-      };
+      const removed = await context.serviceAccounts.remove(name, context.actor);
+      return { removed, warnings: removed ? await listLosses() : [] };
     },
   }),
   operation(WorkloadService.addApiKey, {

@@ -53,33 +53,38 @@ export class ServiceAccountStore {
     this.#keys = new Collection(deps.store, API_KEYS_PREFIX, decodeApiKey);
   }
 
-  async add(name: string, groups: readonly string[], actor: string): Promise<UserRecord> {
+  /** @param inherits See `UserStore.change`. */
+  async add(name: string, groups: readonly string[], actor: string, inherits = false): Promise<UserRecord> {
     checkUserName(name);
     checkAssignableGroups(groups);
-    return this.#deps.users.change(name, ({ record }) => {
-      if (record !== undefined)
-        throw new RegistryRequestError(
-          'exists',
-          `a user or service account named ${name} already exists`,
-          'choose another name',
-        );
-      const salt = `${SERVICE_ACCOUNT_SALT}${randomBytes(16).toString('base64url')}`;
-      const nowMs = Date.now();
-      const account: UserRecord = {
-        name,
-        groups: [...new Set(groups)].sort(),
-        password: { ...this.#deps.passwords.unusable(), salt },
-        sshKeys: [],
-        passkeys: [],
-        published: [],
-        disabled: false,
-        createdAtMs: nowMs,
-        changedBy: actor,
-        changedAtMs: nowMs,
-      };
-      const details = { groups: account.groups.join(',').slice(0, 200), serviceAccount: true };
-      return { record: account, steps: [], entry: { kind: 'user.put', actor, subject: `user/${name}`, details } };
-    });
+    return this.#deps.users.change(
+      name,
+      ({ record }) => {
+        if (record !== undefined)
+          throw new RegistryRequestError(
+            'exists',
+            `a user or service account named ${name} already exists`,
+            'choose another name',
+          );
+        const salt = `${SERVICE_ACCOUNT_SALT}${randomBytes(16).toString('base64url')}`;
+        const nowMs = Date.now();
+        const account: UserRecord = {
+          name,
+          groups: [...new Set(groups)].sort(),
+          password: { ...this.#deps.passwords.unusable(), salt },
+          sshKeys: [],
+          passkeys: [],
+          published: [],
+          disabled: false,
+          createdAtMs: nowMs,
+          changedBy: actor,
+          changedAtMs: nowMs,
+        };
+        const details = { groups: account.groups.join(',').slice(0, 200), serviceAccount: true };
+        return { record: account, steps: [], entry: { kind: 'user.put', actor, subject: `user/${name}`, details } };
+      },
+      inherits,
+    );
   }
 
   async list(): Promise<readonly UserRecord[]> {

@@ -32,6 +32,8 @@ export interface ServiceAccount {
 export interface AddServiceAccountRequest {
   name: string;
   groups: string[];
+  /** As in PutUserRequest. */
+  inherit?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -409,7 +411,7 @@ export const ServiceAccount: MessageFns<ServiceAccount> = {
 };
 
 function createBaseAddServiceAccountRequest(): AddServiceAccountRequest {
-  return { name: "", groups: [], _unknownFields: {} };
+  return { name: "", groups: [], inherit: undefined, _unknownFields: {} };
 }
 
 export const AddServiceAccountRequest: MessageFns<AddServiceAccountRequest> = {
@@ -419,6 +421,9 @@ export const AddServiceAccountRequest: MessageFns<AddServiceAccountRequest> = {
     }
     for (const v of message.groups) {
       writer.uint32(18).string(v!);
+    }
+    if (message.inherit !== undefined) {
+      writer.uint32(24).bool(message.inherit);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -460,6 +465,14 @@ export const AddServiceAccountRequest: MessageFns<AddServiceAccountRequest> = {
             message.groups.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.inherit = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -487,6 +500,7 @@ export const AddServiceAccountRequest: MessageFns<AddServiceAccountRequest> = {
     const message = createBaseAddServiceAccountRequest();
     message.name = object.name ?? "";
     message.groups = object.groups?.map((e) => e) || [];
+    message.inherit = object.inherit ?? undefined;
     return message;
   },
 };
