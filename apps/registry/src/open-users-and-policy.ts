@@ -102,7 +102,7 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
   const policies = new PolicyStore({ ...shared, unpublish: users.unpublish.bind(users) });
   const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
-  const receivers = new Receivers({ settings, store: records, audit, telemetry });
+  const receivers = new Receivers({ settings, store: records, audit, telemetry, directory, activePolicy });
   const requests = new AccessRequestService({
     store: records,
     activePolicy,

@@ -29,7 +29,8 @@ export const NOTIFICATION_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'any-login',
     handle: async (request, { receivers }) => {
       const { records, nextPageToken } = selectPage(await receivers.records.list(), ({ name }) => name, request);
-      return { receivers: records.map(encode), nextPageToken };
+      const listed = records.map((each) => encode({ ...each, failure: receivers.findDeparture(each) ?? each.failure }));
+      return { receivers: listed, nextPageToken };
     },
   }),
   operation(AdminService.removeReceiver, {

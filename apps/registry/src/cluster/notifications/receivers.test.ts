@@ -89,3 +89,30 @@ test('a notification about an access request outlasts the registry that could no
   await eventually('the second delivery', () => bodies.length > 1);
   assert.match(bodies[1], /requests .*db\.berlin/);
 });
+
+test('a receiver gets nothing once the administrator who added it has left', async (t) => {
+  const { r1 } = await openRestoreBench(t, STORES[0]);
+  const { receivers, activePolicy } = r1.registry.services;
+  const yaml = `admins: ['group:ops']`;
+  await r1.call(AdminService.setPolicy, { yaml, expectedVersion: 0n, checkOnly: false });
+  const promote = () => r1.putUser('ada', { groups: ['ops'], password: 'correct horse' });
+  await promote();
+  const request = admin.AddReceiverRequest.fromPartial({ url: 'http://127.0.0.1:1/', only: 'requests' });
+  await r1.call(AdminService.addReceiver, { ...request, name: 'chat' });
+  await receivers.add({ ...request, name: 'phone' }, 'user/ada');
+  for (const [change, cause] of [
+    [() => undefined, undefined],
+    [() => r1.putUser('ada', { groups: [] }), /no longer an administrator/],
+    [promote, undefined],
+    [() => r1.putUser('ada', { disabled: true }), /is disabled/],
+    [() => r1.call(AdminService.removeUser, { name: 'ada' }), /was removed/],
+    [promote, /was removed/],
+  ]) {
+    await change();
+    await activePolicy.catchUp();
+    const names = receivers.subscribedTo('requests').map(({ name }) => name);
+    assert.deepEqual(names, cause ? ['chat'] : ['chat', 'phone'], String(cause));
+    assert.match(receivers.listWarnings()[0]?.detail ?? '', cause ?? /^$/);
+  }
+  assert.match((await receivers.test('phone')).failure, /was removed/);
+});

@@ -14,13 +14,15 @@ import type { WebhookFormat } from '../../config/notification-settings.ts';
 import { Collection } from '../../store/collection.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { planDeletion } from '../../store/transaction.ts';
+import { findDeparture } from './departures.ts';
+import type { DepartureDeps } from './departures.ts';
 import type { Message } from './formats.ts';
 import { TEST_MESSAGE, describeRequestEvent } from './messages.ts';
 import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX, decodeReceiver } from '../../store/records/receiver-record.ts';
 import type { ReceiverRecord } from '../../store/records/receiver-record.ts';
 import { Webhook, describeWebhookUrlRule, isWebhookUrl, readSecretFiles } from './webhook.ts';
 
-interface ReceiversDeps {
+interface ReceiversDeps extends DepartureDeps {
   readonly settings: RegistrySettings;
   readonly store: RegistryStore;
   readonly audit: AuditLog;
@@ -118,6 +120,8 @@ export class Receivers {
   async test(name: string): Promise<admin.TestReceiverResponse> {
     const receiver = isName(name) ? (await this.records.find(name))?.record : undefined;
     if (receiver === undefined) return { found: false, failure: '' };
+    const departure = this.findDeparture(receiver);
+    if (departure !== undefined) return { found: true, failure: departure };
     const failure = await this.#openWebhook(receiver).sendNow(TEST_MESSAGE);
     await this.#saveOutcome(receiver, failure);
     return { found: true, failure: failure ?? '' };
@@ -135,7 +139,11 @@ export class Receivers {
   }
 
   subscribedTo(topic: 'problems' | 'requests'): readonly ReceiverRecord[] {
-    return this.records.mirrored.filter(({ only }) => only === '' || only === topic);
+    return this.records.mirrored.filter((each) => ['', topic].includes(each.only) && !this.findDeparture(each));
+  }
+
+  findDeparture(receiver: ReceiverRecord): string | undefined {
+    return findDeparture(this.#deps, receiver);
   }
 
   /** Resolves with whether the message was delivered. It never rejects. */
@@ -149,16 +157,19 @@ export class Receivers {
     return detail === undefined;
   }
 
-  /** Returns the receivers whose latest message was not delivered. */
+  /** Returns the receivers that get no messages, or whose latest message was not delivered. */
   listWarnings(): access.HealthProblem[] {
     const warn = (subject: string, failure: string | undefined, remedy: string): access.HealthProblem[] =>
       failure
         ? [{ component: 'notifications', subject, detail: `cannot notify ${subject}: ${failure}; ${remedy}` }]
         : [];
     return [
-      ...this.records.mirrored.flatMap(({ name, failure }) =>
-        warn(name, failure, `fix or replace the receiver, and run: xylem notifications test ${name}`),
-      ),
+      ...this.records.mirrored.flatMap((receiver) => {
+        const [{ name, failure }, departure] = [receiver, this.findDeparture(receiver)];
+        return departure === undefined
+          ? warn(name, failure, `fix or replace the receiver, and run: xylem notifications test ${name}`)
+          : warn(name, departure, `run xylem notifications rm ${name}, and add it again if it is still wanted`);
+      }),
       ...warn(CONFIGURED_RECEIVER, this.#configuredFailure, 'check its urlFile; the next delivery clears this warning'),
     ];
   }
@@ -179,6 +190,8 @@ export class Receivers {
     const readSecrets = async (): Promise<ReceiverRecord> => {
       const { record } = await this.records.read(name).catch(() => ({ record: this.records.peek(name) }));
       if (record?.createdAtMs !== createdAtMs) throw new Error('the receiver was removed');
+      const departure = this.findDeparture(record);
+      if (departure !== undefined) throw new Error(departure);
       return record;
     };
     const webhook = new Webhook({ format, webUrl: this.#webUrl, readSecrets });
