@@ -73,6 +73,7 @@ test('an SSH certificate expires with the temporary rule that grants one of its 
   const { publicKey: key } = generateKeyPairSync('ed25519');
   const { logins, notAfterMs } = issuer.answer({ ...TARGET, key });
   assert.deepEqual([logins, notAfterMs], [['deploy', 'root'], untilMs]);
+  assert.equal(issuer.answer({ ...TARGET, key, loginEndMs: untilMs - 1 }).notAfterMs, untilMs - 1);
 });
 
 test('a rule with mfa stops being a deny rule for older readers when it expires', async (t) => {

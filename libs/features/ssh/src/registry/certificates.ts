@@ -32,6 +32,8 @@ interface SshCertificateIssueRequest extends UserTarget {
    * SSH login.
    */
   readonly delegation?: Delegation | undefined;
+  /** When the login ends for which a user gets the certificate. */
+  readonly loginEndMs?: number;
 }
 
 interface SshCertificateIssueResult {
@@ -114,7 +116,11 @@ export class SshCertificateIssuer {
     const nowMs = Date.now();
     // The certificate must not outlive a temporary SSH login name. Otherwise, a user with permanent access to the node
     // could still start a session under that name after it has expired.
-    const notAfterMs = Math.min(nowMs + LIFETIME_MS, policy.findFirstLoginExpiry(question));
+    const notAfterMs = Math.min(
+      nowMs + LIFETIME_MS,
+      policy.findFirstLoginExpiry(question),
+      request.loginEndMs ?? Infinity,
+    );
     const [secret] = sshSecrets.ofSite(leaf);
     const certify = (
       holder: KeyObject,

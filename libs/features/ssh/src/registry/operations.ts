@@ -219,10 +219,18 @@ function listAuthorities(target: string, services: SshServices) {
 /** Issues a certificate for the key of the caller's login. */
 function issueForUser(
   { target, login }: ReturnType<typeof splitLogin>,
-  { user, publicKey: key, delegation }: SignedLogin & { readonly delegation?: Delegation | undefined },
+  { user, publicKey: key, delegation, notAfterMs }: SignedLogin & { readonly delegation?: Delegation | undefined },
   services: SshServices,
 ) {
-  return new SshCertificateIssuer(services).answer({ ...readSshTarget(target), user, key, login, delegation });
+  const loginEndMs = Math.min(notAfterMs, delegation?.untilMs ?? Infinity);
+  return new SshCertificateIssuer(services).answer({
+    ...readSshTarget(target),
+    user,
+    key,
+    login,
+    delegation,
+    loginEndMs,
+  });
 }
 
 /** Issues the certificate with which a root proxy logs in for the holder of an access token. */
