@@ -219,7 +219,7 @@ describe('xylem sites', () => {
     );
     assert.match(
       await succeed(runAs('alice', 'sites', 'rm', 'berlin', '--yes')),
-      /agents: a1\n.*join tokens: [0-9a-f]{8}\n.*\n.*rules: berlin-web\n.*apps: wiki.example.com\n.*hosts: demo.example.com\n/,
+      /agents: a1\n.*join tokens: [0-9a-f]{8}\n.*shared: demo.example.com\n.*\n.*rules: berlin-web\n.*apps: wiki.example.com\n/,
     );
     assert.deepEqual(JSON.parse(await succeed(runAs('alice', 'sites', 'ls', '--json'))), { sites: [] });
     assert.doesNotMatch(await succeed(runAs('alice', 'tokens', 'ls')), /berlin/);
