@@ -31,7 +31,7 @@ export function PasswordCard({ account }: { readonly account: OwnAccount }) {
       </header>
       <p class="within" role="status">
         {isChanged.value
-          ? 'Your password has been changed, and you have been signed out on your other devices.'
+          ? 'Your password has been changed, and your logins on other devices are revoked.'
           : describePassword(account)}
       </p>
       {isOpen.value && (

@@ -66,7 +66,7 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
         if (!revoked) throw new CommandError(STATUS.noHost, `API key ${id} not found; see: xylem api-keys ls`);
         return json === true
           ? formatJsonOutput({ id, revoked })
-          : `API key ${id} revoked; its account's logins have ended, and its published ports are removed\n`;
+          : `API key ${id} revoked; its account's logins are revoked, and its published ports are removed\n`;
       });
     });
 }

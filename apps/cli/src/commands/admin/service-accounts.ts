@@ -64,7 +64,7 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
           throw new CommandError(STATUS.noHost, `service account ${shown} not found; see: xylem service-accounts ls`);
         if (json === true) return formatJsonOutput(result);
         warn(result.warnings);
-        return `service account ${shown} removed; its API keys, workload rules and logins no longer work\n${formatAccountLockNotice([shown])}`;
+        return `service account ${shown} removed; its API keys, workload rules and logins are revoked\n${formatAccountLockNotice([shown])}`;
       }),
     );
 }
