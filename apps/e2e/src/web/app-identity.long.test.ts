@@ -136,13 +136,13 @@ test('the app can tell a new user from a removed user of the same name', async (
   );
   assert.deepEqual([sub, email, groups], ['carol', 'carol@example.com', ['family']]);
   assert.deepEqual([first.HTTP_XYLEM_USER_ID, first.HTTP_XYLEM_EMAIL], [user_id, email]);
-  assert.match(await site.xylem('users set tester --email CAROL@example.com'), /carol has the same email address/);
+  await site.xylem('users set tester --email CAROL@example.com');
   await site.xylem('users set carol --add-group editors');
   await eventually(async () => (await visit(bearer(carol))).HTTP_XYLEM_GROUPS, /^editors,family$/, LONG_WAIT);
+  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_EMAIL, undefined, 'an address that two users share');
   await site.xylem('users rm carol');
-  assert.match(await site.xylem('users invite carol'), /an earlier user was also called carol/);
-  await site.xylem('users rm carol');
-  const second = await visit(bearer(await site.addUser('carol', '--group', 'family')));
+  await assert.rejects(site.xylem('users invite carol'), /would inherit: .*any account of that name in an app/);
+  const second = await visit(bearer(await site.addUser('carol', '--group', 'family', '--inherit')));
   assert.match(second.HTTP_XYLEM_USER_ID, /^\w{16,}$/);
   assert.notEqual(second.HTTP_XYLEM_USER_ID, user_id);
   assert.equal(second.HTTP_XYLEM_EMAIL, undefined);

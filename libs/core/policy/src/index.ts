@@ -40,7 +40,7 @@ export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
 export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
-export { findApproverWarnings, findUserMentions } from './file/warnings.ts';
+export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
 export { resolveRequest } from './rules/approvals.ts';
 export type { Approval, RequestPart } from './rules/approvals.ts';

@@ -6,10 +6,12 @@ import { buildAppClaims } from './app-claims.ts';
 
 const { policy } = readPolicy('groups: { family: [carol] }');
 const external = { groups: ['staff'], untilMs: 2, email: 'sso@example.com' };
+const others = [{ name: 'dave', email: 'Shared@example.com' }];
 
 test('an app learns the ID, the email address and either all groups or their number', () => {
   for (const [user, expected] of [
     [{}, { groups: ['family'] }],
+    [{ email: 'shared@example.com' }, { groups: ['family'] }],
     [
       { groups: ['ops'], external },
       { groups: ['family', 'ops', 'staff'], email: 'sso@example.com' },
@@ -20,7 +22,7 @@ test('an app learns the ID, the email address and either all groups or their num
     ],
     [{ groups: Array.from({ length: 200 }, (_, index) => `department-${index}`) }, { groups_omitted: 201 }],
   ])
-    assert.deepEqual(buildAppClaims(policy, '1f', { name: 'carol', groups: [], ...user }, 1), {
+    assert.deepEqual(buildAppClaims(policy, '1f', { name: 'carol', groups: [], ...user }, others, 1), {
       user_id: '1f',
       email: undefined,
       ...expected,

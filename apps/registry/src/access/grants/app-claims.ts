@@ -1,7 +1,7 @@
 import { resolvePrincipals } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { JWTPayload } from 'jose';
-import { getUserEmail, getUserGroups } from '../../store/records/user-record.ts';
+import { findOwnEmail, getUserGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 
 /** Keeps all identity headers together below the 8 KiB that many servers accept. */
@@ -15,10 +15,11 @@ export function buildAppClaims(
   policy: Policy,
   id: string | undefined,
   user: UserRecord | undefined,
+  all: readonly UserRecord[],
   nowMs: number,
 ): JWTPayload {
   if (user === undefined) return {};
   const groups = [...resolvePrincipals(policy, user.name, getUserGroups(user, nowMs)).groups].sort();
   const fits = Buffer.byteLength(JSON.stringify(groups)) <= MAX_GROUPS_BYTES;
-  return { user_id: id, email: getUserEmail(user), ...(fits ? { groups } : { groups_omitted: groups.length }) };
+  return { user_id: id, email: findOwnEmail(user, all), ...(fits ? { groups } : { groups_omitted: groups.length }) };
 }

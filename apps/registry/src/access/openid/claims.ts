@@ -2,23 +2,12 @@
 import { listFirst } from '@xylem/base';
 import { resolvePrincipals } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
-import { getUserEmail, getUserGroups } from '../../store/records/user-record.ts';
+import { findOwnEmail, getUserEmail, getUserGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 
 export const CLAIM_NAMES = ['sub', 'name', 'preferred_username', 'email', 'email_verified', 'groups'];
 
 const MAX_NAMED = 10;
-
-/** The holders of each email address, for each list of users. */
-const holdersByList = new WeakMap<readonly UserRecord[], ReadonlyMap<string | undefined, readonly UserRecord[]>>();
-
-/** Returns the user's address, unless another user has it too: many apps link accounts by address. */
-function findOwnEmail(user: UserRecord, all: readonly UserRecord[]): string | undefined {
-  const holders = holdersByList.get(all) ?? Map.groupBy(all, (each) => getUserEmail(each)?.toLowerCase());
-  holdersByList.set(all, holders);
-  const email = getUserEmail(user);
-  return email && holders.get(email.toLowerCase())?.some(({ name }) => name !== user.name) ? undefined : email;
-}
 
 /** Returns the claims other than `sub`. Only an administrator or the identity provider can set an email address. */
 export function buildClaims(user: UserRecord, all: readonly UserRecord[], policy: Policy): Record<string, unknown> {

@@ -7,14 +7,14 @@ import type { StoreMirror } from '../../store/mirror.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { isManagedByScim } from '../scim/matching.ts';
 
-const SIGN_ON_LIFETIME_DAYS = 7;
 const DAY_MS = 86_400_000;
+const SIGN_ON_LIFETIME_MS = 7 * DAY_MS;
 
 /** Returns when the user must have signed on again, in Unix milliseconds, or Infinity if they need not. */
 export function findLapseMs(mirror: StoreMirror, record: UserRecord | undefined): number {
   // A user who was given a password can no longer sign on.
   if (record?.external?.confirmedAtMs === undefined || record.password !== undefined) return Infinity;
-  return isManagedByScim(mirror, record) ? Infinity : record.external.confirmedAtMs + SIGN_ON_LIFETIME_DAYS * DAY_MS;
+  return isManagedByScim(mirror, record) ? Infinity : record.external.confirmedAtMs + SIGN_ON_LIFETIME_MS;
 }
 
 /**
@@ -23,7 +23,7 @@ export function findLapseMs(mirror: StoreMirror, record: UserRecord | undefined)
  * @param root The web UI's host:port, or an empty string if it is not configured.
  */
 export function lapsedError(credential: 'SSH key' | 'passkey', root: string): RegistryRequestError {
-  const cause = `your last single sign-on was more than ${SIGN_ON_LIFETIME_DAYS} days ago`;
+  const cause = `your last single sign-on was more than ${SIGN_ON_LIFETIME_MS / DAY_MS} days ago`;
   const where =
     credential === 'passkey'
       ? 'once'

@@ -55,7 +55,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
         { ...update, password: password === '' ? undefined : password },
         context.actor,
       );
-      const warnings = [...((await listLosses?.()) ?? []), ...warningsAfterChange(context, record)];
+      const warnings = [...((await listLosses?.()) ?? []), ...findUserWarnings(record, warningContext(context))];
       return { pin: context.pin(), root: context.root, warnings, logins: { names: record.logins ?? [] } };
     },
   }),
@@ -68,7 +68,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
     handle: async (request, context) => {
       const listLosses = await trackLosses(context, normalizeName(request.name));
       const record = await context.users.edit(editFromWire(request), context.actor);
-      const warnings = [...(await listLosses()), ...warningsAfterChange(context, record)];
+      const warnings = [...(await listLosses()), ...findUserWarnings(record, warningContext(context))];
       return { user: userToWire(record, context), warnings };
     },
   }),
@@ -170,7 +170,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
 ];
 
 function linkToWire({ token, expiresAtMs, record }: IssuedInvitation, services: Services): admin.InvitationLink {
-  const warnings = warningsAfterChange(services, record);
+  const warnings = findUserWarnings(record, warningContext(services));
   return { path: `/invite#${token}`, root: services.root, expiresAtMs: BigInt(expiresAtMs), warnings };
 }
 
@@ -198,18 +198,6 @@ function normalizeGroups(groups: readonly string[]): string[] {
 
 function warningContext({ activePolicy, hasSingleSignOn }: Services): UserWarningContext {
   return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
-}
-
-function warningsAfterChange(services: Services, record: UserRecord): string[] {
-  const context = warningContext(services);
-  const email = record.email?.toLowerCase();
-  const other =
-    email &&
-    services.activePolicy.users.find(
-      (each) => each.name !== record.name && getUserEmail(each)?.toLowerCase() === email,
-    );
-  const ofEmail = other ? [`${other.name} has the same email address, so an app may give both users one account`] : [];
-  return [...ofEmail, ...findUserWarnings(record, context)];
 }
 
 function userToWire(record: UserRecord, services: Services): admin.User {

@@ -252,6 +252,17 @@ export function getUserEmail(record: UserRecord): string | undefined {
   return record.email ?? record.external?.email;
 }
 
+/** The holders of each email address, for each list of users. */
+const holdersByList = new WeakMap<readonly UserRecord[], ReadonlyMap<string | undefined, readonly UserRecord[]>>();
+
+/** Returns the user's address, unless another user has it too: many apps link accounts by address. */
+export function findOwnEmail(user: UserRecord, all: readonly UserRecord[]): string | undefined {
+  const holders = holdersByList.get(all) ?? Map.groupBy(all, (each) => getUserEmail(each)?.toLowerCase());
+  holdersByList.set(all, holders);
+  const email = getUserEmail(user);
+  return email && holders.get(email.toLowerCase())?.some(({ name }) => name !== user.name) ? undefined : email;
+}
+
 /** Accepts only ASCII, so that no app can fold two users' addresses into one. */
 export function isEmailAddress(value: string): boolean {
   return value.length <= 254 && z.regexes.html5Email.test(value);

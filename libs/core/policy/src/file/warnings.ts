@@ -74,11 +74,6 @@ export function findPolicyWarnings(
   return [...warnings.slice(0, MAX_WARNINGS), { message: `and ${more} more warnings`, paths: [] }];
 }
 
-/** Returns the places where the policy names each user, such as `admins`, `group dba` or `rule databases`. */
-export function findUserMentions(policy: Policy): ReadonlyMap<string, readonly string[]> {
-  return new Map([...findUserPlaces(policy)].map(([user, places]) => [user, places.map(({ where }) => where)]));
-}
-
 function findUserPlaces(policy: Policy): ReadonlyMap<string, readonly Place[]> {
   const mentions = new Map<string, Place[]>();
   const note = (users: readonly string[], place: Place): void => {
@@ -126,7 +121,7 @@ function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): read
   return [...findUserPlaces(policy)]
     .filter(([user]) => removed.has(user))
     .map(([user, places]) => ({
-      message: `${places.map(({ where }) => where).join(', ')}: user ${user} was removed; delete the name, or a new user of that name inherits these rights`,
+      message: `${places.map(({ where }) => where).join(', ')}: user ${user} was removed; delete the name`,
       paths: places[0]?.pathsTo(subjectStep({ kind: 'user', user })) ?? [],
     }));
 }
