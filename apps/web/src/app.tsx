@@ -1,10 +1,10 @@
 import { useEffect } from 'preact/hooks';
 import { UploadStatus } from './files/upload-status.tsx';
 import { mayOpen, Navigation } from './navigation.tsx';
-import { OpenScreen } from './open/open.tsx';
+import { followsShareLink, OpenScreen } from './open/open.tsx';
 import { endMarkedLogins, endMarkedLoginsLater, isSignOutUnfinished } from './receipts.ts';
 import { followLink, path, screen } from './route.ts';
-import { signInError, RequestFailedError, loadSession, mayAudit, reloadIfUserChanged, session } from './session.ts';
+import { signInError, RequestFailedError, loadSession, mayAudit, reloadIfUserLeft, session } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
 import { SitesScreen } from './sites/screen.tsx';
 import { LazyScreen } from './ui/lazy-screen.tsx';
@@ -54,7 +54,8 @@ async function enter(): Promise<void> {
 export function App() {
   useEffect(() => {
     document.addEventListener('click', followLink);
-    window.addEventListener('storage', reloadIfUserChanged);
+    window.addEventListener('storage', reloadIfUserLeft);
+    window.addEventListener('pageshow', reloadIfUserLeft);
     window.addEventListener('storage', endMarkedLoginsLater);
     void endMarkedLogins();
     // An invitation is for someone else than the user who may be signed in.
@@ -81,8 +82,8 @@ function Page() {
   // Render nothing during the session request, so that the layout does not flash before the sign-in screen.
   if (session.value === undefined) return null;
   if (path.value === '/openid/authorize') return <LazyScreen name="OpenIdScreen" />;
-  if (session.value === null) return <SignInScreen />;
-  if (screen.value === 'open') return <OpenScreen />;
+  if (session.value === null && !followsShareLink) return <SignInScreen />;
+  if (session.value === null || screen.value === 'open') return <OpenScreen />;
   return (
     <div class="frame">
       <a class="skip" href="#main">

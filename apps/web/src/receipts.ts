@@ -3,6 +3,7 @@
  * delete, so it must end them all. A receipt ends one login and can do nothing else.
  */
 import { signal } from '@preact/signals';
+import { tellOpenedApps } from './opened-apps.ts';
 
 /** In localStorage, `<PREFIX><name>` holds `<receipt> <user>`. A receipt without a user is waiting to be ended. */
 const PREFIX = 'xylem-app ';
@@ -56,7 +57,7 @@ export function endMarkedLoginsLater(): void {
   retry = window.setTimeout(() => void endMarkedLogins(), RETRY_MS);
 }
 
-/** Ends the logins that are waiting to be ended, and retries until none is left. */
+/** Ends the logins that are waiting to be ended, and retries until none is left. Then has the apps' caches cleared. */
 export async function endMarkedLogins(): Promise<void> {
   clearTimeout(retry);
   for (const key of listReceipts(0)) {
@@ -69,9 +70,11 @@ export async function endMarkedLogins(): Promise<void> {
     clearTimeout(slow);
     if (!response?.ok) {
       isSignOutUnfinished.value = true;
-      return endMarkedLoginsLater();
+      endMarkedLoginsLater();
+      return tellOpenedApps(false);
     }
     localStorage.removeItem(key);
   }
   isSignOutUnfinished.value = false;
+  await tellOpenedApps(true);
 }

@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import { deviceName } from './device-name.ts';
 import type { FactorChallenge, FactorResult } from './mfa/api.ts';
 import { fetchWithBusyRetry } from './busy-retry.ts';
+import { noteUserLeft } from './opened-apps.ts';
 import { endLogins, keepReceipt } from './receipts.ts';
 
 export interface WebSession {
@@ -19,6 +20,8 @@ export interface WebSession {
   readonly hasOnlyApps?: boolean;
   /** Ends the login; see receipts.ts. An older root proxy omits it. */
   readonly receipt?: string;
+  /** Tells this user from all others, also from an earlier user of the same name. An older root proxy omits it. */
+  readonly owner?: string;
 }
 
 /** The current session. It is undefined while loading and null when the user is signed out. */
@@ -55,6 +58,10 @@ const FORBIDDEN = 403;
 const HOME = 'xylem-home';
 /** The localStorage key for the user who signed in last. */
 const USER = 'xylem-user';
+/** The localStorage key for that user's `owner`. */
+const OWNER = 'xylem-owner';
+/** In localStorage from a sign-out until the next single sign-on. The provider's session may be the previous user's. */
+const HAS_SIGNED_OUT = 'xylem-signed-out';
 
 /** The user whose data and unsent input this page may hold. */
 let pageUser: string | undefined;
@@ -72,11 +79,23 @@ export function sessionUrl(path: string): string {
 }
 
 /** Reloads the page if someone else has signed in, in any tab, and reports whether it has done so. */
-export function reloadIfUserChanged(): boolean {
+function reloadIfUserChanged(): boolean {
   if (pageUser === undefined || pageUser === (localStorage.getItem(USER) ?? pageUser)) return false;
   session.value = null;
   location.reload();
   return true;
+}
+
+/** Reloads the page if it shows a session that has been signed out in another tab, or while the page was cached. */
+export function reloadIfUserLeft(): void {
+  if (reloadIfUserChanged() || !session.value || HOME in localStorage) return;
+  session.value = null;
+  location.reload();
+}
+
+/** Whether someone has signed out of this browser, and no single sign-on has followed. */
+export function hasSignedOut(): boolean {
+  return HAS_SIGNED_OUT in localStorage;
 }
 
 /** Reports whether a refusal means that the request requires new second-factor verification. */
@@ -255,7 +274,11 @@ export async function loadSession(): Promise<void> {
   const loaded = (await (await apiRequest('GET', '/api/session')).json()) as WebSession;
   // If another tab has changed the user in the meantime, this response may be about the previous one.
   if (userBefore !== localStorage.getItem(USER)) return loadSession();
-  const { user } = loaded;
+  const { user, owner } = loaded;
+  if (owner !== undefined && owner !== localStorage.getItem(OWNER)) {
+    noteUserLeft(owner);
+    localStorage.setItem(OWNER, owner);
+  }
   const ending = endLogins(user);
   keepReceipt(`${loaded.notAfterMs} ${user}`, user, loaded.receipt);
   localStorage.setItem(USER, user);
@@ -302,7 +325,7 @@ export async function fetchSignInMethods(): Promise<SignInMethods> {
 export async function startSingleSignOn(
   options: { readonly reauthenticate?: boolean; readonly returnTo?: string } = {},
 ): Promise<void> {
-  const path = options.reauthenticate === true ? '/api/leave?reauthenticate' : '/api/leave';
+  const path = options.reauthenticate === true || hasSignedOut() ? '/api/leave?reauthenticate' : '/api/leave';
   const answer = await checkResponse(await request('POST', path, undefined, AbortSignal.timeout(TIMEOUT_MS)));
   const { address } = (await answer.json()) as { readonly address: string };
   const state = new URL(address).searchParams.get('state') ?? '';
@@ -325,6 +348,7 @@ async function completeSingleSignOn(): Promise<void> {
       throw new RequestFailedError(0, error.message);
     },
   );
+  localStorage.removeItem(HAS_SIGNED_OUT);
   location.replace(from);
 }
 
@@ -332,6 +356,8 @@ async function completeSingleSignOn(): Promise<void> {
 export async function signOut(): Promise<void> {
   const url = sessionUrl('/api/sign-out');
   localStorage.removeItem(HOME);
+  localStorage.setItem(HAS_SIGNED_OUT, '');
+  noteUserLeft();
   await Promise.allSettled([endLogins(''), storeBrowserKey(undefined)]);
   // This deletes the cookie, and ends a login for which an older root proxy gave no receipt.
   await request('POST', url, undefined, AbortSignal.timeout(TIMEOUT_MS)).catch(() => undefined);

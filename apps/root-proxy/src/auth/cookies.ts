@@ -6,6 +6,15 @@ import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;
 /** A copy of an app's session cookie that browsers also send with a cross-site POST. */
 export const FORM_POST_COOKIE = '__Host-xylem-post';
+/** Names the last user who entered an app. It outlasts that user's session. */
+export const OWNER_COOKIE = '__Host-xylem-owner';
+/** Says that an app has installed a service worker in this browser. */
+export const WORKER_COOKIE = '__Host-xylem-worker';
+/** Starts the name of a cookie that records the owner and place of one of an app's cookies. */
+export const MARKER_PREFIX = 'xylem-owner.';
+const PROXY_COOKIES: readonly string[] = [COOKIE.https, COOKIE.http, FORM_POST_COOKIE, OWNER_COOKIE, WORKER_COOKIE];
+/** The longest lifetime that browsers accept, which is 400 days. */
+const LASTING_S = 34_560_000;
 const SIGN_ON_COOKIE_SUFFIX = '-sign-on';
 const LOCAL_HOST = /^(?:127\.[0-9.]+|\[::1\]|(?:[a-z0-9-]+\.)*localhost)(?::[0-9]+)?$/;
 const BEARER = /^Bearer ([A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+)$/i;
@@ -25,12 +34,26 @@ export function splitCookies({ cookie = '', host = '' }: Headers): { readonly ow
   const own = pairs.find(([each]) => each === name)?.[1] ?? '';
   return {
     own: own.slice(own.indexOf('=') + 1),
-    others: pairs.flatMap(([each, pair]) => (isSessionCookie(each) ? [] : [pair])).join('; '),
+    others: pairs.flatMap(([each, pair]) => (isProxyCookie(each) ? [] : [pair])).join('; '),
   };
 }
 
-export function isSessionCookie(name: string): boolean {
-  return name === COOKIE.https || name === COOKIE.http || name === FORM_POST_COOKIE;
+/** Returns the names and values in a Cookie header. Browsers send a cookie without a name as its bare value. */
+export function parseCookies(header = ''): readonly (readonly [name: string, value: string])[] {
+  return header.split(';').flatMap((pair) => {
+    const at = pair.indexOf('=');
+    return pair.trim() === '' ? [] : [[pair.slice(0, Math.max(0, at)).trim(), pair.slice(at + 1).trim()] as const];
+  });
+}
+
+/** Reports whether a cookie is the root proxy's, which an app may neither read nor set. */
+export function isProxyCookie(name: string): boolean {
+  return PROXY_COOKIES.includes(name) || name.replace(/^__Host-/, '').startsWith(MARKER_PREFIX);
+}
+
+/** Formats the `Set-Cookie` header for a cookie that grants nothing, and that cross-site requests must carry too. */
+export function formatLastingCookie(name: string, value: string): string {
+  return `${name}=${value}; Path=/; Max-Age=${LASTING_S}; HttpOnly; SameSite=None; Secure`;
 }
 
 /**

@@ -1,8 +1,9 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
+import { formatAppUrl, tellApp, trackUser } from '../opened-apps.ts';
 import { keepReceipt } from '../receipts.ts';
-import { path } from '../route.ts';
+import { path, screen } from '../route.ts';
 import { apiRequest, session } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
 import { reword } from '../ui/reword.ts';
@@ -19,16 +20,20 @@ const DETOUR_MS = 300_000;
 const PROBE_MS = 5_000;
 const ENTRANCE = '/.xylem/enter';
 
-/** Redirects a signed-in user from `/open/<host>#<encoded path>` to that web app. Apps share the web UI's port. */
+/** Whether a share link has led here. Anyone but a member who may open the app goes back to it as a guest. */
+export const followsShareLink = screen.value === 'open' && location.search === '?link';
+
+/** Redirects a signed-in user from `/open/<host>#<encoded path>` to that web app. */
 export function OpenScreen() {
   const problem = useSignal('');
   const host = path.value.slice('/open/'.length);
   const name = appName.value || 'This app';
   useEffect(() => {
     document.title = `${host} · Xylem`;
-    open(host).catch((error: unknown) => {
-      problem.value = errorMessage(error);
-    });
+    const enterAsGuest = (): void =>
+      submit(host, { isGuest: 'true', path: decodeURIComponent(location.hash.slice(1)) });
+    if (followsShareLink && session.value?.apps.some((app) => app.host === host) !== true) return enterAsGuest();
+    open(host).catch((error: unknown) => (followsShareLink ? enterAsGuest() : (problem.value = errorMessage(error))));
   }, [host]);
   return (
     <main class="sign-in">
@@ -68,7 +73,6 @@ async function open(host: string): Promise<void> {
     receipt,
   } = (await answer.json()) as { pass: string; embedded?: readonly string[]; receipt?: string };
   keepReceipt(`${host} ${session.value?.notAfterMs} ${user}`, user, receipt);
-  const userSince = trackUser(host, user);
   const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
   const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
   const asked = decodeURIComponent(location.hash.slice(1));
@@ -84,20 +88,10 @@ async function open(host: string): Promise<void> {
     return location.replace(`/open/${next}`);
   }
   sessionStorage.removeItem(DETOUR);
-  detectRedirectLoop(host);
+  if (!followsShareLink) detectRedirectLoop(host);
   const [target = ''] = wanted.split('#', 1);
   const fragment = wanted.slice(target.length);
-  enter(host, { pass, path: target, userSince, ...(fragment !== '' && { hasFragment: 'true' }) }, fragment);
-}
-
-/** Returns since when only this user has opened the app in this browser. An older form may be someone else's. */
-function trackUser(host: string, user: string): string {
-  const key = `xylem-user ${host}`;
-  const [since = '', earlier] = localStorage.getItem(key)?.split(/ (.*)/) ?? [];
-  if (earlier === user) return since;
-  const now = String(Date.now());
-  localStorage.setItem(key, `${now} ${user}`);
-  return now;
+  await enter(host, { pass, path: target, ...(fragment !== '' && { hasFragment: 'true' }) }, fragment);
 }
 
 function detectRedirectLoop(host: string): void {
@@ -111,22 +105,29 @@ function detectRedirectLoop(host: string): void {
   sessionStorage.setItem(key, `${Date.now()} ${returns}`);
 }
 
-function formatEntrance(host: string): string {
-  return `${location.protocol}//${host}${location.port === '' ? '' : `:${location.port}`}${ENTRANCE}`;
-}
-
 /** A host without a DNS record or a trusted certificate would end the sign-in on the browser's error page. */
 function isReachable(host: string): Promise<boolean> {
-  return fetch(formatEntrance(host), { method: 'HEAD', mode: 'no-cors', signal: AbortSignal.timeout(PROBE_MS) }).then(
+  return fetch(formatAppUrl(host, ENTRANCE), {
+    method: 'HEAD',
+    mode: 'no-cors',
+    signal: AbortSignal.timeout(PROBE_MS),
+  }).then(
     () => true,
     () => false,
   );
 }
 
-function enter(host: string, fields: Readonly<Record<string, string>>, fragment: string): void {
+async function enter(host: string, fields: Readonly<Record<string, string>>, fragment: string): Promise<void> {
+  const { user = '', owner = '' } = session.value ?? {};
+  const { userSince, followsOther } = trackUser(host, user);
+  if (followsOther) await tellApp(host, { next: owner, entering: 'true' });
+  submit(host, { ...fields, userSince, ...(followsOther && { followsOther: 'true' }) }, fragment);
+}
+
+function submit(host: string, fields: Readonly<Record<string, string>>, fragment = ''): void {
   const form = document.createElement('form');
   form.method = 'post';
-  form.action = formatEntrance(host) + fragment;
+  form.action = formatAppUrl(host, ENTRANCE) + fragment;
   for (const [name, value] of Object.entries(fields)) {
     const field = document.createElement('input');
     Object.assign(field, { type: 'hidden', name, value });

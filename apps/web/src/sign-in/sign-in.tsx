@@ -2,8 +2,9 @@ import { useSignal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
 import { appName, isStrayHost, loadAppName } from '../open/app-name.ts';
+import { listOpenedApps } from '../opened-apps.ts';
 import { listReceipts } from '../receipts.ts';
-import { startSingleSignOn, signInError, signIn, signOut, fetchSignInMethods } from '../session.ts';
+import { startSingleSignOn, signInError, signIn, signOut, fetchSignInMethods, hasSignedOut } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
 import { Field } from '../ui/field.tsx';
@@ -49,6 +50,9 @@ export function SignInScreen(options: SignInOptions) {
           {isBusy.value ? 'Signing in…' : 'Sign in'}
         </button>
         <OtherWays {...options} onProblem={(text) => (signInError.value = text)} />
+        {hasSignedOut() && listOpenedApps().length > 0 && (
+          <p class="dim">When someone else signs in here, your apps can lose offline data that has not synced.</p>
+        )}
       </form>
     </main>
   );

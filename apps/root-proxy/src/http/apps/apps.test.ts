@@ -130,7 +130,7 @@ describe('an app', () => {
     const body = new URLSearchParams({ pass: pass ?? (await passFor(HOST)), path: '/start?x=1' }).toString();
     const response = await send('/.xylem/enter', { origin }, { method: 'POST', body });
     assert.equal(response.headers['refresh'], `0; url=http://${HOST}/start?x=1`, await text(response));
-    return response.headers['set-cookie']?.[0]?.split(';', 1)[0] ?? '';
+    return response.headers['set-cookie']?.map((each) => each.split(';', 1)[0]).join('; ') ?? '';
   }
 
   test('is dialled within the trace that the browser started', async () => {
@@ -149,7 +149,10 @@ describe('an app', () => {
       String((await send(path, {}, { host: 'page:1234' })).headers['content-security-policy']);
     assert.match(await policyAt(`/open/${HOST}`), /form-action https:\/\/wiki\.apps\.example:1234 http:/);
     assert.match(await policyAt(`/open/${HOST}`), /connect-src 'self' https:\/\/wiki\.apps\.example:1234 http:/);
-    assert.match(await policyAt(`/open/${HOST}:666`), /connect-src 'self'; form-action 'none'/);
+    assert.match(
+      await policyAt(`/open/${HOST}:666`),
+      /connect-src 'self'( https?:\/\/\*:1234\/\.xylem\/leave){2}; form-action 'none'/,
+    );
     const program = await send('/a');
     assert.equal(program.statusCode, 401);
     assert.match(await text(program), /Xylem-Authorization: Bearer/);
@@ -259,6 +262,32 @@ describe('an app', () => {
     assert.equal(await text(await send('/odd', { cookie })), 'odd');
     const upgrade = { cookie, connection: 'upgrade', upgrade: 'websocket' };
     assert.equal((await send('/odd', upgrade)).statusCode, 502);
+  });
+
+  test("receives nothing from a browser until the previous owner's data has been cleared", async () => {
+    const [session, owner] = cookie.split('; ');
+    const headers = { cookie: `id=bob; __Host-xylem-owner=bob; ${session}` };
+    const before = users.length;
+    const response = (await send('//a?b', headers, { method: 'POST' })).resume();
+    assert.deepEqual([response.statusCode, response.headers.location], [307, `http://${HOST}//a?b`]);
+    assert.equal(response.headers['clear-site-data'], '"cache", "storage"');
+    assert.match(String(response.headers['set-cookie']), new RegExp(`^id=0; Path=/; Max-Age=0.*,${owner};`));
+    const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' };
+    assert.match(await text(await send('/', { ...headers, ...link })), /Sign in to continue/);
+    assert.equal(users.length, before);
+    const adopted = (await send('/', { cookie: `id=alice; ${session}` })).resume();
+    assert.deepEqual([adopted.statusCode, adopted.headers['clear-site-data']], [200, undefined]);
+    assert.equal(adopted.headers['set-cookie']?.[0]?.split(';')[0], owner);
+  });
+
+  test('has its cache cleared by the web UI, and by no other origin', async () => {
+    const leave = async (origin: string, method = 'POST'): Promise<unknown[]> => {
+      const { statusCode, headers } = (await send('/.xylem/leave', { origin }, { method })).resume();
+      return [statusCode, headers['clear-site-data']];
+    };
+    assert.deepEqual(await leave(page()), [204, '"cache"']);
+    assert.deepEqual(await leave(page(), 'GET'), [403, undefined]);
+    assert.deepEqual(await leave('http://other.apps.example'), [403, undefined]);
   });
 
   test('A40: can set cookies only for its own host, and cannot set the session cookie', async () => {

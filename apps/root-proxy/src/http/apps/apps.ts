@@ -22,7 +22,10 @@ import { asksForConnectionLogin, chooseProtocol, needsHttp1, readHttp2Setting } 
 import type { ProtocolSettings } from './browser-protocol.ts';
 import { chooseAuthority, normalizeHost } from './authority.ts';
 import { addCorsHeaders, preflightHeaders } from './cors.ts';
-import { isNavigation } from './fetch-metadata.ts';
+import { isFromProgram, isNavigation } from './fetch-metadata.ts';
+import { CookieOwners, GUEST } from './cookie-owners.ts';
+import { completeHandover, hasOtherOwner, noteOwnership } from './handover.ts';
+import { readAppCookie } from './form-posts.ts';
 import { sendPage } from './pages.ts';
 import { explainToBrowser } from './error-pages.ts';
 import { describeAppFailure } from './failures.ts';
@@ -30,18 +33,21 @@ import {
   buildAppRequestHeaders,
   buildClientResponseFields,
   buildClientResponseHeaders,
+  removeForeignCookies,
   removeProxyFields,
 } from './headers.ts';
 import type { ForwardedIdentity } from './headers.ts';
 import { PoolGrants } from './pool-grants.ts';
 import type { PoolGrant } from './pool-grants.ts';
 import {
+  APP_LEAVE_PATH,
   APP_SIGN_IN_PATH,
   SignInPromptError,
   authenticateAppRequest,
   formatOrigin,
   redeemSignInPass,
   secondFactorRequired,
+  serveLeave,
 } from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import { acceptsCertificates } from '../../published/keys.ts';
@@ -83,6 +89,8 @@ interface AppClient extends ForwardedIdentity {
    * a connection.
    */
   readonly id: string;
+  /** Names the user in cookies, if a browser has signed in. */
+  readonly owner?: string | undefined;
   /** When the client's connections to the app expire. Undefined if they never expire. */
   readonly notAfterMs?: number;
   readonly grant: PoolGrant | undefined;
@@ -228,11 +236,16 @@ export class WebAppProxy {
         await exchange.respond({ status: 204, reason: undefined, headers: preflight }, undefined);
         return exchange.discardBody();
       }
-      if (request.path === APP_SIGN_IN_PATH && this.#deps.authorizer.served.apps.has(request.host))
-        return await redeemSignInPass(request, this.#deps);
-      if (request.publications[0]?.keys !== undefined && isShareLink(request))
-        return await this.#keys.serveShareLink(request);
+      const hasSignIn = this.#deps.authorizer.served.apps.has(request.host);
+      if (hasSignIn && request.path === APP_SIGN_IN_PATH) return await redeemSignInPass(request, this.#deps);
+      if (hasSignIn && request.path === APP_LEAVE_PATH) return await serveLeave(request, this.#deps);
+      if (request.publications[0]?.keys !== undefined && isShareLink(request)) {
+        const home = hasSignIn ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
+        return await this.#keys.serveShareLink(request, home, hasSignIn && (await this.#isMember(request)));
+      }
       client = await this.#identify(request);
+      if (client.owner !== undefined && hasOtherOwner(request, client.owner))
+        return await this.#handOver(request, client.owner);
       if (exchange instanceof Http2Exchange) {
         if (needsHttp1(exchange, this.#protocolSettings(request.host))) return exchange.requireHttp1();
         exchange.owner = client.user;
@@ -301,6 +314,42 @@ export class WebAppProxy {
     return { ...request, authMethod, authority };
   }
 
+  /** Reports whether the request's cookie is that of a user who may open the app. */
+  async #isMember(request: AppRequest): Promise<boolean> {
+    const session = await authenticateAppRequest(request, this.#deps).catch((error: unknown) => {
+      if (error instanceof HttpStatusError && error.status < 500) return undefined;
+      throw error;
+    });
+    const { app, host } = request;
+    return session !== undefined && this.#deps.authorizer.mayDial({ ...app, user: session.user, app: host });
+  }
+
+  /** Clears what the previous owner has left in the browser, which then repeats the request. */
+  async #handOver(request: AppRequest, owner: string): Promise<void> {
+    const { exchange, scheme, authority, host, path } = request;
+    const domains = [...this.#deps.authorizer.served.apps.values()]
+      .flatMap(({ options }) => options?.cookieDomain ?? [])
+      .filter((domain) => `.${host}`.endsWith(`.${domain}`));
+    const headers = [
+      ['Location', `${scheme}://${authority}${path}`],
+      ['Cache-Control', 'no-store'],
+      ['Content-Length', '0'],
+      ...completeHandover(request, owner, [...new Set(domains)]),
+    ] as const;
+    await exchange.respond({ status: 307, reason: undefined, headers: addCorsHeaders(headers, request) }, undefined);
+    exchange.discardBody();
+  }
+
+  /** Returns undefined where no person at a browser can follow another: for programs, and hosts without a sign-in. */
+  #findCookieOwners(request: AppRequest, { owner }: AppClient): CookieOwners | undefined {
+    const { exchange, authMethod, host, path } = request;
+    // Chromium's WebSockets have no `Sec-Fetch-*` headers, but do have the cookie.
+    const isBrowser = !isFromProgram(exchange) || readAppCookie(request) !== '';
+    const isGuest = authMethod === 'key' && isBrowser && this.#deps.authorizer.served.apps.has(host);
+    const person = isGuest ? GUEST : owner;
+    return person === undefined ? undefined : new CookieOwners(person, exchange.headers.cookie, path);
+  }
+
   #identifyVisitor(request: AppRequest): AppClient {
     const { clientAddress } = request;
     const admit = (
@@ -342,12 +391,13 @@ export class WebAppProxy {
     const grant = this.#grants.find(`${host} ${id}`, { ...target, user, app: host });
     const denial = await grant?.findSecondFactorDenial({ ...target, app: host }, session);
     if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
-    return { user, assertion, id, notAfterMs, grant, authorizeDial };
+    return { user, assertion, id, owner: session.owner, notAfterMs, grant, authorizeDial };
   }
 
   #route(request: AppRequest, client: AppClient): UpstreamRoute {
     const { exchange, app, host, source } = request;
     const traceparent = String(exchange.headers['traceparent'] ?? '');
+    const owners = this.#findCookieOwners(request, client);
     return {
       poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
       serverKey: host,
@@ -364,12 +414,16 @@ export class WebAppProxy {
       http2: app.options?.protocol === 'http2',
       target: request.path,
       editBody: (head, body) => addManifestCredentials(request, head, body),
-      editRequest: (fields, section) =>
-        section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields, request),
+      editRequest: (fields, section) => {
+        if (section !== 'headers') return removeProxyFields(fields, request);
+        return buildAppRequestHeaders(owners ? removeForeignCookies(fields, owners) : fields, request, client);
+      },
       editResponse: (fields, section, status) => {
         if (section !== 'headers') return buildClientResponseFields(fields, request);
         if (asksForConnectionLogin(status, fields)) this.#connectionBound.set(host, true);
-        return buildClientResponseHeaders(fields, status, request);
+        const headers = buildClientResponseHeaders(fields, status, request);
+        const ownership = client.owner === undefined ? [] : noteOwnership(request, client.owner);
+        return [...ownership, ...(owners?.mark(headers) ?? headers)];
       },
     };
   }

@@ -75,6 +75,16 @@ test('A90: a protected response is private however the app words it, and browser
   }
 });
 
+test('a page of a protected app is always revalidated', async () => {
+  const page = { host: HOSTS.protected, 'sec-fetch-dest': 'document', ...app.signedIn };
+  for (const [sent, expected] of [
+    [{}, 'private, no-cache'],
+    [{ 'Cache-Control': 'max-age=60, immutable, stale-while-revalidate=60' }, 'private, no-cache'],
+    [{ 'Cache-Control': 'no-store, no-transform' }, 'private, no-cache, no-store, no-transform'],
+  ] as const)
+    assert.deepEqual(await overHttp1(pathFor(sent), page), [200, { 'cache-control': expected }]);
+});
+
 test('A90: a protected app cannot send caching instructions as trailers', async () => {
   for (const trailer of ['Cache-Control', 'CDN-Cache-Control']) {
     const own = { host: HOSTS.protected, te: 'trailers', ...app.signedIn };

@@ -17,8 +17,12 @@ const BROWSER_DIRECTIVE =
   /^(?:no-cache|no-store|no-transform|must-revalidate|immutable|(?:max-age|stale-while-revalidate|stale-if-error)=[\d.+-]+)$/;
 const NOT_MODIFIED = 304;
 
-/** Returns the headers of a final response, changed so that only the user's browser may cache the response. */
-export function markPrivate(headers: HeaderList, status: number): HeaderList {
+/**
+ * Returns the headers of a final response, changed so that only the user's browser may cache the response.
+ *
+ * @param isPage A page is always revalidated, because nothing clears the cache when a login expires or is revoked.
+ */
+export function markPrivate(headers: HeaderList, status: number, isPage = false): HeaderList {
   const directives = headerTokens(headers, 'cache-control')
     .map((directive) =>
       directive.replace(/^no-cache=.*/, 'no-cache').replace(/^([\w-]+)\s*=\s*"?([\d.+-]+).*/, '$1=$2'),
@@ -32,10 +36,11 @@ export function markPrivate(headers: HeaderList, status: number): HeaderList {
   // required revalidation.
   if (status === NOT_MODIFIED && directives.length === 0) directives.push('no-cache');
   const others = withoutHeaders(headers, 'expires').filter(([name]) => !SHARED_CACHE_HEADER.test(name));
-  // A browser never sees the identity headers, so it would reuse a response that varies by them for the next user. The
-  // app's cookie does not tell users apart either, because it stays in the browser after a sign-out.
+  // A browser never sees the identity headers, so it cannot tell when a response that varies by them is outdated.
   const isPersonal = headerTokens(headers, 'vary').some((name) => foldHeaderName(name).startsWith('xylem-'));
-  const allowed = isPersonal ? ['no-store', ...directives.filter((each) => each === 'no-transform')] : directives;
+  const strictest = isPersonal ? 'no-store' : 'no-cache';
+  const allowed =
+    isPersonal || isPage ? [strictest, ...directives.filter((each) => /^no-[st]/.test(each))] : directives;
   return withHeader(others, 'Cache-Control', ['private', ...new Set(allowed)].join(', '));
 }
 

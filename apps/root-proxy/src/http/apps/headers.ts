@@ -1,7 +1,9 @@
 import { withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
-import { isSessionCookie } from '../../auth/cookies.ts';
+import { isProxyCookie, parseCookies } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
+import type { CookieOwners } from './cookie-owners.ts';
+import { findPageTarget } from './fetch-metadata.ts';
 import { addCorsHeaders, removeFrameValidators, restrictFraming } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import { dependsOnSource } from './auth-method.ts';
@@ -31,16 +33,27 @@ export interface ForwardedIdentity {
 export function removeProxyFields(fields: HeaderList, { app }: Pick<AppRequest, 'app'>): HeaderList {
   const configured = Object.keys(app.options?.requestHeaders ?? {}).map(foldHeaderName);
   return fields.flatMap((field): HeaderField[] => {
-    const [name, value] = field;
-    const folded = foldHeaderName(name);
+    const folded = foldHeaderName(field[0]);
     if (PROXY_HEADER.test(folded) || configured.includes(folded) || readAuthorizationKey(field) !== undefined)
       return [];
-    if (name.toLowerCase() !== 'cookie') return [field];
-    const cookies = value.split(';');
-    const others = cookies.filter((cookie) => !isSessionCookie(cookieName(cookie)));
-    if (others.length === cookies.length) return [field];
-    return others.length === 0 ? [] : [[name, others.join(';').replace(/^ +/, '')]];
+    return removeCookies(field, (cookie) => isProxyCookie(cookieName(cookie)));
   });
+}
+
+/** Removes from a request's headers the cookies that the app set for another person at the browser. */
+export function removeForeignCookies(fields: HeaderList, owners: CookieOwners): HeaderList {
+  return fields.flatMap((field) =>
+    removeCookies(field, (cookie) => parseCookies(cookie).some(([name]) => owners.hides(name))),
+  );
+}
+
+function removeCookies(field: HeaderField, isRemoved: (cookie: string) => boolean): HeaderField[] {
+  const [name, value] = field;
+  if (name.toLowerCase() !== 'cookie') return [field];
+  const cookies = value.split(';');
+  const others = cookies.filter((cookie) => !isRemoved(cookie));
+  if (others.length === cookies.length) return [field];
+  return others.length === 0 ? [] : [[name, others.join(';').replace(/^ +/, '')]];
 }
 
 export function buildAppRequestHeaders(
@@ -77,7 +90,7 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
     if (name.toLowerCase() === 'clear-site-data') return /"(?:storage|\*)"/.test(value) ? [[name, '"storage"']] : [];
     if (name.toLowerCase() !== 'set-cookie') return [[name, rewriteRedirect(name, value, request)]];
     // Browsers return a cookie without a name as its bare value, so `=a=b` comes back as `a=b`.
-    if (isSessionCookie(cookieName(value.replace(/^\s*=/, '')))) return [];
+    if (isProxyCookie(cookieName(value.replace(/^\s*=/, '')))) return [];
     const [cookie = '', ...attributes] = value.split(';');
     const kept = attributes.filter((attribute) => {
       const domain = /^\s*domain\s*(?:=|$)\s*\.?(.*)/is.exec(attribute)?.[1];
@@ -91,7 +104,8 @@ export function buildClientResponseHeaders(fields: HeaderList, status: number, r
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
   if (request.authMethod === 'public')
     return addCorsHeaders(dependsOnSource(request) ? markPrivate(headers, status) : headers, request);
-  const guarded = restrictFraming(markPrivate(headers, status), status, request);
+  const isPage = findPageTarget(request.exchange) !== undefined;
+  const guarded = restrictFraming(markPrivate(headers, status, isPage), status, request);
   return addCorsHeaders([...guarded, ...offerFormPostCookie(request)], request);
 }
 

@@ -156,9 +156,10 @@ test('an app that also has a sign-in checks a key only if the request presents o
 });
 
 test('a share link sets a cookie only for a valid key that was posted', async (t) => {
-  const open = async (method: string, key: string) => {
+  const open = async (method: string, key: string, isMember = false) => {
     const [respond, discardBody] = [t.mock.fn(), t.mock.fn()];
-    await new KeyAuthenticator({ record() {} }).serveShareLink(request(header(key), { method, respond, discardBody }));
+    const link = request(header(key), { method, respond, discardBody });
+    await new KeyAuthenticator({ record() {} }).serveShareLink(link, '', isMember);
     const [{ status, headers }, body] = respond.mock.calls[0].arguments;
     assert.equal(discardBody.mock.callCount(), 1);
     return { status, ...Object.fromEntries(headers), body: body && (await text(body.chunks)) };
@@ -170,6 +171,7 @@ test('a share link sets a cookie only for a valid key that was posted', async (t
   assert.equal(page['Set-Cookie'], undefined);
   assert.partialDeepStrictEqual(posted, { status: 204, 'Cache-Control': 'no-store', 'Xylem-Path': '/hooks' });
   assert.match(posted['Set-Cookie'], /^__Host-xylem=xylem_pk_hooks;/);
+  assert.equal((await open('POST', 'hooks', true))['Set-Cookie'], undefined);
   await assert.rejects(open('POST', 'old'), { status: 401 });
   assert.deepEqual(
     ['?utm=1', 's'].map((end) => isShareLink({ path: SHARE_LINK_PATH + end })),

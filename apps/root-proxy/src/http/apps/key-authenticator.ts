@@ -16,7 +16,7 @@ import {
 } from '../../published/keys.ts';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin } from './cors.ts';
 import { isFromProgram, isNavigation, isOwnForm } from './fetch-metadata.ts';
-import { SHARE_LINK_PAGE, sendPage } from './pages.ts';
+import { createShareLinkPage, sendPage } from './pages.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
 import { foldHeaderName } from '@xylem/http-proxy';
@@ -163,10 +163,13 @@ export class KeyAuthenticator {
   /**
    * Serves the page behind a share link, and exchanges the link's key for a cookie. A script reads the key from the URL
    * fragment and posts it, so link previews never send the key.
+   *
+   * @param home The web UI's origin, or empty if the host has no sign-in.
+   * @param isMember Whether the browser's cookie already opens the app for a user. That cookie is kept.
    */
-  async serveShareLink(request: AppRequest): Promise<void> {
+  async serveShareLink(request: AppRequest, home = '', isMember = false): Promise<void> {
     const { exchange } = request;
-    if (exchange.method !== 'POST') return sendPage(exchange, 200, SHARE_LINK_PAGE);
+    if (exchange.method !== 'POST') return sendPage(exchange, 200, createShareLinkPage(home));
     const secret = String(exchange.headers['xylem-key'] ?? '');
     const { expiresAtMs, pathPrefix = '/' } = this.#verify(request, [secret], 'Bearer').key;
     const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
@@ -175,7 +178,7 @@ export class KeyAuthenticator {
         status: 204,
         reason: undefined,
         headers: [
-          ['Set-Cookie', cookie],
+          ...(isMember ? [] : [['Set-Cookie', cookie] as const]),
           ['Xylem-Path', pathPrefix],
           ['Cache-Control', 'no-store'],
         ],

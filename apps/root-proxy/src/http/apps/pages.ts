@@ -9,6 +9,8 @@ export interface Page {
   readonly script: string;
   /** The sources for `frame-ancestors`. By default, the page cannot be framed. */
   readonly ancestors?: string;
+  /** Another origin to which the script may connect. */
+  readonly connectsTo?: string;
   /** Defaults to `no-referrer`. */
   readonly referrerPolicy?: string;
 }
@@ -22,21 +24,36 @@ const FORM_OF_OTHER_USER =
   '<h1>The form was not sent</h1><p>It was filled in before you first opened this app here, so it may belong to someone else. If it is yours, reload this page to send it.</p><nav><a href="/">Open the app</a></nav>';
 const CHANNEL = "new BroadcastChannel('xylem-sign-in')";
 
-export const SHARE_LINK_PAGE: Page = {
-  title: 'Shared link',
-  html: '<h1 hidden>This link cannot be used</h1><p role="status">Opening the link. <noscript>This needs JavaScript.</noscript></p>',
-  script: `const key = location.hash.slice(1);
+/**
+ * Exchanges the key in the fragment for a cookie. A browser that may be signed in to the web UI continues there, so that
+ * a member enters the app as that member.
+ *
+ * @param home The web UI's origin, or empty if the host has no sign-in.
+ */
+export function createShareLinkPage(home: string): Page {
+  return {
+    title: 'Shared link',
+    html: `<h1 hidden>This link cannot be used</h1><p role="status" data-home="${escapeHtml(home)}">Opening the link. <noscript>This needs JavaScript.</noscript></p>`,
+    connectsTo: home,
+    script: `const key = location.hash.slice(1);
 history.replaceState(null, '', location.pathname);
 onhashchange = () => location.reload();
 const show = (text) => {
   document.querySelector('h1').hidden = false;
   document.querySelector('p').textContent = text;
 };
+const { home } = document.querySelector('p').dataset;
+const enter = async (path) => {
+  const options = { credentials: 'include', signal: AbortSignal.timeout?.(3000) };
+  const answer = home && (await fetch(home + '/api/app-name', options).then((response) => response.json()).catch(() => ''));
+  location.replace(answer.mayBeSignedIn ? home + '/open/' + location.hostname + '?link#' + encodeURIComponent(path) : path);
+};
 fetch(location.pathname, { method: 'POST', headers: { 'Xylem-Key': key } }).then(
-  async (response) => (response.ok ? location.replace(response.headers.get('Xylem-Path') ?? '/') : show(await response.text())),
+  async (response) => (response.ok ? enter(response.headers.get('Xylem-Path') ?? '/') : show(await response.text())),
   () => show('The site cannot be reached. Open the link again.'),
 );`,
-};
+  };
+}
 
 /**
  * Ends the sign-in that a prompt has opened in a second tab.
@@ -97,12 +114,16 @@ export function createFragmentRedirect(url: string): Page {
 }
 
 /** Returns a page's HTML, and its Content-Security-Policy without `frame-ancestors`. */
-export function renderPage({ title, html, script }: Page): { readonly text: string; readonly policy: string } {
+export function renderPage({ title, html, script, connectsTo = '' }: Page): {
+  readonly text: string;
+  readonly policy: string;
+} {
   const allow = (code: string): string => `'sha256-${hash('sha256', code, 'base64')}'`;
   return {
     text: `<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">
 <title>${escapeHtml(title)}</title><style>${STYLE}</style>${html}<script>${script}</script>`,
-    policy: `default-src 'none'; script-src ${allow(script)}; style-src ${allow(STYLE)}; connect-src 'self'`,
+    policy:
+      `default-src 'none'; script-src ${allow(script)}; style-src ${allow(STYLE)}; connect-src 'self' ${connectsTo}`.trim(),
   };
 }
 

@@ -1,5 +1,6 @@
 /** Authenticates requests for apps, and extends a browser's web UI login to an app's host name. */
 import { readBody, withDeadline } from '@xylem/net';
+import type { HeaderList } from '@xylem/http-proxy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
@@ -21,6 +22,7 @@ import {
 } from './pages.ts';
 import type { Page } from './pages.ts';
 import type { AppRequest } from './types.ts';
+import { answerLeave, beginHandover, hasOtherOwner, nameOwner } from './handover.ts';
 import { readAppCookie } from './form-posts.ts';
 
 export interface AppSignInDeps {
@@ -33,6 +35,8 @@ type Session = Extract<Awaited<ReturnType<TokenSessions['enter']>>, { readonly k
 
 /** The reserved path to which the web UI posts a sign-in pass. It is never forwarded to the app. */
 export const APP_SIGN_IN_PATH = '/.xylem/enter';
+/** The reserved path at which the web UI reports that a user has left the browser. */
+export const APP_LEAVE_PATH = '/.xylem/leave';
 /** Carries a script's access token. Unlike the hop-by-hop `Proxy-Authorization`, it passes through load balancers. */
 const TOKEN_HEADER = 'Xylem-Authorization';
 /** Lifetime of a sign-in pass, which the web UI submits immediately. */
@@ -51,7 +55,12 @@ export class SignInPromptError extends HttpStatusError {
 }
 
 /** Authenticates a request by its cookie or access token. Rejects with an HttpStatusError. */
-export async function authenticateAppRequest(request: AppRequest, deps: AppSignInDeps): Promise<Session> {
+export async function authenticateAppRequest(
+  request: AppRequest,
+  deps: AppSignInDeps,
+): Promise<
+  Session & { /** Names the user in cookies. Undefined for an access token. */ readonly owner: string | undefined }
+> {
   const { host } = request;
   const authorization = readAuthorization(request);
   if (authorization.kind === 'malformed') throw new HttpStatusError(401, authorization.problem);
@@ -66,8 +75,12 @@ export async function authenticateAppRequest(request: AppRequest, deps: AppSignI
     // The agent checks the second factor only when dialling. Requests reuse connections, so each request is checked
     // here.
     const denial = await checkSecondFactor(deps.authorizer, session, request.app, host);
-    if (denial === undefined) return session;
-    throw secondFactorRequired(request, deps, denial);
+    if (denial !== undefined) throw secondFactorRequired(request, deps, denial);
+    const owner = usesCookie ? nameOwner(session) : undefined;
+    // A cross-site request lacks some of the cookies that a handover must expire. The sign-in ends in one that has all.
+    const isCrossSite = request.exchange.headers['sec-fetch-site'] === 'cross-site';
+    if (owner !== undefined && isCrossSite && hasOtherOwner(request, owner)) throw signInRequired(request, deps);
+    return { ...session, owner };
   }
   if (session.cause === 'unavailable') throw new HttpStatusError(503, session.detail);
   throw usesCookie ? signInRequired(request, deps) : new HttpStatusError(401, session.detail);
@@ -87,24 +100,40 @@ export function secondFactorRequired(request: AppRequest, deps: AppSignInDeps, d
 
 /** Redeems the pass from the web UI, sets the app's cookie and redirects to the original URL. */
 export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps): Promise<void> {
-  const { exchange, host, scheme, authority } = request;
-  const { page, seal } = deps.browsers;
-  // Prevent login CSRF: another site could sign the user in to a different account.
-  if (exchange.method !== 'POST' || readOrigin(exchange) !== formatOrigin(scheme, page))
-    throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
-  const form = await readForm(request);
+  const { exchange, host } = request;
+  const { seal } = deps.browsers;
+  const form = await readWebUiForm(request, deps);
+  // The browser has a share link's cookie, and the web UI has found no member to put in its place.
+  if (form.has('isGuest')) return continueToApp(request, deps, form, []);
   const [issuedAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
   if (seal === undefined || token === '' || Date.now() - Number(issuedAt) > PASS_MS)
     throw signInRequired(request, deps);
   const session = await deps.sessions.enter(token, host, request.app);
   if (session.kind === 'refused') throw new HttpStatusError(session.cause === 'token' ? 401 : 503, session.detail);
-  const path = form.get('path') ?? '/';
   const sealed = seal.encrypt(token, `cookie ${host}`);
   // A registry that could not extend the login just now may do so later. It decides how long the cookie works.
   const untilMs = Math.max(session.notAfterMs, session.issuedAtMs + (request.app.signInTtlMs ?? 0));
   const cookie = ['Set-Cookie', formatSessionCookie(sealed, untilMs, exchange.headers, 'Lax')] as const;
+  const handover = beginHandover(request, nameOwner(session), form.has('followsOther'));
+  return continueToApp(request, deps, form, [cookie, ...handover]);
+}
+
+/** Clears what the browser keeps of a user who has signed out, or whom another user has replaced. */
+export async function serveLeave(request: AppRequest, deps: AppSignInDeps): Promise<void> {
+  const cleared = answerLeave(request, await readWebUiForm(request, deps));
+  const headers = [...cleared, ['Cache-Control', 'no-store']] as const;
+  await request.exchange.respond({ status: 204, reason: undefined, headers }, undefined);
+}
+
+async function continueToApp(
+  { exchange, scheme, authority }: AppRequest,
+  { browsers: { page } }: AppSignInDeps,
+  form: URLSearchParams,
+  extra: HeaderList,
+): Promise<void> {
+  const path = form.get('path') ?? '/';
   if (path === APP_SIGN_IN_PATH)
-    return sendPage(exchange, 200, createSignedInPage(Number(form.get('userSince'))), [cookie]);
+    return sendPage(exchange, 200, createSignedInPage(Number(form.get('userSince'))), extra);
   // The web UI passes through the apps that another app embeds, and then continues with that app.
   const embedder = form.get('embedder');
   const { href } = new URL(
@@ -112,12 +141,12 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
       ? `${scheme}://${authority}${path.startsWith('/') ? path : '/'}`
       : `${formatOrigin(scheme, page)}/open/${encodeURIComponent(embedder)}`,
   );
-  if (form.has('hasFragment')) return sendPage(exchange, 200, createFragmentRedirect(href), [cookie]);
+  if (form.has('hasFragment')) return sendPage(exchange, 200, createFragmentRedirect(href), extra);
   const headers = [
     // Use Refresh rather than an HTTP redirect. The CSP of the web UI's form would apply to the whole redirect chain,
     // and the app may redirect anywhere.
     ['Refresh', `0; url=${href}`],
-    cookie,
+    ...extra,
     ['Cache-Control', 'no-store'],
     ['Content-Length', '0'],
   ] as const;
@@ -131,7 +160,10 @@ function readAuthorization({ exchange }: AppRequest): ProxyAuthorization {
   return own.kind === 'none' ? parseProxyAuthorization(rawHeaders) : own;
 }
 
-async function readForm({ exchange }: AppRequest): Promise<URLSearchParams> {
+/** Refuses other origins, which could sign the user in to a different account, or clear the app's storage. */
+async function readWebUiForm({ exchange, scheme }: AppRequest, { browsers }: AppSignInDeps): Promise<URLSearchParams> {
+  if (exchange.method !== 'POST' || readOrigin(exchange) !== formatOrigin(scheme, browsers.page))
+    throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
   const read = readBody(exchange.body?.chunks ?? null, MAX_FORM_BYTES, () => bodyTooLarge(MAX_FORM_BYTES));
   const body = await withDeadline(read, FORM_TIMEOUT_MS);
   if (body === undefined) throw new HttpStatusError(408, 'Timed out reading the request body.');

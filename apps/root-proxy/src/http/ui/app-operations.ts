@@ -10,6 +10,7 @@ import type { Operation, UserWebCall, WebCall } from '@xylem/proxy/operations/op
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
+import { splitCookies } from '../../auth/cookies.ts';
 import type { WebSignIn } from '../../auth/sign-in.ts';
 import type { DeploymentOverview } from '../../rpc/overview.ts';
 import type { WebAppProxy } from '../apps/apps.ts';
@@ -34,11 +35,20 @@ export const APP_OPERATIONS: readonly Operation<AppServices>[] = [
   webOperation({ route: 'POST /api/app-sign-out', caller: 'anyone', isRateLimited: true, handle: endLogin }),
 ];
 
-/** Tells the sign-in page what to say. An app without a title gets the same answer as a host name that is no app. */
+/**
+ * Tells the sign-in page what to say. An app without a title gets the same answer as a host name that is no app. The page
+ * of a share link asks whether a member may be signed in, which a cross-site request cannot rule out.
+ */
 function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServices): void {
   const host = URL.parse(request.url ?? '', 'http://localhost')?.searchParams.get('host') ?? '';
   const isStray = apps.classifyStrayHost(request.headers.host) !== undefined;
-  sendJsonResponse(response, { title: authorizer.served.apps.get(host)?.title, isStray });
+  const { origin = '', 'sec-fetch-site': site } = request.headers;
+  const mayBeSignedIn = site !== 'same-site' || splitCookies(request.headers).own !== '';
+  const cors = authorizer.served.apps.has(URL.parse(origin)?.hostname ?? '')
+    ? { 'Access-Control-Allow-Origin': origin, 'Access-Control-Allow-Credentials': 'true' }
+    : undefined;
+  const title = authorizer.served.apps.get(host)?.title;
+  sendJsonResponse(response, cors === undefined ? { title, isStray } : { mayBeSignedIn }, cors);
 }
 
 async function listTiles({ response, principal }: UserWebCall, { apps, overview }: AppServices): Promise<void> {

@@ -1,6 +1,7 @@
 /** The operations behind the web UI's console: the session, gRPC methods and downloads. */
 import { AdminService } from '@xylem/wire/admin';
 import type { WebAppProxy } from '../apps/apps.ts';
+import { nameOwner } from '../apps/handover.ts';
 import { sendJsonResponse, sendResponse, withLargeBody } from '@xylem/proxy/http/respond';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import type { BrowserRpcBridge } from './rpc-bridge.ts';
@@ -28,12 +29,13 @@ export const CONSOLE_OPERATIONS: readonly Operation<ConsoleServices>[] = [
   webOperation({
     route: 'GET /api/session',
     caller: 'user',
-    handle: ({ response, principal: { user, notAfterMs, token } }, { proxy, authorizer, apps, browsers }) => {
+    handle: ({ response, principal }, { proxy, authorizer, apps, browsers }) => {
+      const { user, notAfterMs, token } = principal;
       const rights = { isAdmin: authorizer.isAdmin(user), mayAudit: authorizer.mayAudit(user) };
       const own = apps.of(user);
       const hasOnlyApps = own.length > 0 && !rights.mayAudit && !authorizer.overview.hasMoreThanApps(user);
-      const receipt = browsers.receiptFor(token);
-      sendJsonResponse(response, { user, notAfterMs, proxy, ...rights, apps: own, hasOnlyApps, receipt });
+      const [receipt, owner] = [browsers.receiptFor(token), nameOwner(principal)];
+      sendJsonResponse(response, { user, notAfterMs, proxy, ...rights, apps: own, hasOnlyApps, receipt, owner });
     },
   }),
   // The next three operations call gRPC methods, which authorise the user themselves, here or at a registry.

@@ -6,7 +6,7 @@ import type { WebAsset } from '@xylem/web';
 import { SIGN_ON_CALLBACK_PATH, cliCallbackUrl } from '@xylem/api';
 import type { WebAppProxy } from '../apps/apps.ts';
 import { explainToBrowser, showsPage } from '../apps/error-pages.ts';
-import { formatOrigin } from '../apps/sign-in.ts';
+import { APP_LEAVE_PATH, formatOrigin } from '../apps/sign-in.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import { contentSecurityPolicy, sendResponse } from '@xylem/proxy/http/respond';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
@@ -59,10 +59,12 @@ async function sendFile({ path, request, response }: WebCall, { apps, browsers }
   const file = files.get(isAsset ? path : '/index.html');
   if (file === undefined) throw new HttpStatusError(404, 'File not found.');
   const isPacked = /\bgzip\b/.test(request.headers['accept-encoding']?.toString() ?? '');
+  // A list of the apps' hosts would reveal them to anyone.
+  const leave = formatSources('*', request, APP_LEAVE_PATH);
   sendResponse(response, 200, isPacked ? file.gzipped : contentOf(file), {
     'Content-Type': file.type,
     Vary: 'Accept-Encoding',
-    'Content-Security-Policy': contentSecurityPolicy(findFormAction(path, request, apps)),
+    'Content-Security-Policy': contentSecurityPolicy(findFormAction(path, request, apps), leave),
     ...(isPacked ? { 'Content-Encoding': 'gzip' } : {}),
     ...(isAsset ? { 'Cache-Control': YEAR } : {}),
   });
@@ -72,11 +74,14 @@ async function sendFile({ path, request, response }: WebCall, { apps, browsers }
  * Returns the CSP `form-action` for a path. Forms may post only to the app that is being opened, and only on the web
  * UI's port, because other ports may be untrusted.
  */
-function findFormAction(path: string, { headers }: IncomingMessage, apps: PageServices['apps']): string {
+function findFormAction(path: string, request: IncomingMessage, apps: PageServices['apps']): string {
   const host = path.startsWith(OPEN) ? path.slice(OPEN.length) : '';
-  if (host.includes(':') || !apps.isApp(host)) return "'none'";
+  return host.includes(':') || !apps.isApp(host) ? "'none'" : formatSources(host, request);
+}
+
+function formatSources(host: string, { headers }: IncomingMessage, path = ''): string {
   const [port = ''] = /:\d+$/.exec(headers.host ?? '') ?? [];
-  return `https://${host}${port} http://${host}${port}`;
+  return `https://${host}${port}${path} http://${host}${port}${path}`;
 }
 
 const contents = new WeakMap<WebAsset, Buffer>();

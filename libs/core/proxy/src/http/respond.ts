@@ -15,14 +15,15 @@ import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError } from '.
  * are not.
  *
  * @param formsTo The value of `form-action`. Scripts may also connect there, to check that it is reachable.
+ * @param connectsTo Further sources for `connect-src`.
  */
-export function contentSecurityPolicy(formsTo = "'none'"): string {
+export function contentSecurityPolicy(formsTo = "'none'", ...connectsTo: readonly string[]): string {
   return [
     "default-src 'none'",
     "script-src 'self'",
     "style-src 'self' 'unsafe-inline'",
     "img-src 'self' data:",
-    formsTo === "'none'" ? "connect-src 'self'" : `connect-src 'self' ${formsTo}`,
+    ["connect-src 'self'", ...(formsTo === "'none'" ? [] : [formsTo]), ...connectsTo].join(' '),
     `form-action ${formsTo}`,
     "base-uri 'none'",
     "frame-ancestors 'none'",
