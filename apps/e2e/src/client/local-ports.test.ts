@@ -16,6 +16,7 @@ import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { serveSite, writeSite } from '@xylem/e2e-kit/static-site';
 import type { RunningDemo } from '@xylem/e2e-kit/running-demo';
 import { SHARED_DEMO } from '@xylem/e2e-kit/shared/demo';
+import { formatTrustFlag, writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 
 const NOBODY = 65_534;
 /** The agents offer port 81 of `web`, but nothing listens on it until a test does. */
@@ -60,10 +61,8 @@ describe('through xylem proxy', () => {
     proxy = /127\.0\.0\.1:\d+/.exec(output)?.[0] ?? '';
     const directory = join(demo.directory, 'site');
     writeSite(directory, SITE, `${SECURE}/script.js`);
-    const [cert, key] = [
-      readFileSync(demo.componentFile('p1', 'cert.pem')),
-      readFileSync(demo.componentFile('p1', 'key.pem')),
-    ];
+    const files = await writeTrustedCertificate(demo.directory, ['web.tokyo']);
+    const [cert, key] = [readFileSync(files.cert), readFileSync(files.key)];
     await serve(serveSite(directory), closedPort('berlin-a1'));
     await serve(serveSite(directory, { cert, key }), closedPort('tokyo-a1'));
   });
@@ -160,7 +159,7 @@ describe('through xylem proxy', () => {
 
   test('Chromium loads an HTTP page with an HTTPS script using the PAC file', async () => {
     const profile = `--user-data-dir=${join(demo.directory, 'chromium')}`;
-    const flags = ['--headless=new', '--no-sandbox', '--disable-gpu', '--ignore-certificate-errors', profile];
+    const flags = ['--headless=new', '--no-sandbox', '--disable-gpu', await formatTrustFlag(), profile];
     const page = ['--dump-dom', `--proxy-pac-url=http://${proxy}/proxy.pac`, `${SITE}/page.html`];
     assert.match(await programOutput('chromium', [...flags, ...page]), /<p>plain<\/p>[^]*and by script/);
   });

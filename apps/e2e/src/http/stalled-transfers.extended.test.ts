@@ -9,6 +9,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { openBrowser } from '@xylem/e2e-kit/browser';
+import { formatTrustFlag, writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { childEnvironment, Service, xylemCommand } from '@xylem/harness';
 import { createMemoryGroup, freeAddress, launcherIn, withoutMemoryGroups } from '@xylem/testkit';
@@ -37,6 +38,7 @@ for (const capped of ['the root proxy', 'the agent', 'xylem server']) {
     const app = createServer((request, response) => void serve(request, response));
     const logins = {};
     let deployment, group, root, server;
+    let selfSigned = [];
 
     async function xylem(...args) {
       const { status, out, err } = await deployment.xylem(args);
@@ -49,7 +51,7 @@ for (const capped of ['the root proxy', 'the agent', 'xylem server']) {
       if (capped !== 'xylem server') {
         await deployment.startRegistry();
         if (capped === 'the root proxy') deployment.program = limited;
-        await deployment.startProxy('p1', root);
+        await deployment.startProxy('p1', root, await writeTrustedCertificate(deployment.directory));
         deployment.program = xylemCommand();
         return deployment.adminFlags;
       }
@@ -61,6 +63,7 @@ for (const capped of ['the root proxy', 'the agent', 'xylem server']) {
       const admin = ['--admin-dir', join(directory, 'admin')];
       writeFileSync(`${directory}.policy`, POLICY);
       await xylem('policy', 'set', `${directory}.policy`, ...admin);
+      ({ selfSigned } = JSON.parse(await xylem('ca', 'status', '--json', ...admin)));
       return admin;
     }
 
@@ -112,9 +115,9 @@ for (const capped of ['the root proxy', 'the agent', 'xylem server']) {
     });
 
     test('Chromium uploads 100 files at once to a slow app, just after a large one', async (t) => {
-      const browser = await openBrowser();
+      const browser = await openBrowser([await formatTrustFlag(...selfSigned.map(({ pem }) => pem))]);
       t.after(() => browser.close());
-      const page = await browser.newPage({ ignoreHTTPSErrors: true });
+      const page = await browser.newPage();
       await page.goto(`https://${PUBLISHED}:${root.split(':')[1]}`);
       assert.equal(await page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol"), 'h2');
       const answers = await page.evaluate(async () => {

@@ -1,7 +1,7 @@
 /** Follows the Keycloak recipe in docs/reference/identity-providers.md, with a real Keycloak and a real browser. */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
@@ -14,6 +14,7 @@ import { startKeycloak } from '@xylem/e2e-kit/keycloak';
 import type { Keycloak } from '@xylem/e2e-kit/keycloak';
 import { startCliLogin } from '@xylem/e2e-kit/single-sign-on';
 import type { PendingCliLogin } from '@xylem/e2e-kit/single-sign-on';
+import { formatTrustFlag, writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { LONG_WAIT_MS } from '@xylem/testkit/deadlines';
 
 const SECRET = 'a+secret:with/odd%characters';
@@ -157,14 +158,18 @@ describe('single sign-on with Keycloak', () => {
     oidc.clientSecretFile = join(deployment.directory, 'oidc-secret');
     writeFileSync(oidc.clientSecretFile, `${SECRET}\n`, { mode: 0o600 });
     await deployment.startRegistry();
-    const proxies = [await deployment.startProxy('p1'), await deployment.startProxy('p2')];
+    const web = await writeTrustedCertificate(deployment.directory);
+    const proxies = [
+      await deployment.startProxy('p1', undefined, web),
+      await deployment.startProxy('p2', undefined, web),
+    ];
     balancer.setBackends(proxies.map(({ addresses }) => addresses.public));
     await deployment.joinAgent('berlin', 'a1', root);
     await deployment.startAgent('berlin', 'a1', root);
     const { recorder } = deployment;
     const claimed = (): true | undefined => recorder.events(EVENT.claimRecorded, 'berlin/a1').length >= 2 || undefined;
     await recorder.until('both root proxies claimed', claimed, LONG_WAIT_MS);
-    browser = await openBrowser();
+    browser = await openBrowser([await formatTrustFlag(readFileSync(caFile, 'utf8'))]);
   });
   after(async () => {
     balancer.close();
@@ -173,9 +178,9 @@ describe('single sign-on with Keycloak', () => {
     await deployment.close();
   });
 
-  /** Opens a URL in a new browser profile that accepts the certificates of Keycloak and the root proxies. */
+  /** Opens a URL in a new browser profile. */
   async function open(t: TestContext, url: string): Promise<Page> {
-    const context = await (browser ?? assert.fail()).newContext({ ignoreHTTPSErrors: true });
+    const context = await (browser ?? assert.fail()).newContext();
     t.after(() => context.close());
     context.setDefaultTimeout(LONG_WAIT_MS);
     const page = await context.newPage();

@@ -19,6 +19,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { Machine } from '@xylem/e2e-kit/machine';
+import { formatTrustFlag } from '@xylem/e2e-kit/trusted-certificate';
 import { eventually } from '@xylem/testkit/eventually';
 
 const GIB = 2 ** 30;
@@ -141,11 +142,10 @@ function nginxConfig(home: string, root: string, backends: readonly string[]): s
 }
 
 /** Signs in to the web UI on the way to an app, which responds with the headers that it received. */
-async function openAppInBrowser(root: string): Promise<void> {
-  const browser = await openBrowser();
+async function openAppInBrowser(root: string, certificateFile: string): Promise<void> {
+  const browser = await openBrowser([await formatTrustFlag(readFileSync(certificateFile, 'utf8'))]);
   try {
     const context = await browser.newContext({
-      ignoreHTTPSErrors: true,
       extraHTTPHeaders: { 'X-Forwarded-For': '192.0.2.1' },
     });
     context.setDefaultTimeout(90_000);
@@ -211,7 +211,7 @@ test('nginx terminates TLS in front of three root proxies, one of which is kille
       await busiest.service.exited;
     },
   });
-  await openAppInBrowser(root);
+  await openAppInBrowser(root, join(machine.home, 'balancer.pem'));
 });
 
 test('mitmproxy inspects all TLS, and neither its log nor its captured frames hold the payload', async (t) => {

@@ -105,7 +105,37 @@ test('with a client from the Apps page, one password opens Gitea and oauth2-prox
   await eventually("Gitea's session to be refused", async () => (await fetchSettings()) === 401);
   await page.goto(settings, { waitUntil: 'commit' });
   await page.getByRole('heading', { name: 'Sign in to git.localhost' }).waitFor();
+});
 
+test('two people take turns at Gitea in one browser, and each works in an account of their own', async () => {
+  const [settings, home] = [`${apps.origin('git')}/user/settings`, apps.origin()];
+  await apps.addUser('ben', 'family');
+  const page = await openAs(settings, 'amy');
+  assert.equal((await enterGitea(apps, page)).user, 'amy');
+  const signOut = async () => {
+    await page.goto(`${home}/account`);
+    await page.getByRole('navigation').getByRole('button', { name: 'Sign out', exact: true }).click();
+    await page.getByRole('heading', { name: 'Sign in to Xylem' }).waitFor();
+    await page.goto(settings, { waitUntil: 'commit' });
+    await page.getByRole('heading', { name: 'Sign in to git.localhost' }).waitFor();
+  };
+  await signOut();
+  await signIn(page, 'amy');
+  assert.equal(await page.locator('#username').inputValue(), 'amy');
+
+  await signOut();
+  await signIn(page, 'ben');
+  assert.equal((await enterGitea(apps, page)).user, 'ben');
+  await page.goto(`${apps.origin('git')}/repo/create`);
+  await page.locator('#repo_name').fill('notes');
+  await press(page, 'Create Repository');
+  await page.waitForURL(`${apps.origin('git')}/ben/notes`);
+});
+
+test('the Apps page reports a failed change of a client, and turns the client off', async () => {
+  const admin = await open(`${apps.origin()}/apps`);
+  await signIn(admin, 'tester');
+  await press(admin, 'OpenID is on: git.localhost');
   await admin.route(/PutOpenIdClient/, (route) => route.abort());
   await press(admin, 'Replace secret: git.localhost');
   await press(admin, 'Replace secret');

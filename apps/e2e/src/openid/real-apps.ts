@@ -8,7 +8,7 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { openBrowser } from '@xylem/e2e-kit/browser';
-import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
+import { readTrustedCa, writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { findDownload, freeAddress, guardChild, waitForExit } from '@xylem/testkit';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
@@ -38,11 +38,9 @@ export class OpenIdSite {
   static async start(root: string, apps: readonly string[], keys: object = {}): Promise<OpenIdSite> {
     const directory = mkdtempSync(join(tmpdir(), 'xylem-openid-'));
     chmodSync(directory, 0o755);
-    const web = { cert: join(directory, 'web.pem'), key: join(directory, 'web.key') };
     const hosts = ['localhost', ...apps.map((app) => `${app}.localhost`)];
-    const { cert, key } = await CertificateForger.selfSigned({ uris: [], hosts, usage: 'server' });
-    writeFileSync(web.cert, cert);
-    writeFileSync(web.key, key, { mode: 0o600 });
+    const web = await writeTrustedCertificate(directory, hosts);
+    writeFileSync(join(directory, 'ca.pem'), await readTrustedCa());
     const ports = new Map<string, number>();
     for (const app of apps) ports.set(app, Number((await freeAddress()).split(':')[1]));
     const registry = { root: root.replace('127.0.0.1', 'localhost'), ...keys };
@@ -53,7 +51,7 @@ export class OpenIdSite {
   }
 
   get certificateFile(): string {
-    return join(this.directory, 'web.pem');
+    return join(this.directory, 'ca.pem');
   }
 
   /** Returns an app's origin, or the web UI's. */
@@ -80,7 +78,7 @@ export class OpenIdSite {
 
   /** Opens a URL in a new browser profile. */
   async open(url: string): Promise<Page> {
-    const page = await (await this.#browser.newContext({ ignoreHTTPSErrors: true })).newPage();
+    const page = await (await this.#browser.newContext()).newPage();
     page.setDefaultTimeout(WAIT_MS);
     await page.goto(url, { waitUntil: 'commit' });
     return page;

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
@@ -31,13 +32,16 @@ export async function startAppSite(...ports: readonly number[]): Promise<AppSite
   return startAppSiteAt(await freeAddress(), {}, ports);
 }
 
-/** Like `startAppSite`, with the root proxy's address and further keys for the registry, the agent and `web`. */
+/**
+ * Like `startAppSite`, with the root proxy's address and further keys for the registry and the agent. `web` replaces the
+ * certificate that browsers trust.
+ */
 export async function startAppSiteAt(
   root: string,
   keys: object,
   ports: readonly number[],
   agentKeys: object = {},
-  web: object = {},
+  web?: object,
 ): Promise<AppSite> {
   const port = Number(root.split(':')[1]);
   const registry = { keys: { root, ...keys }, env: {} };
@@ -54,7 +58,7 @@ export async function startAppSiteAt(
     Object.assign(registry.keys, { authority: { certificateTtlMs: 3_600_000, userTtlMs } });
     await deployment.startRegistry();
   };
-  await deployment.startProxy('p1', root, web);
+  await deployment.startProxy('p1', root, web ?? (await writeTrustedCertificate(deployment.directory)));
   await deployment.joinAgent('berlin', 'a1', root);
   const nodes = [
     { name: 'app', ports: ports.map((local, index) => ({ port: 80 + index, address: `127.0.0.1:${local}` })) },
@@ -73,7 +77,7 @@ export async function startAppSiteAt(
     return out + err;
   };
   const enter: AppSite['enter'] = async (browser, host, by, user = 'tester') => {
-    const page = await browser.newPage({ ignoreHTTPSErrors: true });
+    const page = await browser.newPage();
     page.setDefaultTimeout(120_000);
     const origin = `https://${host}:${port}`;
     const link = by === 'link' ? /https:\S+#\S+/.exec(await xylem(`apps share ${host} --for 7d`))?.[0] : undefined;

@@ -112,7 +112,7 @@ test('A258: only a named origin can post a form, and only in a browser that is a
       [true, false, false],
     );
   }
-  assert.equal(await post(await browser.newPage({ ignoreHTTPSErrors: true }), 'idp'), false);
+  assert.equal(await post(await browser.newPage(), 'idp'), false);
   assert.match(await curl('-HSec-Fetch-Dest: manifest', url('/manifest.json')), / 401$/);
   assert.match(await site.xylem(`apps set ${HOST} --form-post-origin hidden`, 2), /the app's login path/);
   await site.xylem(`apps set ${HOST} --form-post-origin hidden --form-post-path /acs`);
@@ -137,7 +137,7 @@ test('A258: only a named origin can post a form, and only in a browser that is a
 test('the Apps page shows users and health, edits one field, and shares an app', async () => {
   await site.xylem('users add dora --no-password --group family');
   await site.xylem('apps add notes.localhost app.berlin:80 --host-header notes.internal');
-  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const page = await browser.newPage();
   const press = (name) => page.getByRole('button', { name, exact: true }).click();
   const row = page.getByRole('row', { name: /^notes\.localhost/ });
   await page.goto(url('/apps', '127.0.0.1'));
@@ -164,7 +164,7 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   await page.getByLabel('Name of the key').fill('guest');
   await press('Create link');
   const [link, key] = await Promise.all([0, 1].map((at) => page.locator('.copyable code').nth(at).innerText()));
-  const guest = await browser.newPage({ ignoreHTTPSErrors: true });
+  const guest = await browser.newPage();
   await guest.goto(link, { waitUntil: 'commit' });
   await guest.getByText('GET /', { exact: true }).waitFor();
   await press('Close');
@@ -220,7 +220,7 @@ test("a user's list omits the public hosts of nodes that the policy denies them"
   writeFileSync(file, 'a long password', { mode: 0o600 });
   await site.xylem(`users add carol --password-file ${file}`);
   await site.xylem(`apps set ${HOST} --allow carol`);
-  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const page = await browser.newPage();
   await page.goto(url('/apps', '127.0.0.1'));
   await page.locator('[autocomplete^=username]').fill('carol');
   await page.locator('[type=password]').fill('a long password');

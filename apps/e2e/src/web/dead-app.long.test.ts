@@ -40,7 +40,7 @@ test('an app that dies unvisited is a problem on Overview, in doctor and in noti
   const cause = /^warn +app wiki\.localhost: nothing listens on app\.berlin:80, .*berlin\/a1; start the app$/m;
   await eventually(() => site.xylem('doctor'), cause);
   await eventually(() => notices.join(), /1 app does not answer/, LONG_WAIT);
-  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const page = await browser.newPage();
   await page.goto(`https://127.0.0.1:${site.port}/overview`);
   await signIn(page, 'tester');
   await page.getByText('1 app does not answer').waitFor();

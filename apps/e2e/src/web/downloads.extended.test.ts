@@ -13,6 +13,7 @@ import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 
 const run = promisify(execFile);
 const PASSWORD = 'correct horse battery staple';
@@ -47,7 +48,7 @@ describe('downloads from a root proxy', () => {
       registry: { keys: { root: 'localhost:7200' }, env: {} },
     });
     await deployment.startRegistry();
-    const proxy = await deployment.startProxy('p1');
+    const proxy = await deployment.startProxy('p1', undefined, await writeTrustedCertificate(deployment.directory));
     origin = `https://${proxy.addresses.public}`;
     log = () => proxy.service.tail();
     browser = await openBrowser();
@@ -63,7 +64,7 @@ describe('downloads from a root proxy', () => {
   async function acceptInvitation(user: string, userAgent: string): Promise<Page> {
     const { url } = JSON.parse((await deployment.administer('users', 'invite', user, '--json')).out);
     const { pathname, hash } = new URL(url);
-    const page = await (await browser.newContext({ userAgent, ignoreHTTPSErrors: true })).newPage();
+    const page = await (await browser.newContext({ userAgent })).newPage();
     // When it runs from the sources, the root proxy builds the web UI on the first request.
     page.setDefaultTimeout(120_000);
     await page.goto(`${origin}${pathname}${hash}`);

@@ -1,6 +1,5 @@
 /** HTTP/2 to Chromium and curl, with one trusted certificate for the web UI, the apps and a passthrough host. */
 import assert from 'node:assert/strict';
-import { X509Certificate, hash } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -12,6 +11,7 @@ import { after, before, test } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { EVENT } from '@xylem/service';
 import { freeAddress, startSshd } from '@xylem/testkit';
 import { PROMPTLY, eventually } from '@xylem/testkit/eventually';
@@ -68,15 +68,6 @@ async function xylem(...args) {
   return out;
 }
 
-/** Creates a certificate, and returns it with the digest by which Chromium trusts it. */
-async function createCertificate(...hosts) {
-  const [cert, key] = [file(hosts[0]), file(`${hosts[0]}.key`)];
-  const request = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=DNS:${hosts.join(',DNS:')}`;
-  await programOutput('openssl', [...request.split(' '), '-out', cert, '-keyout', key]);
-  const spki = new X509Certificate(readFileSync(cert)).publicKey.export({ type: 'spki', format: 'der' });
-  return { cert, key, digest: hash('sha256', spki, 'base64') };
-}
-
 async function enter(t, name, options = {}) {
   const page = await browser.newPage(options);
   t.after(() => page.close());
@@ -99,19 +90,19 @@ before(async () => {
   port = root.split(':')[1];
   const registry = { keys: { root: `ui.team.localhost:${port}` }, env: {} };
   deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY, registry });
-  const { digest, ...web } = await createCertificate(
+  const web = await writeTrustedCertificate(deployment.directory, [
     'ui.team.localhost',
     'blog.team.localhost',
     'vault.team.localhost',
     ...APPS,
-  );
-  const own = await createCertificate('vault.team.localhost');
+  ]);
+  const own = await writeTrustedCertificate(deployment.directory, ['vault.team.localhost']);
   vault = createHttpsServer({ cert: readFileSync(own.cert), key: readFileSync(own.key) }, (_, response) =>
     response.end('vault'),
   );
   for (const server of [app, vault]) await once(server.listen(0, '127.0.0.1'), 'listening');
   // Chromium shares a connection only within one registrable domain, and with a trusted certificate.
-  const flags = [`--ignore-certificate-errors-spki-list=${digest},${own.digest}`, `--log-net-log=${file('net-log')}`];
+  const flags = [`--log-net-log=${file('net-log')}`];
   [sshd, browser] = await Promise.all([startSshd(), openBrowser(flags), deployment.startRegistry()]);
   await deployment.startProxy('p1', root, web);
   await deployment.joinAgent('berlin', 'a1', root);

@@ -9,7 +9,7 @@ import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { signIn, startAppSite } from './app-site.ts';
 
-const PHONE = { viewport: { width: 390, height: 844 }, isMobile: true, hasTouch: true, ignoreHTTPSErrors: true };
+const PHONE = { viewport: { width: 390, height: 844 }, isMobile: true, hasTouch: true };
 const TITLE = 'Family<b>photos';
 const app = createServer(({ headers }, response) => {
   response.setHeader('Content-Type', 'text/html');

@@ -1,6 +1,7 @@
 // This side-effect import must come first, because @peculiar/x509 does not load without it.
 import 'reflect-metadata';
 import { webcrypto } from 'node:crypto';
+import { isIP } from 'node:net';
 import {
   BasicConstraintsExtension,
   ExtendedKeyUsage,
@@ -22,7 +23,7 @@ export interface CertificateAndKey {
 
 export interface ForgedCertificateOptions {
   readonly uris: readonly string[];
-  /** DNS names. */
+  /** DNS names and IP addresses. */
   readonly hosts?: readonly string[];
   /** Defaults to CN=xylem. */
   readonly subject?: string;
@@ -63,19 +64,30 @@ export class CertificateForger {
   }
 
   /** Returns a forger whose CA has the same name as that of `like` but a different key. */
-  static async withUntrustedCa(like: CertificateForger): Promise<CertificateForger> {
+  static withUntrustedCa(like: CertificateForger): Promise<CertificateForger> {
+    return CertificateForger.withNewCa(like.#issuer);
+  }
+
+  static async withNewCa(
+    name: string,
+    validity: Pick<ForgedCertificateOptions, 'toS'> = {},
+  ): Promise<CertificateForger> {
     const keys = await newKeys();
     const certificate = await X509CertificateGenerator.createSelfSigned({
-      name: like.#issuer,
+      name,
       keys,
-      ...lifetime({}),
+      ...lifetime(validity),
       signingAlgorithm: ALGORITHM,
       extensions: [
         new BasicConstraintsExtension(true, 1, true),
         new KeyUsagesExtension(KeyUsageFlags.keyCertSign, true),
       ],
     });
-    return new CertificateForger(like.#issuer, certificate.toString('pem'), keys.privateKey);
+    return new CertificateForger(name, certificate.toString('pem'), keys.privateKey);
+  }
+
+  get caPem(): string {
+    return this.#caPem;
   }
 
   async sign(options: ForgedCertificateOptions): Promise<CertificateAndKey> {
@@ -118,7 +130,7 @@ function buildExtensions({ uris, hosts = [], isCa = false, usage = 'client' }: F
     new ExtendedKeyUsageExtension([USAGES[usage]]),
     new SubjectAlternativeNameExtension([
       ...uris.map((value) => ({ type: 'url' as const, value })),
-      ...hosts.map((value) => ({ type: 'dns' as const, value })),
+      ...hosts.map((value) => ({ type: isIP(value) === 0 ? ('dns' as const) : ('ip' as const), value })),
     ]),
   ];
 }

@@ -1,17 +1,20 @@
 /** Runs the table of browser habits directly and through Xylem. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { createSecureServer } from 'node:http2';
 import type { AddressInfo, Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
-import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
+import { writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
+import { freeAddress } from '@xylem/testkit';
 import type { Profile, Tab } from './browser.ts';
 import { WebSocketServer } from 'ws';
-import { startAppSite } from '../app-site.ts';
+import { startAppSiteAt } from '../app-site.ts';
 import type { AppSite } from '../app-site.ts';
 import { serveHabits } from './app.ts';
 import { HABITS, HOSTS, follow, readText } from './table.ts';
@@ -43,9 +46,12 @@ export async function checkHabits(
   ways: readonly Way[],
   createProfile: () => Promise<Profile>,
 ): Promise<void> {
-  const site = await startAppSite(await listen(t, createServer()));
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-habits-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const hosts = [ELSEWHERE, ...new Set(Object.values(DOMAINS).map((domain) => `*.${domain}`))];
+  const { cert, key } = await writeTrustedCertificate(directory, ['127.0.0.1', ...hosts]);
+  const site = await startAppSiteAt(await freeAddress(), {}, [await listen(t, createServer())], {}, { cert, key });
   t.after(() => site.deployment.close());
-  const { cert, key } = writeLoopbackCertificate(site.deployment.directory);
   const direct = await listen(
     t,
     createSecureServer({ cert: readFileSync(cert), key: readFileSync(key), allowHTTP1: true }),

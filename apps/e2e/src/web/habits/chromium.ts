@@ -6,8 +6,6 @@ import type { Tab } from './browser.ts';
 import { WAYS, checkHabits } from './check.ts';
 
 const FLAGS = [
-  // A service worker is not installed after a certificate warning.
-  '--ignore-certificate-errors',
   '--no-proxy-server',
   '--host-resolver-rules=MAP *.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
 ];

@@ -7,6 +7,8 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { readTrustedCa } from '@xylem/e2e-kit/trusted-certificate';
 import { guardChild, requirePackages } from '@xylem/testkit';
 import { LONG_WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
@@ -29,7 +31,11 @@ async function send(method: string, params: object) {
 }
 
 async function startFirefox(t: TestContext): Promise<void> {
-  await requirePackages('firefox-esr');
+  await requirePackages('firefox-esr', 'libnss3-tools');
+  const [ca, database] = [join(directory, 'ca.pem'), ['-d', `sql:${directory}`]];
+  writeFileSync(ca, await readTrustedCa());
+  await programOutput('certutil', ['-N', ...database, '--empty-password']);
+  await programOutput('certutil', ['-A', ...database, '-n', 'tests', '-t', 'C,,', '-i', ca]);
   // Firefox sends everything except requests for loopback to this proxy, which forwards nothing.
   const proxy = createServer((client) => client.destroy());
   await once(proxy.listen(0, '127.0.0.1'), 'listening');
@@ -69,7 +75,7 @@ async function startFirefox(t: TestContext): Promise<void> {
     messages.emit(String(message.id ?? message.method), message);
   });
   await once(socket, 'open');
-  await send('session.new', { capabilities: { alwaysMatch: { acceptInsecureCerts: true } } });
+  await send('session.new', { capabilities: {} });
   await send('session.subscribe', { events: ['browsingContext.downloadEnd'] });
 }
 
