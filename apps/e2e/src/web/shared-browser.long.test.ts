@@ -348,15 +348,23 @@ test("a portal's cookie for the whole domain reaches no app for the next user, w
   );
 });
 
-test('a service worker that answers without the network is removed when someone else signs in', async (t) => {
+test('a service worker that answers without the network goes with its user, who keeps her storage', async (t) => {
   const page = await openAsAlice(t, 'alice-worker', true);
+  const install = async () => {
+    const tab = await openTab(page, offline);
+    await tab.evaluate(`localStorage.draft ??= Math.random(); navigator.serviceWorker.register('/worker.js')`);
+    const draft = await tab.evaluate('navigator.serviceWorker.ready.then(() => localStorage.draft)');
+    await tab.close();
+    return draft;
+  };
+  const draft = await install();
+  await signOut(page);
   const tab = await openTab(page, offline);
-  await tab.evaluate(
-    `navigator.serviceWorker.register('/worker.js').then(() => navigator.serviceWorker.ready).then(Boolean)`,
-  );
+  await tab.getByRole('heading', { name: `Sign in to offline.${DOMAIN}` }).waitFor();
   await tab.close();
-  await changeUser(page, 'alice-worker');
-  assert.equal(await visitWiki(page, offline), 'alice-worker');
+  await signIn(page, 'alice-worker');
+  await awaitSignedIn(page);
+  assert.equal(await install(), draft);
   await changeUser(page, 'bob');
   assert.equal(await visitWiki(page, offline), 'bob');
 });

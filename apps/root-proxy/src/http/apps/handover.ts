@@ -3,9 +3,10 @@
  * `Clear-Site-Data: "cookies"` is never sent, because it clears every host of the registrable domain.
  */
 import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import type { AuthenticatedUser } from '@xylem/proxy/auth/principal';
-import { OWNER_COOKIE, WORKER_COOKIE, formatLastingCookie, parseCookies } from '../../auth/cookies.ts';
+import { OWNER_COOKIE, WORKER_COOKIE, formatLastingCookie, parseCookies, splitCookies } from '../../auth/cookies.ts';
 import { CookieOwners } from './cookie-owners.ts';
 import type { AppRequest } from './types.ts';
 
@@ -15,6 +16,12 @@ const CLEAR_CACHE: HeaderField = ['Clear-Site-Data', '"cache"'];
 const CLEAR_ALL: HeaderField = ['Clear-Site-Data', '"cache", "storage"'];
 /** The owner of an origin that has no owner's cookie, but that the web UI opened for someone else. */
 const SOMEONE_ELSE = 'unknown';
+/** The value of the worker's cookie from its user's leaving until a user fetches the worker again. */
+const ORPHANED = 'orphaned';
+const LAST_WORKER = `self.oninstall = () => self.skipWaiting();
+self.onactivate = (event) => event.waitUntil(self.registration.unregister().then(async () => {
+  for (const tab of await self.clients.matchAll()) tab.navigate(tab.url);
+}));`;
 
 /** Names a user in cookies. The name is not sealed, because a CA rotation would make every browser forget its owners. */
 export function nameOwner({ user, userId }: Pick<AuthenticatedUser, 'user' | 'userId'>): string {
@@ -45,8 +52,7 @@ export function completeHandover(request: Request, owner: string, cookieDomains:
 /** Returns the headers with which a user adopts an origin that has no owner, and that note a service worker. */
 export function noteOwnership(request: Request, owner: string): HeaderList {
   const fields = readCookie(request, OWNER_COOKIE) === undefined ? [setOwner(owner)] : [];
-  const hasWorker = request.exchange.headers['service-worker'] === 'script';
-  return hasWorker ? [...fields, ['Set-Cookie', formatLastingCookie(WORKER_COOKIE, '1')]] : fields;
+  return fetchesWorker(request) ? [...fields, ['Set-Cookie', formatLastingCookie(WORKER_COOKIE, '1')]] : fields;
 }
 
 /**
@@ -57,9 +63,37 @@ export function noteOwnership(request: Request, owner: string): HeaderList {
  */
 export function answerLeave(request: Request, notice: URLSearchParams): HeaderList {
   const next = notice.get('next') ?? '';
-  const isOther = next !== '' && readCookie(request, OWNER_COOKIE) !== next;
-  const isUrgent = notice.has('entering') || readCookie(request, WORKER_COOKIE) !== undefined;
-  return [isOther && isUrgent ? CLEAR_ALL : CLEAR_CACHE];
+  if (readCookie(request, OWNER_COOKIE) === next) return [CLEAR_CACHE];
+  const hasWorker = readCookie(request, WORKER_COOKIE) !== undefined;
+  const cleared = next !== '' && (hasWorker || notice.has('entering')) ? CLEAR_ALL : CLEAR_CACHE;
+  return hasWorker ? [cleared, ['Set-Cookie', formatLastingCookie(WORKER_COOKIE, ORPHANED)]] : [cleared];
+}
+
+/**
+ * Reports whether a refused request checks for an update of a service worker whose user has left. Browsers drop the cookie
+ * of a login that expires, so one that is still sent has been revoked.
+ */
+export function updatesOrphanedWorker(request: Request): boolean {
+  const hasLeft = readCookie(request, WORKER_COOKIE) === ORPHANED || splitCookies(request.exchange.headers).own !== '';
+  return fetchesWorker(request) && hasLeft;
+}
+
+/**
+ * Answers that check with a worker that removes itself, and leaves the storage. Nothing else reaches a worker after a
+ * sign-out, or from a web UI on another site, whose requests clear only a partition of the storage.
+ */
+export function sendLastWorker({ exchange }: Request): Promise<void> {
+  const headers: HeaderList = [
+    ['Content-Type', 'text/javascript'],
+    ['Service-Worker-Allowed', '/'],
+    ['Cache-Control', 'no-store'],
+  ];
+  const body = { chunks: Readable.from([Buffer.from(LAST_WORKER)]), trailers: () => [] };
+  return exchange.respond({ status: 200, reason: undefined, headers }, body);
+}
+
+function fetchesWorker({ exchange }: Request): boolean {
+  return exchange.method === 'GET' && exchange.headers['service-worker'] === 'script';
 }
 
 function setOwner(owner: string): HeaderField {
