@@ -275,7 +275,7 @@ async function findTraces(page, origin) {
   for (const path of ['', '/api/auth', '/script']) traces.push(...(await listCookies(tab, path)));
   for (const path of Object.keys(CACHING)) traces.push(/hello ([^<]*)/.exec(await fetchText(tab, path))[1]);
   await tab.close();
-  return [...new Set(traces.filter(Boolean))].sort();
+  return [...new Set(traces.filter(Boolean).map(String))].sort();
 }
 
 for (const where of ['the same site', 'another site'])

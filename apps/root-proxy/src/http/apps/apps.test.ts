@@ -267,14 +267,14 @@ describe('an app', () => {
   test("receives nothing from a browser until the previous owner's data has been cleared", async () => {
     const [session, owner] = cookie.split('; ');
     const headers = { cookie: `id=bob; __Host-xylem-owner=bob; ${session}` };
-    const before = users.length;
+    const served = users.length;
     const response = (await send('//a?b', headers, { method: 'POST' })).resume();
     assert.deepEqual([response.statusCode, response.headers.location], [307, `http://${HOST}//a?b`]);
     assert.equal(response.headers['clear-site-data'], '"cache", "storage"');
     assert.match(String(response.headers['set-cookie']), new RegExp(`^id=0; Path=/; Max-Age=0.*,${owner};`));
     const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' };
     assert.match(await text(await send('/', { ...headers, ...link })), /Sign in to continue/);
-    assert.equal(users.length, before);
+    assert.equal(users.length, served);
     const adopted = (await send('/', { cookie: `id=alice; ${session}` })).resume();
     assert.deepEqual([adopted.statusCode, adopted.headers['clear-site-data']], [200, undefined]);
     assert.equal(adopted.headers['set-cookie']?.[0]?.split(';')[0], owner);

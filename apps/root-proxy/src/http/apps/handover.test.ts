@@ -17,7 +17,7 @@ test('an entry clears an origin only if someone else owns it, or opened it befor
     ['xylem-owner=bob', 'alice', false, [ALICE]],
     [undefined, 'bob', true, ['__Host-xylem-owner=unknown', ALL]],
   ])
-    assert.deepEqual(values(beginHandover(request(cookie), user, followsOther)), expected, `${cookie} ${user}`);
+    assert.deepEqual(values(beginHandover(request(cookie), user, followsOther)), expected);
 });
 
 test("a user's leaving clears storage only for another user who enters, or whom a service worker would serve", () => {
