@@ -231,6 +231,7 @@ test('withdraws access with the same revocations and audit events as the other c
     await call(AdminService.removeUser, { name: 'bob' });
     await putUser('carol', { sshKeys: { lines: [] } });
     await putUser('dave', { groups: ['dev'] });
+    await call(WorkloadService.removeWorkloadRule, { name: 'ci' });
     await call(WorkloadService.removeServiceAccount, { name: 'deploy' });
     for (const [node, key] of [
       ['db', 'tier'],
@@ -241,7 +242,11 @@ test('withdraws access with the same revocations and audit events as the other c
   const published = EVERYTHING.slice(EVERYTHING.lastIndexOf('---'));
   const end = POLICY + user('alice', 'groups: [ops]\ndisabled: true') + user('carol') + user('dave', 'groups: [dev]');
   assert.equal(byCommands.revocations.length, 4);
-  assert.deepEqual(await observe(({ apply }) => apply(end + published, { prune: true })), byCommands);
+  // Only the files decide on the publications of a removed workload rule's account.
+  const events = byCommands.events.map((event) =>
+    event.includes('workload rule') ? event.replace('"keepsPublications":false', '"keepsPublications":true') : event,
+  );
+  assert.deepEqual(await observe(({ apply }) => apply(end + published, { prune: true })), { ...byCommands, events });
 });
 
 test('shows who gains and loses access through rules, groups, labels, workload rules and publications', async (t) => {

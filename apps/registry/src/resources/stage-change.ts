@@ -162,7 +162,8 @@ class ResourceWriter {
 
   async remove(resource: Resource): Promise<void> {
     if (isUserResource(resource)) await this.#users.remove(resource.name, this.#actor);
-    else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor);
+    // The files decide on the account's publications, which would otherwise be lost when a rule is renamed.
+    else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor, true);
     else if (resource.kind === 'Labels') await this.#setLabels({ ...resource, labels: [], nodes: [] });
     else if (resource.kind === 'Publication') await this.#users.unpublish(resource.user, this.#actor, resource.name);
     else if (resource.kind === 'OpenIdClient')

@@ -134,7 +134,7 @@ export function revokeApiKey(id: string): CommandRecipe {
 }
 
 export function removeWorkloadRule(name: string): CommandRecipe {
-  const effect = 'Certificates issued under this rule stay valid until they expire.';
+  const effect = "Its service account's logins and published ports end too. Its agents stop within an hour.";
   return actOn(`Remove workload rule ${name}`, effect, 'workload-rules rm', name);
 }
 

@@ -75,7 +75,7 @@ export function addWorkloadRulesCommand(program: Command, terminal: Terminal): v
       }),
     );
   withAdminOptions(rules.command('rm <name>'))
-    .description('remove a workload rule; certificates that it granted stay valid until they expire')
+    .description("remove a workload rule, and end its service account's logins and published ports")
     .option(...JSON_OPTION)
     .action((name: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
@@ -84,7 +84,7 @@ export function addWorkloadRulesCommand(program: Command, terminal: Terminal): v
         const subject = `workload rule ${escapeUnprintable(name)}`;
         if (!removed) throw new CommandError(STATUS.noHost, `${subject} not found; see: xylem workload-rules ls`);
         if (json === true) return formatJsonOutput({ name, removed });
-        return `${subject} removed; certificates that it granted stay valid until they expire; to revoke them now, run: xylem identities revoke\n`;
+        return `${subject} removed; any logins and published ports of its service account are revoked, and its agents cannot renew their certificates\n`;
       }),
     );
 }

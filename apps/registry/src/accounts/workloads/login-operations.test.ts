@@ -312,6 +312,16 @@ it('an agent waits for a fresh token, and presents a token again instead of rene
   assert.equal(identity.facts().generation, 3);
 });
 
+it("ends a service account's logins with its rule, and not with another rule", async (t) => {
+  const { issuer, call, send, logIn, readAudit } = await startRegistries(t);
+  const { accessToken } = await logIn(issuer.sign(JOB));
+  await call(WorkloadService.removeWorkloadRule, { name: 'pods' });
+  assert.doesNotMatch(readAudit(), /"identity\.revoked"/);
+  await call(WorkloadService.removeWorkloadRule, { name: 'deploy' });
+  assert.equal((await send(LOGINS_PATH, { accessToken })).code, 'revoked');
+  assert.match(readAudit(), /"identity\.revoked".*workload rule deploy was removed.*\n.*"workload-rule\.removed"/);
+});
+
 it('API keys are hashed, audited, rotated with a grace period, and stop working when revoked or expired', async (t) => {
   const { store, call, send, useKey, readAudit } = await startRegistries(t);
   const add = () => call(WorkloadService.addApiKey, { account: 'ci', ttlSeconds: 0 });

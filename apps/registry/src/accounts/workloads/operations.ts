@@ -139,6 +139,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation<Services>[] = [
     route: 'DELETE /v1/workload-rules/{name}',
     caller: 'admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     foundIf: 'removed',
     needsBuiltInCa: true,
     handle: async ({ name }, { workloadRules, actor }) => ({ removed: await workloadRules.remove(name, actor) }),

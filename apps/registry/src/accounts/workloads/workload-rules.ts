@@ -23,7 +23,7 @@ import { commitAudited, conflictError, planDeletion, planWrite } from '../../sto
 
 export interface WorkloadRuleStoreDeps {
   readonly store: RegistryStore;
-  readonly users: Pick<UserStore, 'find'>;
+  readonly users: Pick<UserStore, 'find' | 'change'>;
   readonly audit: AuditLog;
   /** The public host:port of the root cluster, or an empty string if it is not configured. */
   readonly root: string;
@@ -102,14 +102,29 @@ export class WorkloadRuleStore {
     while (this.#deps.store.mirror.get(key) !== value && performance.now() < deadline) await sleep(10);
   }
 
-  /** Deletes a rule. Returns false if it does not exist. */
-  async remove(name: string, actor: string): Promise<boolean> {
-    const { key, record } = await this.#deps.store.read(this.#rules.key(name), String);
-    if (record === undefined) return false;
-    const entry = { kind: 'workload-rule.removed', actor, subject: name } as const;
-    await commitAudited(this.#deps, planDeletion(key), entry);
-    await this.#waitForMirror(key, undefined);
+  /** Deletes a rule, and ends the logins of its service account. Returns false if the rule does not exist. */
+  async remove(name: string, actor: string, keepsPublications = false): Promise<boolean> {
+    const { store, users } = this.#deps;
+    const { key, record: text } = await store.read(this.#rules.key(name), String);
+    if (text === undefined) return false;
+    const { account = '' } = decodeWorkloadRule(text) ?? {};
+    if (account !== '' && getServiceAccountId((await users.find(account)).record) !== undefined) {
+      const revocation = { reason: `workload rule ${name} was removed`, keepsPublications };
+      const entry = { kind: 'identity.revoked', actor, subject: `user/${account}`, details: revocation } as const;
+      // The rule goes in the same transaction, so that it admits nobody after the revocation.
+      await users.change(account, ({ record }) => {
+        if (record === undefined) throw conflictError();
+        return { record, steps: planDeletion(key).steps, revocation, entry };
+      });
+    }
+    await this.#delete(name, actor);
     return true;
+  }
+
+  async #delete(name: string, actor: string): Promise<void> {
+    const key = this.#rules.key(name);
+    await commitAudited(this.#deps, planDeletion(key), { kind: 'workload-rule.removed', actor, subject: name });
+    await this.#waitForMirror(key, undefined);
   }
 
   /**
@@ -117,7 +132,7 @@ export class WorkloadRuleStore {
    * name.
    */
   async removeForAccount(account: string, actor: string): Promise<void> {
-    for (const rule of await this.list()) if (rule.account === account) await this.remove(rule.name, actor);
+    for (const rule of await this.list()) if (rule.account === account) await this.#delete(rule.name, actor);
   }
 
   /** Validates the identity that a rule grants, and returns the canonical lifetime and labels. */

@@ -229,6 +229,8 @@ export interface RemoveWorkloadRuleRequest {
 
 export interface RemoveWorkloadRuleResponse {
   removed: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2476,13 +2478,16 @@ export const RemoveWorkloadRuleRequest: MessageFns<RemoveWorkloadRuleRequest> = 
 };
 
 function createBaseRemoveWorkloadRuleResponse(): RemoveWorkloadRuleResponse {
-  return { removed: false, _unknownFields: {} };
+  return { removed: false, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RemoveWorkloadRuleResponse: MessageFns<RemoveWorkloadRuleResponse> = {
   encode(message: RemoveWorkloadRuleResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.removed !== false) {
       writer.uint32(8).bool(message.removed);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2516,6 +2521,14 @@ export const RemoveWorkloadRuleResponse: MessageFns<RemoveWorkloadRuleResponse> 
             message.removed = reader.bool();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2542,6 +2555,9 @@ export const RemoveWorkloadRuleResponse: MessageFns<RemoveWorkloadRuleResponse> 
   fromPartial<I extends Exact<DeepPartial<RemoveWorkloadRuleResponse>, I>>(object: I): RemoveWorkloadRuleResponse {
     const message = createBaseRemoveWorkloadRuleResponse();
     message.removed = object.removed ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -2654,7 +2670,7 @@ export const WorkloadServiceService = {
       Buffer.from(ListWorkloadRulesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListWorkloadRulesResponse => ListWorkloadRulesResponse.decode(value),
   },
-  /** Removes a rule. Certificates that it granted stay valid until they expire or are revoked. */
+  /** Removes a rule, and ends the logins and publications of its service account. Agents keep their certificates. */
   removeWorkloadRule: {
     path: "/xylem.admin.v1.WorkloadService/RemoveWorkloadRule" as const,
     requestStream: false as const,
@@ -2687,7 +2703,7 @@ export interface WorkloadServiceServer extends UntypedServiceImplementation {
   putWorkloadRule: handleUnaryCall<PutWorkloadRuleRequest, PutWorkloadRuleResponse>;
   /** Lists the workload rules, sorted by name. */
   listWorkloadRules: handleUnaryCall<ListWorkloadRulesRequest, ListWorkloadRulesResponse>;
-  /** Removes a rule. Certificates that it granted stay valid until they expire or are revoked. */
+  /** Removes a rule, and ends the logins and publications of its service account. Agents keep their certificates. */
   removeWorkloadRule: handleUnaryCall<RemoveWorkloadRuleRequest, RemoveWorkloadRuleResponse>;
 }
 
