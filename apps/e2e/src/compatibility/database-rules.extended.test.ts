@@ -52,7 +52,8 @@ for (const release of ['0.2', '0.3'].map(findRelease)) {
     const oldRoot = (await deployment.startProxy('p2')).addresses.public;
     const nodes = [{ name: 'orders', port: 5_432, address: deployment.echoAddress }];
     await deployment.startAgent('berlin', 'a1', root, { nodes });
-    deployment.program = xylemCommand();
+    // The current client needs a sealed lane, which 0.2 lacks.
+    if (release.name !== '0.2') deployment.program = xylemCommand();
     await waitForClaim(deployment);
     for (const address of [root, oldRoot]) {
       const allowed = await runAsUser(deployment, address, 'connect', 'echo.berlin:7');

@@ -12,7 +12,8 @@ import { WAIT_MS } from '@xylem/testkit/deadlines';
 const CONNECTIONS = 40;
 
 for (const release of readReleases().filter(({ format }) => format >= 2)) {
-  for (const old of ['client', 'root proxy', 'agent']) {
+  // The current client needs a sealed lane, which 0.2 lacks.
+  for (const old of release.name === '0.2' ? ['client'] : ['client', 'root proxy', 'agent']) {
     test(`${CONNECTIONS} connections resume if the ${old} is of ${release.name}`, async (t) => {
       const released = await shippedReleaseCommand(release);
       const programOf = (part: string) => (part === old ? released : xylemCommand());

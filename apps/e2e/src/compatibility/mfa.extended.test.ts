@@ -40,7 +40,7 @@ test(`${release.name} refuses dials and logins that need a second factor`, async
     () => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1')[1],
     60_000,
   );
-  deployment.program = current;
+  // The current client needs a sealed lane, which these services lack, so the released one connects.
   const own = ['--identity-dir', deployment.userDir];
   for (const root of [newProxy, oldProxy]) {
     assert.equal((await deployment.xylem(['connect', 'echo.berlin:7', '--root', root, ...own], 'hi')).out, 'hi');
@@ -50,6 +50,7 @@ test(`${release.name} refuses dials and logins that need a second factor`, async
     );
   }
 
+  deployment.program = current;
   const file = join(deployment.directory, 'required.yaml');
   writeFileSync(file, `requireMfa: [tester]\n${POLICY}`);
   await deployment.administer('policy', 'set', file);

@@ -39,7 +39,10 @@ export function testMixedVersions(release: Release): void {
         const args = ['connect', `echo.${agent}:${ECHO_PORT}`, '--identity-dir', deployment.userDir];
         const line = `client ${client}, root proxy ${proxy}, agent ${agent}, registry ${registry}`;
         const { out, err } = await deployment.xylem([...args, '--root', proxies[proxy]], line);
-        if (out !== line) failed.push(`${line}: ${err}`);
+        // The current client needs a sealed lane, which 0.2 lacks.
+        const isRefused = release.name === '0.2' && client === 'current' && [proxy, agent].includes('released');
+        const isExpected = isRefused ? out === '' && err.includes('offers no end-to-end encryption') : out === line;
+        if (!isExpected) failed.push(`${line}: ${err}`);
       }
       assert.deepEqual(failed, []);
     };

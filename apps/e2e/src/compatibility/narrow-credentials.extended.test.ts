@@ -15,7 +15,7 @@ const POLLING = { timeoutMs: LONG_WAIT_MS, intervalMs: 200 };
 const POLICY = `admins: [tester]
 rules: [{ name: all, allow: [tester], leaves: ['*'], nodes: ['*'], publish: ['*.apps.example'] }]`;
 
-for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
+for (const release of ['0.3', '0.4'].map(findRelease)) {
   test(`services of ${release.name} refuse a delegated login, and serve no host with keys`, async (t) => {
     const released = await shippedReleaseCommand(release);
     const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
