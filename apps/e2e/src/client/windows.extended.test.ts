@@ -206,6 +206,11 @@ async function testClient(t: TestContext, { wine, login }: Scene): Promise<void>
     await output(child, /rejected a connection .* could not be identified/);
   });
 
+  await t.test('forward accepts a program of the same Windows account', async () => {
+    const client = [`${STAND_INS}\\pipe.exe`, 'send', '{port}', 'ping'];
+    assert.equal(await xylem(wine, ['forward', 'echo.berlin:7', '--', ...client]), 'ping');
+  });
+
   await t.test('proxy serves HTTP CONNECT', async (inner) => {
     const [port] = await listen(inner, wine, ['proxy', ...ANY_ACCOUNT, '--port', '0']);
     const socket = connect(port, '127.0.0.1');

@@ -18,6 +18,7 @@ export { ForeignFileError, backupPath, editForeignFile, readForeignFile } from '
 export type { ForeignFileEdit } from './foreign-file.ts';
 export { WINDOWS_CREATE_UNSHARED, formatRestrictAclCommand, listOtherTrustees, restrictAcl } from './windows-acl.ts';
 export { listListeningPorts, maxSocketPathBytes, parseNamedPipe, usesNamedPipes } from './local-sockets.ts';
+export { loadSystemFunctions } from './ffi.ts';
 export { LoopbackPeers } from './loopback-peers.ts';
 export type { LoopbackPeer } from './loopback-peers.ts';
 export { readHardwareIds } from './hardware.ts';

@@ -1,6 +1,8 @@
-/** Identifies the account that owns a loopback socket on macOS and Windows, by running lsof or netstat. */
+/** Identifies the account that owns a loopback socket on macOS and Windows, with lsof, the Windows API or netstat. */
 import { THIS_SYSTEM, windowsProgram } from './config.ts';
 import type { OperatingSystem } from './config.ts';
+import { createOwnSocketTest } from './windows-sockets.ts';
+import type { OwnSocketTest } from './windows-sockets.ts';
 
 /** The other end of a loopback connection, or the sender of a datagram. */
 export interface LoopbackPeer {
@@ -28,6 +30,7 @@ const PROCESS_ID = /^[1-9]\d*$/;
 export class LoopbackPeers {
   readonly #system: OperatingSystem;
   readonly #ownUid: number | undefined;
+  readonly #isOwnSocket: OwnSocketTest | undefined;
   #ownAccount: string | undefined;
   #running: Promise<unknown> = Promise.resolve();
   #queued: Promise<readonly ListedSocket[]> | undefined;
@@ -35,6 +38,7 @@ export class LoopbackPeers {
   constructor(system = THIS_SYSTEM, ownUid = process.getuid?.()) {
     this.#system = system;
     this.#ownUid = ownUid;
+    this.#isOwnSocket = system.platform === 'win32' ? createOwnSocketTest(system) : undefined;
   }
 
   /**
@@ -42,6 +46,7 @@ export class LoopbackPeers {
    * datagram, all must belong to it. Never rejects.
    */
   async isOwn(peer: LoopbackPeer): Promise<boolean> {
+    if (this.#isOwnSocket?.(peer, peer.connectedTo) === true) return true;
     const verdicts = await Promise.all((await this.#find(peer)).map((socket) => socket.isOwn()));
     return verdicts.length > 0 && verdicts.every(Boolean);
   }

@@ -5,6 +5,7 @@
 import { constants, readSync, writeSync } from 'node:fs';
 import { endianness } from 'node:os';
 import type { SocketRow } from '@xylem/connection';
+import { loadSystemFunctions } from '@xylem/platform';
 
 export type OwnedSocket = Omit<SocketRow, 'unanswered'>;
 
@@ -108,19 +109,7 @@ function writeAddress(request: Buffer, text: string, addressAt: number, portAt: 
 /** Node has no netlink sockets, but `fs` reads and writes one that libc has opened. */
 function openNetlinkSocket(): number | undefined {
   if (endianness() !== 'LE') return undefined;
-  const emitWarning: unknown = Reflect.get(process, 'emitWarning');
-  try {
-    // Loading the module would tell every user that it is experimental.
-    Reflect.set(process, 'emitWarning', () => undefined);
-    const { functions } = process
-      .getBuiltinModule('node:ffi')
-      .dlopen(null, { socket: { arguments: ['int32', 'int32', 'int32'], return: 'int32' } });
-    const fd = functions.socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | constants.O_NONBLOCK, NETLINK_SOCK_DIAG);
-    return fd >= 0 ? fd : undefined;
-  } catch {
-    // This build of Node has no FFI, or has changed it.
-    return undefined;
-  } finally {
-    Reflect.set(process, 'emitWarning', emitWarning);
-  }
+  const libc = loadSystemFunctions(null, { socket: { arguments: ['int32', 'int32', 'int32'], return: 'int32' } });
+  const fd = libc?.socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | constants.O_NONBLOCK, NETLINK_SOCK_DIAG) ?? -1;
+  return fd >= 0 ? fd : undefined;
 }
