@@ -63,10 +63,15 @@ for (const chart of ['xylem', 'xylem-agent']) {
       { objectStorage: { bucket: 'b', prefix: 2_026, secretName: 's' }, kubectl: { enabled: true, groups: [1] } },
       { service: { type: 'NodePort' }, idToken: { pin: 'sha256:0' }, etcd: { endpoints: ['e'], secretName: 'e' } },
     ];
-    // Only the delay before a root proxy stops and the default image's pull policy are meant to differ.
+    // Only the delay before a root proxy stops and the default image's name and pull policy are meant to differ.
     const changed = ['lifecycle', 'imagePullPolicy'];
     const renderUnchanged = (...args) =>
-      JSON.parse(JSON.stringify(render(...args), (key, value) => (changed.includes(key) ? undefined : value)));
+      JSON.parse(
+        JSON.stringify(render(...args), (key, value) => (changed.includes(key) ? undefined : value)).replaceAll(
+          '"xylem/xylem:',
+          '"localhost/xylem:',
+        ),
+      );
     const expected = files.map((values) => renderUnchanged(chart, values, earlier));
     assert.deepEqual(
       files.map((values) => renderUnchanged(chart, values)),

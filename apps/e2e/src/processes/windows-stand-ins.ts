@@ -36,7 +36,7 @@ function ssh(): void {
   proxy.stdout.on('close', () => process.exit(7));
 }
 
-/** `serve <pipe>` echoes, and `send <pipe> <text>` prints the reply. */
+/** `serve <pipe>` echoes, and `send <pipe or port> <text>` prints the reply. */
 function pipe([action, path = '', text = '']: readonly string[]): void {
   if (action === 'serve') {
     createServer((socket) => socket.on('error', () => undefined).pipe(socket)).listen(path, () => {
@@ -44,8 +44,8 @@ function pipe([action, path = '', text = '']: readonly string[]): void {
     });
     return;
   }
-  const socket = connect(path).once('data', (reply) => process.stdout.write(reply, () => process.exit()));
-  socket.write(text);
+  const socket = /^\d+$/.test(path) ? connect(Number(path), '127.0.0.1') : connect(path);
+  socket.once('data', (reply) => process.stdout.write(reply, () => process.exit())).write(text);
 }
 
 const PROGRAMS: Readonly<Record<string, () => void>> = {
