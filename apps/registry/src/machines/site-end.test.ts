@@ -193,3 +193,12 @@ test('a device of a fleet cannot take the name of a site that has only a site pr
   await remove(r1);
   await eventually(isFree);
 });
+
+test('a removal and its preview name what ends with the site', async (t) => {
+  const { r1 } = await openShop(t);
+  for (const checkOnly of [true, false]) {
+    const { siteProxies, unpublished, workloadRules, published } = await remove(r1, '', checkOnly);
+    assert.deepEqual([siteProxies, unpublished, workloadRules], [['attic'], ['20000', HOST], ['pods']]);
+    assert.equal(published.length > 0, checkOnly);
+  }
+});

@@ -31,20 +31,20 @@ export async function listSiteProxies(store: RegistryStore, leaf: string): Promi
 }
 
 /**
- * Revokes a site's proxies with their join tokens, its access requests and its publications. It is safe to repeat. Rejects
- * with a RegistryRequestError, a StoreDownError or an AuditError.
+ * Revokes a site's proxies with their join tokens, its access requests and its publications. It is safe to repeat. Resolves
+ * with the IDs of the requests. Rejects with a RegistryRequestError, a StoreDownError or an AuditError.
  */
 export async function withdrawFromSite(
   { store, identities, joinTokens, requests, publications }: SiteEndServices,
   leaf: string,
   actor: string,
-): Promise<{ readonly revokedRequests: string[] }> {
+): Promise<string[]> {
   // Delete the tokens first, so that no site proxy can join after the list has been read.
   for (const { hash, role, leaf: site } of await joinTokens.list())
     if (role === 'proxy' && site === leaf) await joinTokens.remove(hash.slice(0, FINGERPRINT_LENGTH), actor);
   for (const identity of await listSiteProxies(store, leaf)) await identities.revoke(identity, REASON, actor);
   await publications.removeForSite(leaf, actor);
-  return { revokedRequests: await requests.revokeForSite(leaf, actor) };
+  return requests.revokeForSite(leaf, actor);
 }
 
 /** Revokes the site proxies that joined before their site was removed. Release 0.8 and its audit logs leave them. */

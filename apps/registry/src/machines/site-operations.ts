@@ -5,6 +5,7 @@ import { operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
+import { findSharedAppHost } from '@xylem/policy';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { isUnlisted } from '../certificates/identities/identities.ts';
@@ -14,7 +15,7 @@ import { labelsKey } from '../store/records/label-record.ts';
 import { describeKnownAgent } from './inventory/inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { MachineServices } from './services.ts';
-import { FINGERPRINT_LENGTH, withdrawFromSite } from './site-end.ts';
+import { FINGERPRINT_LENGTH, listSiteProxies, withdrawFromSite } from './site-end.ts';
 import { readPage } from '../store/paging.ts';
 
 type Services = Pick<
@@ -71,7 +72,17 @@ async function removeSite(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
   context: Call & Services,
 ): Promise<admin.RemoveSiteResponse> {
-  const { store, identities, joinTokens: tokens, activePolicy, fleet, labels, workloadRules, actor } = context;
+  const {
+    store,
+    identities,
+    joinTokens: tokens,
+    activePolicy,
+    fleet,
+    labels,
+    workloadRules,
+    publications,
+    actor,
+  } = context;
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError(
       'invalid',
@@ -111,8 +122,11 @@ async function removeSite(
   // A site without machines still has its SSH keys while a machine could return to it.
   const finalRemoval = await readFinalRemoval(store, leaf);
   const former = agent === '' && !endsSite ? records.find((each) => wasActiveSince(each, finalRemoval)) : undefined;
+  const isGone = endsSite || agent === '';
+  const siteProxies = isGone ? await listSiteProxies(store, leaf) : [];
+  const unpublished = (isGone ? publications.listForSite(leaf) : []).map(({ at }) => findSharedAppHost(at) ?? at);
   // Revoke the last agent last, so that a repeated call still finds a site to end.
-  const withdrawn = !checkOnly && (endsSite || agent === '') ? await withdrawFromSite(context, leaf, actor) : undefined;
+  const revokedRequests = isGone && !checkOnly ? await withdrawFromSite(context, leaf, actor) : [];
   for (const each of checkOnly ? [] : removed)
     await identities.revoke(each.identity, reason, actor, false, endsSite && each === removed.at(-1) ? end : undefined);
   if (!checkOnly && former !== undefined)
@@ -139,7 +153,10 @@ async function removeSite(
     hasLabels,
     retiresSshKeys: endsSite || former !== undefined,
     isReversible: endsSite && end.isReversible,
-    revokedRequests: withdrawn?.revokedRequests ?? [],
+    revokedRequests,
+    siteProxies: siteProxies.map((identity) => identity.slice('proxy/'.length)),
+    unpublished: [...new Set(unpublished)],
+    workloadRules: joinRules.map(({ name }) => name),
     ...findReferences(activePolicy, leaf, lostNodes),
   };
 }

@@ -98,7 +98,7 @@ function RemovalConfirmation({ sites, onStart, onClose }: StartProps) {
     warning: online === 0 ? undefined : `${formatCount(online, 'machine')} ${online === 1 ? 'is' : 'are'} online.`,
     details: <SiteNames sites={sites} />,
     consequences: [
-      `This revokes ${formatCount(machines.length, 'machine')}, closes their connections, and deletes the sites' labels and unused join tokens. Nothing is deleted on the machines.`,
+      `This revokes ${formatCount(machines.length, 'machine')} and any site proxies, closes their connections, and deletes the sites' labels, unused join tokens, workload rules, published ports and share links. Nothing is deleted on the machines.`,
       'To undo this, someone must run xylem join on each machine with a new token.',
     ],
   };

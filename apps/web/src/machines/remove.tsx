@@ -13,15 +13,13 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
   const problem = useSignal('');
   const remove = async (): Promise<void> => {
     problem.value = '';
-    const { remainingAgents, rules, apps, published, retiresSshKeys, isReversible } = await call(
-      AdminService.removeSite,
-      {
+    const { remainingAgents, rules, apps, published, retiresSshKeys, isReversible, siteProxies, unpublished } =
+      await call(AdminService.removeSite, {
         leaf,
         agent,
         checkOnly: true,
-      },
-    );
-    const references = [...rules.map((rule) => `rule ${rule}`), ...apps, ...published];
+      });
+    const references = [...rules.map((rule) => `rule ${rule}`), ...apps, ...(unpublished.length > 0 ? [] : published)];
     const isConfirmed = await askToConfirm({
       title: `Remove ${formatMachineName({ leaf, agent })}?`,
       verb: 'Remove',
@@ -34,6 +32,8 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
               `Access requests for the site are revoked. A new site with this name gets new SSH CA keys${isReversible === true ? ', unless this machine joins it first' : ''}.`,
             ]
           : []),
+        ...siteProxies.map((name) => `The site proxy ${name} is revoked.`),
+        ...(unpublished.length === 0 ? [] : [`These are no longer published or shared: ${unpublished.join(', ')}.`]),
         ...(references.length === 0
           ? []
           : [`These references to the machine are not removed: ${references.join(', ')}.`]),

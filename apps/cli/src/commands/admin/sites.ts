@@ -46,7 +46,8 @@ async function previewRemoval(registry: Registry, leaf: string, agent: string): 
   const request = { leaf, agent, checkOnly: true };
   const preview = await registry.channel.unary(AdminService.removeSite, request, registry.deadlineMs);
   const hasRemains = agent === '' && (preview.hasLabels || preview.retiresSshKeys === true);
-  if (preview.agents.length > 0 || preview.tokens.length > 0 || hasRemains) return preview;
+  const { agents, tokens, siteProxies, unpublished, workloadRules } = preview;
+  if ([agents, tokens, siteProxies, unpublished, workloadRules].flat().length > 0 || hasRemains) return preview;
   const all = await fetchAgents(registry, preview.remainingAgents === 0 ? undefined : leaf);
   const [problem, known] =
     preview.remainingAgents === 0
@@ -77,7 +78,14 @@ export function formatReferences({ rules, apps, published }: References): string
 
 function removalJson(site: string, result: admin.RemoveSiteResponse): string {
   const { agents, tokens, remainingAgents, rules, apps, published } = result;
-  const { retiresSshKeys = false, isReversible = false, revokedRequests } = result;
+  const {
+    retiresSshKeys = false,
+    isReversible = false,
+    revokedRequests,
+    siteProxies,
+    unpublished,
+    workloadRules,
+  } = result;
   const references = { rules, apps, published };
   return formatJsonOutput({
     site,
@@ -88,6 +96,9 @@ function removalJson(site: string, result: admin.RemoveSiteResponse): string {
     retiresSshKeys,
     isReversible,
     revokedRequests,
+    siteProxies,
+    unpublished,
+    workloadRules,
   });
 }
 
@@ -95,12 +106,15 @@ function removalText(subject: string, result: admin.RemoveSiteResponse): string 
   const { agents, tokens, rules, apps, published, revokedRequests } = result;
   const revoked = labelledLines([
     ['revoked agents', agents],
+    ['revoked site proxies', result.siteProxies],
     ['revoked join tokens', tokens],
+    ['deleted workload rules', result.workloadRules],
+    ['no longer published or shared', result.unpublished],
     ['revoked access requests', revokedRequests],
   ]);
   const references = formatReferences({ rules, apps, published });
   const remedy =
-    'these references will apply to any new machine that joins under the same name; see: xylem policy get, xylem publish rm\n';
+    'these references will apply to any new machine that joins under the same name; see: xylem policy get\n';
   return [
     `${subject} removed\n${revoked}`,
     references === '' ? '' : `the following still refer to it:\n${references}${remedy}`,
@@ -125,12 +139,13 @@ export async function removeSite(
   const request = { leaf, agent: agent ?? '', checkOnly: false };
   const subject = agent === undefined ? `site ${leaf}` : `agent ${agent} of site ${leaf}`;
   const flags = adminFlags(command);
-  const { agents } =
+  const { agents, siteProxies } =
     force === true && agent !== undefined
-      ? { agents: [agent] }
+      ? { agents: [agent], siteProxies: [] }
       : await withRegistry(flags, (registry) => previewRemoval(registry, leaf, request.agent));
   const names = agent === undefined && agents.length > 0 ? ` (agents: ${escapeUnprintable(agents.join(', '))})` : '';
-  await confirmOrCancel(`remove ${subject}${names} and close its connections?`, yes, terminal);
+  const proxies = siteProxies.length > 0 ? `, revoke site proxy ${escapeUnprintable(siteProxies.join(', '))},` : '';
+  await confirmOrCancel(`remove ${subject}${names}${proxies} and close its connections?`, yes, terminal);
   const result = await withRegistry(flags, ({ channel, deadlineMs }) =>
     channel.unary(AdminService.removeSite, request, deadlineMs),
   );
@@ -160,7 +175,7 @@ export function addSitesCommand(program: Command, terminal: Terminal): void {
     });
   withAdminOptions(sites.command('rm <site>'))
     .description(
-      "revoke a site's agents and join tokens, and list the rules, apps and published ports that refer to the site",
+      "revoke a site's agents, site proxies, tokens and publications, and list the rules and apps that refer to it",
     )
     .option('--agent <name>', 'remove only this agent')
     .option('--force', 'with --agent, revoke an agent that the registry does not know, for example after a restore')

@@ -1426,6 +1426,12 @@ export interface RemoveSiteResponse {
   isReversible?:
     | boolean
     | undefined;
+  /** Names of the site proxies that are revoked, because the site ends. */
+  siteProxies: string[];
+  /** Published ports and host names that are removed, and apps that lose their keys, because the site ends. */
+  unpublished: string[];
+  /** Names of the workload rules that are deleted with the leaf cluster, but not with an agent. */
+  workloadRules: string[];
   /** Absent if every root proxy enforces the change. */
   unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -14145,6 +14151,9 @@ function createBaseRemoveSiteResponse(): RemoveSiteResponse {
     retiresSshKeys: undefined,
     revokedRequests: [],
     isReversible: undefined,
+    siteProxies: [],
+    unpublished: [],
+    workloadRules: [],
     unconfirmed: undefined,
     _unknownFields: {},
   };
@@ -14181,6 +14190,15 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     }
     if (message.isReversible !== undefined) {
       writer.uint32(80).bool(message.isReversible);
+    }
+    for (const v of message.siteProxies) {
+      writer.uint32(90).string(v!);
+    }
+    for (const v of message.unpublished) {
+      writer.uint32(98).string(v!);
+    }
+    for (const v of message.workloadRules) {
+      writer.uint32(106).string(v!);
     }
     if (message.unconfirmed !== undefined) {
       UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
@@ -14289,6 +14307,30 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
             message.isReversible = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.siteProxies.push(reader.string());
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.unpublished.push(reader.string());
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.workloadRules.push(reader.string());
+            continue;
+          }
           case 90: {
             if (tag !== 722) {
               break;
@@ -14332,6 +14374,9 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     message.retiresSshKeys = object.retiresSshKeys ?? undefined;
     message.revokedRequests = object.revokedRequests?.map((e) => e) || [];
     message.isReversible = object.isReversible ?? undefined;
+    message.siteProxies = object.siteProxies?.map((e) => e) || [];
+    message.unpublished = object.unpublished?.map((e) => e) || [];
+    message.workloadRules = object.workloadRules?.map((e) => e) || [];
     message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
       ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
