@@ -20,7 +20,7 @@ import { Machine } from '@xylem/e2e-kit/machine';
 const MANUAL = join(import.meta.dirname, '../../../../docs/operate/connectivity.md');
 const APP = 'wiki.apps.example';
 const USER = userInfo().username;
-const POLICY = `apps: { ${APP}: wiki.berlin:80 }
+const POLICY = `apps: { ${APP}: { upstream: 'wiki.berlin:80', plainIdentityHeaders: true } }
 rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: ['${USER}'] }]`;
 
 /** Starts Traefik at `root`, and returns the path of its certificate. */

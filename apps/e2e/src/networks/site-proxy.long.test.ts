@@ -28,9 +28,9 @@ const DOWNLOAD_BYTES = 50_000_000;
 const POLICY = `admins: [tester]
 rules: [{ name: all, allow: [tester, ada, bob], sites: ['*'], nodes: ['*'] }]
 apps:
-  photos.root.test: nas.home:8080
-  printer.root.test: printer.home:8080
-  wiki.root.test: wiki.office:8080
+  photos.root.test: { upstream: 'nas.home:8080', plainIdentityHeaders: true }
+  printer.root.test: { upstream: 'printer.home:8080', plainIdentityHeaders: true }
+  wiki.root.test: { upstream: 'wiki.office:8080', plainIdentityHeaders: true }
 `;
 const APP = `http.createServer(({ url, headers }, response) => {
   if (url === '/stream') return response.write('open');

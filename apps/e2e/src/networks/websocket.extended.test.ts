@@ -26,7 +26,7 @@ const GIB = 2 ** 30;
 /** Text that occurs throughout the payload and in the output of the ssh session. */
 const MARKER = 'CONFIDENTIAL-PAYLOAD';
 const APP = 'app.localhost';
-const POLICY = `apps: { ${APP}: app.berlin:80 }
+const POLICY = `apps: { ${APP}: { upstream: 'app.berlin:80', plainIdentityHeaders: true } }
 rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: ['${userInfo().username}'] }]`;
 
 async function listen(t: TestContext, server: Server): Promise<string> {

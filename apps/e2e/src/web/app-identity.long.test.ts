@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { text as readAll } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
@@ -24,6 +25,7 @@ const bearer = (token) => `-HXylem-Authorization: Bearer ${token}`;
 const curl = (host, ...args) =>
   programOutput('curl', ['-sSkf', '--noproxy', '*', ...args, `https://${host}:${site.port}`]);
 const visit = async (...args) => JSON.parse(await curl(PHOTOS, ...args));
+const readClaims = (seen) => JSON.parse(Buffer.from(seen.HTTP_XYLEM_ASSERTION.split('.')[1], 'base64url'));
 const connect = async (headers) =>
   void (await openConnect(`127.0.0.1:${site.port}`, 'app.berlin:80', headers)).destroy();
 const runPolicy = (command, text) =>
@@ -47,17 +49,17 @@ after(async () => {
 });
 
 test('a user of one app reaches neither its port nor another host there', async () => {
-  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+  assert.equal(readClaims(await visit(bearer(carol))).sub, 'carol');
   await assert.rejects(curl(PRIVATE, bearer(carol)), /403/);
   await assert.rejects(connect({ 'Proxy-Authorization': `Bearer ${carol}` }), /403/);
   for (const args of [
     [`-HX-Forwarded-Host: ${PRIVATE}`, `-HX.Forwarded.Host: ${PRIVATE}`, `-HForwarded: host=${PRIVATE}`],
-    ['-HConnection: Host, Xylem-User'],
+    ['-HConnection: Host, Xylem-Assertion'],
     ['-HHost: PHOTOS.localhost.:8443'],
     ['-HConnection: Upgrade', '-HUpgrade: h2c'],
   ].flatMap((headers) => VERSIONS.map((version) => [version, ...headers]))) {
     const seen = await visit(bearer(carol), ...args);
-    assert.deepEqual([seen.HTTP_HOST, seen.HTTP_XYLEM_USER], [`${PHOTOS}:${site.port}`, 'carol'], args.join());
+    assert.deepEqual([seen.HTTP_HOST, readClaims(seen).sub], [`${PHOTOS}:${site.port}`, 'carol'], args.join());
     assert.doesNotMatch(JSON.stringify(seen), /private\.localhost|HTTP_UPGRADE/);
   }
   const absolute = [bearer(carol), '--request-target', `https://${PRIVATE}/`];
@@ -90,10 +92,46 @@ test("a guest cannot choose the port in Host, although the key's owner may reach
   await assertFixed('blog.localhost');
 });
 
-test('an exclusive app closes its port to a broad rule', async () => {
-  assert.match(await site.xylem(`apps show ${PHOTOS}`), /^may reach the port directly.*: tester/m);
+test('a user whom an app rule denies reaches neither the app nor its port, but the other app there', async () => {
+  const bob = await site.addUser('bob');
+  const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(site.deployment.directory, 'bob')];
+  const original = (await site.deployment.administer('policy', 'get')).out.replace(/^#.*\n/gm, '');
+  const withRules = (...rules) =>
+    original.replace('rules:\n', `rules:\n${rules.map((rule) => `  - ${rule}\n`).join('')}`);
+  const team = "{ name: team, allow: [bob], sites: ['*'], nodes: ['*'] }";
+  const denying = withRules(team, `{ name: not-bob, deny: [bob], apps: [${PRIVATE}] }`);
+  await runPolicy('set', withRules(team));
+  const open = await openConnect(`127.0.0.1:${site.port}`, 'app.berlin:80', { 'Proxy-Authorization': `Bearer ${bob}` });
+  const ended = readAll(open).catch(String);
+  assert.match((await runPolicy('diff', denying)).out, /app\.berlin port 80.*app private\.localhost/s);
+  const set = await runPolicy('set', denying);
+  assert.equal(set.status, 0, set.err);
+  assert.doesNotMatch(set.err, /warning/);
+  await ended;
+  const { status, err } = await site.deployment.xylem(['connect', 'app.berlin:80', ...login]);
+  assert.equal(status, 77);
+  assert.match(err, /rule port\.not-bob closes app\.berlin:80 to direct connections by bob/);
+  await assert.rejects(connect({ 'Proxy-Authorization': `Bearer ${bob}` }), /403/);
+  await assert.rejects(curl(PRIVATE, bearer(bob)), /403/);
+  assert.equal(readClaims(await visit(bearer(bob))).sub, 'bob');
   await connect();
-  await site.xylem(`apps set ${PHOTOS} --exclusive`);
+  assert.match(await site.xylem('policy check bob app.berlin:80', 77), /restricts private\.localhost/);
+  assert.doesNotMatch(await site.xylem(`access report --node ${PRIVATE}`), /bob/);
+  await runPolicy('set', original);
+});
+
+test('an app receives plain identity headers only once its port is closed, or on request', async () => {
+  const listIdentity = async () => Object.keys(await visit(bearer(carol))).filter((name) => /XYLEM/.test(name));
+  const shown = await site.xylem(`apps show ${PHOTOS}`);
+  assert.match(shown, /^may reach the port directly.*: tester/m);
+  assert.match(shown, /^identity headers: .* relies on Xylem-User does not work until .* --exclusive$/m);
+  assert.deepEqual(await listIdentity(), ['HTTP_XYLEM_ASSERTION']);
+  assert.match(await site.xylem(`apps set ${PHOTOS} --plain-identity-headers`), /can forge Xylem-User/);
+  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+  await connect();
+  await site.xylem(`apps set ${PHOTOS} --unset plainIdentityHeaders`);
+  assert.deepEqual(await listIdentity(), ['HTTP_XYLEM_ASSERTION']);
+  await site.xylem(`apps set ${PRIVATE} --exclusive`);
   await assert.rejects(connect(), /403/);
   assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
 });
@@ -131,9 +169,7 @@ test("after a sign-out, Chromium does not show the previous user's page", async 
 
 test('the app can tell a new user from a removed user of the same name', async () => {
   const first = await visit(bearer(carol));
-  const { sub, user_id, email, groups } = JSON.parse(
-    Buffer.from(first.HTTP_XYLEM_ASSERTION.split('.')[1], 'base64url'),
-  );
+  const { sub, user_id, email, groups } = readClaims(first);
   assert.deepEqual([sub, email, groups], ['carol', 'carol@example.com', ['family']]);
   assert.deepEqual([first.HTTP_XYLEM_USER_ID, first.HTTP_XYLEM_EMAIL], [user_id, email]);
   await site.xylem('users set tester --email CAROL@example.com');

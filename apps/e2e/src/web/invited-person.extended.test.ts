@@ -38,7 +38,7 @@ before(async () => {
   site = await startAppSite(app.address().port);
   const policy = `admins: [tester]
 apps:
-  photos.localhost: app.berlin:80
+  photos.localhost: { upstream: 'app.berlin:80', exclusive: true }
   home-assistant.localhost: app.attic:80
   private.localhost: app.berlin:80
 rules:

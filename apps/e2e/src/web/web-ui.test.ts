@@ -33,7 +33,7 @@ const ME = userInfo().username;
 const APP = 'wiki.localhost';
 const run = promisify(execFile);
 const POLICY = `admins: [tester]
-apps: { ${APP}: 'wiki.berlin:80' }
+apps: { ${APP}: { upstream: 'wiki.berlin:80', plainIdentityHeaders: true } }
 rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: [${ME}, zoe] }
   - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }

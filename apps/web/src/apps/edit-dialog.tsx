@@ -64,6 +64,11 @@ export function EditAppDialog({ current, onSaved, onClose }: EditDialogProps) {
           These users and groups get only this app. Everyone whom the policy allows on the node and port can open it too
           {current?.portUserCount ? `: ${listFirst(current.portUsers, MAX_NAMED, current.portUserCount)}` : ''}.
         </p>
+        {tick('exclusive', 'Close the port to direct connections')}
+        <p class="dim">
+          An app that relies on the header <code>Xylem-User</code> does not work until its port is closed, here or with{' '}
+          <code>--exclusive</code>.
+        </p>
         {!isNew && tick('public', 'Public, for an app with a login of its own')}
         {form.value['public'] && (
           <Field
@@ -75,7 +80,7 @@ export function EditAppDialog({ current, onSaved, onClose }: EditDialogProps) {
         <details class="app-options">
           <summary>More options</summary>
           <div class="fields">
-            {tick('exclusive', 'Close the port to direct connections')}
+            {tick('plainIdentityHeaders', 'Send Xylem-User on an open port, where it can be forged')}
             {OPTION_FIELDS.map(({ name, label, example }) => (
               <Field key={name} label={label} example={example} {...bind(name)} />
             ))}

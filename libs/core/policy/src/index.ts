@@ -28,14 +28,7 @@ export {
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
 export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';
-export {
-  MAX_CHECKED_UPSTREAMS,
-  findDialledApp,
-  listCheckedUpstreams,
-  listClosedUpstreams,
-  listRuleApps,
-  toAppHost,
-} from './rules/apps.ts';
+export { MAX_CHECKED_UPSTREAMS, findDialledApp, listCheckedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';
 export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
 export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
@@ -90,7 +83,7 @@ export {
 export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './rules/grant.ts';
 export { listAccountHolders } from './rules/account-holders.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
-export type { AddressReport } from './rules/hosts.ts';
+export type { AddressReport, HostPort } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
 export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
 export { findMfaDenial, MFA_REMEDY, requiresMfaToLogIn, usesMfa } from './rules/mfa.ts';
@@ -104,10 +97,12 @@ export {
   mergeNetworks,
 } from './rules/network-access.ts';
 export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
+export { indexIdentityHeaders } from './rules/identity-headers.ts';
+export { listClosedUpstreams } from './rules/reservations.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
-export { formatDenial, permitsConnection } from './rules/explain.ts';
+export { formatDenial, formatReservation, permitsConnection } from './rules/explain.ts';
 export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
 export { listExpiringPrivileges, listRequestablePorts } from './rules/privileges.ts';
 export type { OfferedPorts, RequestablePort } from './rules/privileges.ts';

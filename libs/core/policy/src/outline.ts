@@ -40,10 +40,14 @@ export interface PolicyOutline {
 export function outlinePolicyText(text: string): PolicyOutline | undefined {
   const outcome = readPolicy(text);
   if (!outcome.ok) return undefined;
-  const texts = outcome.policy.rules.every(isSimpleRule) ? undefined : indexRuleTexts(text);
+  const rules = outcome.policy.rules.filter(({ isDerived }) => isDerived !== true);
+  const texts = rules.every(isSimpleRule) ? undefined : indexRuleTexts(text);
   const outline = (rule: Rule): RuleOutline =>
     outlineRule(rule, isSimpleRule(rule) ? undefined : (texts?.get(rule.name) ?? ''));
-  const uses = listSubjectUses(outcome.policy).map((use) => ({ ...use, rule: use.rule && outline(use.rule) }));
+  const uses = listSubjectUses({ ...outcome.policy, rules }).map((use) => ({
+    ...use,
+    rule: use.rule && outline(use.rule),
+  }));
   return { groups: outcome.policy.groups, uses };
 }
 

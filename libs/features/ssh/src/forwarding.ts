@@ -3,8 +3,8 @@ import { isIPv4 } from 'node:net';
 import { escapeInvalidBytes, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
-import { formatAccessDuration } from '@xylem/policy';
-import type { MfaRequirement, RecordedChannel, Rule, TargetAlias } from '@xylem/policy';
+import { formatAccessDuration, formatReservation } from '@xylem/policy';
+import type { HostPort, MfaRequirement, RecordedChannel, Rule, TargetAlias } from '@xylem/policy';
 
 /** `local` is `ssh -L` or `-D`, and `remote` is `ssh -R`. Addresses and paths are on the node. */
 export type SshForward =
@@ -62,6 +62,8 @@ export interface ForwardAuthorizerDeps {
   readonly aliases: readonly HostAlias[];
   /** The databases on the host, from the agent's grant. A recorded login may not forward to their ports. */
   readonly databases: readonly { readonly node: string; readonly port: number }[];
+  /** The nodes' ports on the host, from the agent's grant. No login may forward to one that is closed for an app. */
+  readonly hostPorts: readonly HostPort[];
   /** Time of the last second-factor verification before the client connected, in Unix milliseconds, or 0 if none. */
   readonly mfaAtMs: number;
   /**
@@ -182,13 +184,26 @@ export class ForwardAuthorizer {
     if (database !== undefined)
       return `this forward could reach a database directly; use xylem db connect ${database.node}.${target.leaf}`;
     // A Unix socket may lead to the same service as any of the node's ports, so a restriction on any port applies.
-    if (forward.type === 'local-socket') return this.#findRestriction('any');
+    if (forward.type === 'local-socket') return this.#findRestriction('any') ?? this.#findClosedUpstream(0);
     if (!('port' in forward)) return undefined;
     if (forward.port > MAX_PORT) return `invalid port ${forward.port}`;
     // Refuse other addresses. The policy refers to nodes by name, so an address could belong to a denied node.
     if (forward.type === 'local' && !isNodeLoopback(forward.host))
       return 'the SSH gateway forwards only to localhost and to <node>.<site>';
-    return this.#findRestriction(forward.port);
+    const closed = forward.type === 'local' ? this.#findClosedUpstream(forward.port) : undefined;
+    return closed ?? this.#findRestriction(forward.port);
+  }
+
+  /** Describes a rule that closes a port of the host, or with 0 a Unix socket there, as the upstream of an app. */
+  #findClosedUpstream(hostPort: number): string | undefined {
+    const { gate, user, target, hostPorts } = this.#deps;
+    for (const { node, port } of hostPorts.filter((each) => each.hostPort === hostPort)) {
+      const upstream = { leaf: target.leaf, node, port };
+      const rule = gate.restriction({ ...upstream, user, isListedNode: true }, port);
+      const [app] = rule?.reservedFor ?? [];
+      if (rule && app) return formatReservation(formatTarget(upstream), user, rule.name, app.host);
+    }
+    return undefined;
   }
 
   /** Returns the node under each of its names. */

@@ -59,7 +59,7 @@ async function checkNewSite(
     if (apps !== undefined) return [];
     const covered = [from, to].filter((leaf) => leaves.some((pattern) => matchesPattern(pattern, leaf)));
     if (reservedFor !== undefined && covered.length === 1)
-      return `the exclusive app ${reservedFor[0]?.host} closes its port only in ${covered.join()}; change its upstream too`;
+      return `the port of the app ${reservedFor[0]?.host} is closed only in ${covered.join()}; change its upstream too`;
     return covered.length === 1
       ? `the ${effect} rule ${name} covers only ${covered.join()}; list both sites in it`
       : [];

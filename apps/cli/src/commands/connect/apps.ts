@@ -130,7 +130,14 @@ function withAppOptions(command: Command): Command {
       "let this user or group reach the app's whole port, also with xylem forward (repeatable)",
       append,
     )
-    .option('--exclusive', "close the app's port to direct connections, so that the app can trust Xylem-User")
+    .option(
+      '--exclusive',
+      "close the app's port to direct connections; an app that relies on Xylem-User receives it only then",
+    )
+    .option(
+      '--plain-identity-headers',
+      'send Xylem-User although the port is open, so that anyone who reaches the port can forge it',
+    )
     .option('--webdav', 'let clients copy and rename files on a WebDAV server that ignores X-Forwarded-Proto')
     .option('--public', 'let anyone open the app without a sign-in; for an app with a login of its own')
     .option(
@@ -162,7 +169,8 @@ async function putApp(registry: Registry, self: Command, terminal: Terminal): Pr
     return values === undefined ? [] : { name, values };
   });
   const options = [...unset.map((name) => ({ name, values: [] })), ...given];
-  for (const name of ['exclusive', 'webdav']) if (name in flags) options.push({ name, values: ['true'] });
+  for (const name of ['exclusive', 'plainIdentityHeaders', 'webdav'])
+    if (name in flags) options.push({ name, values: ['true'] });
   const request = {
     host: readHost(self),
     upstream: self.args[1] ?? '',
@@ -238,12 +246,24 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
     ...(portUserCount === undefined
       ? []
       : [`may reach the port directly: ${listFirst(portUsers, MAX_NAMED_USERS, portUserCount) || 'nobody'}`]),
+    ...describeIdentityHeaders(app),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeAppKey),
     ...(app.openidClient?.redirectUris.map((uri) => `OpenID redirect: ${uri}`) ?? []),
     ...suggestHttp2(app, http2),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;
+}
+
+function describeIdentityHeaders({ host, identityHeaders = '' }: admin.App): readonly string[] {
+  const close = `xylem apps set ${host} --exclusive`;
+  const texts: Partial<Record<string, string>> = {
+    signed: `only the signed Xylem-Assertion; an app that relies on Xylem-User does not work until its port is closed: ${close}`,
+    plain: 'Xylem-Assertion, Xylem-User and others',
+    forgeable: `Xylem-Assertion, Xylem-User and others; anyone who reaches the port can forge Xylem-User, until you close it: ${close}`,
+  };
+  const text = texts[identityHeaders];
+  return text === undefined ? [] : [`identity headers: ${text}`];
 }
 
 function describeAppKey(key: admin.AppKey): string {

@@ -38,7 +38,7 @@ export function putApp(
   if (app === undefined)
     throw new RegistryRequestError('invalid', error.issues.map((issue) => describeIssue(issue, wanted)).join('; '));
   // A string would be written in quotes.
-  for (const name of ['exclusive', 'webdav']) if (wanted[name] === 'true') wanted[name] = true;
+  for (const name of ['exclusive', 'plainIdentityHeaders', 'webdav']) if (wanted[name] === 'true') wanted[name] = true;
   const value = typeof before === 'string' && Object.keys(wanted).length === 1 ? wanted['upstream'] : wanted;
   let edited =
     Object.keys(policy.get(['apps']) ?? {}).length === 0

@@ -1,7 +1,13 @@
 import { formatTarget, listFirst } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import { formatAccessDuration, formatExpiry, listClosedUpstreams, describeLosses } from '@xylem/policy';
+import {
+  formatAccessDuration,
+  formatExpiry,
+  indexIdentityHeaders,
+  listClosedUpstreams,
+  describeLosses,
+} from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';
 import { selectPage } from '@xylem/wire/admin';
@@ -60,7 +66,12 @@ export class AppService {
     const { records, nextPageToken } = selectPage(all, ([host]) => host, request);
     const agents = this.#listAgents(records.map(([, { leaf }]) => leaf));
     const old = findOldAppAgents(this.#deps.store.mirror, this.#deps.activePolicy.rules.policy);
-    return { apps: records.map(([host, app]) => this.#describe(host, app, agents, old.get(host))), nextPageToken };
+    const headers = indexIdentityHeaders(this.#deps.activePolicy.rules.policy.apps);
+    const apps = records.map(([host, app]) => ({
+      ...this.#describe(host, app, agents, old.get(host)),
+      identityHeaders: headers.get(host),
+    }));
+    return { apps, nextPageToken };
   }
 
   async get(text: string): Promise<admin.GetAppResponse> {
@@ -79,7 +90,10 @@ export class AppService {
       (recordedBy ?? sealedBy) === undefined ? user : [],
     );
     const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
-    const described = this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users);
+    const described = {
+      ...this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users),
+      identityHeaders: indexIdentityHeaders(activePolicy.rules.policy.apps).get(host),
+    };
     const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
@@ -210,9 +224,7 @@ function warnOfPortRule(apps: ReadonlyMap<string, WebApp>, host: string): readon
   const others = sharing.flatMap(([name]) => (name === host ? [] : name));
   const opened = [
     others.length === 0 ? 'any app that is added there' : `the other apps there (${listFirst(others, MAX_NAMED)})`,
-    ...(listClosedUpstreams(apps).has(formatTarget(app))
-      ? []
-      : ['direct connections, which can send any Host or Xylem-User header']),
+    ...(listClosedUpstreams(apps).has(formatTarget(app)) ? [] : ['direct connections, which can send any Host header']),
   ];
   return [
     `--allow grants the port ${formatTarget(app)}, including ${opened.join(' and ')}; to grant only the app, use --open-to`,
@@ -239,11 +251,13 @@ function describeCertificate(
 }
 
 /** Lists headers by name only, because their values may be secrets that auditors must not read. */
-function describeOptions({ options, title, signInTtlMs, webdav, missingKeyStatus }: WebApp): admin.AppOption[] {
+function describeOptions(app: WebApp): admin.AppOption[] {
+  const { options, title, signInTtlMs, plainIdentityHeaders, webdav, missingKeyStatus } = app;
   const { trust, requestHeaders = {}, responseHeaders = {}, ...others } = options ?? {};
   const all = {
     title,
     signInTtl: signInTtlMs === undefined ? undefined : formatAccessDuration(signInTtlMs),
+    plainIdentityHeaders: plainIdentityHeaders && 'true',
     webdav: webdav && 'true',
     missingKeyStatus,
     ...others,

@@ -17,7 +17,7 @@ test('an agent that reports no address is of an older release', () => {
   assert.deepEqual(older, ['old']);
 });
 
-test("a second node is closed if every agent leads it to an exclusive app's upstream", () => {
+test("another name is closed if every agent leads it to an app's closed upstream", () => {
   const { policy } = readNewPolicy(`rules: []\napps: { git.test: { upstream: 'web.berlin:80', exclusive: true } }`);
   const web = { node: 'web', dnsName: '', addresses: ['10-0-0-5'], isLocal: false, ports: [80], hostPorts: [3000] };
   const agent = (change = {}, enforcesAppRules = true) => {
@@ -25,16 +25,29 @@ test("a second node is closed if every agent leads it to an exclusive app's upst
     const nodes = hosts.map(({ node, ports }) => ({ name: node, ports }));
     return JSON.stringify({ leaf: 'berlin', nodes, addresses: { hosts, machineAddresses: [], enforcesAppRules } });
   };
-  for (const [what, entries, expected] of [
+  for (const [what, entries, expected, target] of [
     ['the same server', [agent()], 'exclusive.git.test'],
     ['beside an agent without the port', [agent(), agent({ ports: [81] })], 'exclusive.git.test'],
     ['another port', [agent({ hostPorts: [3001] })]],
     ['another host', [agent({ addresses: ['10-0-0-6'] })]],
     ['beside an older agent', [agent(), agent({}, false)]],
     ['no agent', []],
+    [
+      'another port of the node',
+      [agent({ node: 'web', ports: [81] })],
+      'exclusive.git.test',
+      { node: 'web', port: 81 },
+    ],
+    ['the address', [agent()], 'exclusive.git.test', { node: '10-0-0-5', port: 3000 }],
+    ['another port of the address', [agent()], undefined, { node: '10-0-0-5', port: 3001 }],
   ])
     assert.equal(
-      findReservation(mirrorOf(entries), policy, { leaf: 'berlin', node: 'twin', port: 80 })?.name,
+      findReservation(mirrorOf(entries), policy.rules, {
+        leaf: 'berlin',
+        node: 'twin',
+        port: 80,
+        ...(target as object),
+      })?.name,
       expected,
       what,
     );

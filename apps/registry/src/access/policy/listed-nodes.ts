@@ -106,28 +106,34 @@ export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): 
 }
 
 /**
- * Returns the rule of an exclusive app whose upstream is the same server as a node's port, at every agent that offers
- * the port. Agents do not report the paths of Unix sockets, so those are not compared.
+ * Returns a rule that closes an app's upstream, if the target is another name for that server at every agent that may
+ * serve it. Agents do not report the paths of Unix sockets, so those are not compared.
+ *
+ * @param rules The rules in force for a user at the target's site.
  */
 export function findReservation(
   mirror: Pick<StoreMirror, 'range'>,
-  { rules }: Policy,
+  rules: readonly Rule[],
   { leaf, node, port }: Target,
 ): Rule | undefined {
-  const reservations = rules.filter(({ reservedFor }) => reservedFor?.[0]?.leaf === leaf);
+  const reservations = rules.filter(({ reservedFor }) => reservedFor !== undefined);
   if (reservations.length === 0) return undefined;
-  const found = listEntries(mirror, leaf, node)
-    .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && ports.includes(port)))
-    .map(({ addresses }) => {
-      const aliases = new HostIndex(addresses?.enforcesAppRules === true ? [addresses] : []).listNodeAliases(
-        node,
-        port,
-      );
-      const names = new Set(
-        aliases.flatMap((alias) => (alias.isListedNode === true ? formatTarget({ ...alias, leaf }) : [])),
-      );
-      return reservations.find((rule) => listRuleApps(rule).some((app) => names.has(formatTarget(app))));
-    });
+  const entries = listEntries(mirror, leaf);
+  const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
+  const serving =
+    listing.length > 0
+      ? listing.filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && ports.includes(port)))
+      : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
+  const found = serving.map(({ addresses }) => {
+    const hosts = new HostIndex(addresses?.enforcesAppRules === true ? [addresses] : []);
+    const isSameServer = (upstream: Target): boolean =>
+      listing.length > 0
+        ? hosts.listPortsClosedWith(node, upstream).includes(port)
+        : hosts
+            .listAliases({ node }, port)
+            .some((alias) => formatTarget({ ...alias, leaf }) === formatTarget(upstream));
+    return reservations.find((rule) => listRuleApps(rule).slice(0, 1).some(isSameServer));
+  });
   return found.includes(undefined) ? undefined : found[0];
 }
 

@@ -11,7 +11,7 @@ import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
-import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
+import { formatExpiry, formatReservation, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
@@ -22,7 +22,7 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { MIB } from '../../config/request-sizes.ts';
-import { findMeantApp, findReservation } from './listed-nodes.ts';
+import { findMeantApp } from './listed-nodes.ts';
 import { RESERVED_NAMES } from '../../store/records/user-record.ts';
 import { editAccess } from './access-forms.ts';
 import type { AccessFormServices } from './access-forms.ts';
@@ -94,11 +94,6 @@ export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
         port: decision.database?.port ?? request.port,
       });
       const answer = { ...decision, app, unknownTarget };
-      const closing = answer.allowed && app === undefined ? findReservation(store.mirror, policy, request) : undefined;
-      if (closing !== undefined) {
-        const reason = `${formatTarget(request)} is closed to direct connections, because it leads to the upstream of the exclusive app ${closing.reservedFor?.[0]?.host}`;
-        return { allowed: false, rule: closing.name, reason, version: answer.version, logins: [], loginExpiries: [] };
-      }
       return answer.allowed ? { ...answer, reason: answer.reason + explainRestriction(store.mirror, request) } : answer;
     },
   }),
@@ -126,6 +121,13 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
   const question = { user, leaf, node, port, app, isListedNode: activePolicy.decisions.isAddressListedAsNode(request) };
   const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decisions.decide(question, groups);
+  const closing = allowed && app === undefined ? activePolicy.decisions.findReservation(question, groups) : undefined;
+  const [upstream] = closing?.reservedFor ?? [];
+  if (closing !== undefined && upstream !== undefined) {
+    const cause = formatReservation(formatTarget(upstream), user, closing.name, upstream.host);
+    const closed = `${formatTarget(question)} leads to the same server as ${formatTarget(upstream)}, and ${cause}`;
+    return { allowed: false, rule: closing.name, reason: closed, version, logins: [], loginExpiries: [] };
+  }
   const logins = [...activePolicy.decisions.loginsFor(question, groups)];
   const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
   const allGroups = [...activePolicy.getUserGroups(user), ...groups];

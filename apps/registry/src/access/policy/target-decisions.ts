@@ -13,12 +13,14 @@ import {
   needsTicket,
   evaluateGrant,
   listPrivileges,
+  listRestrictingRules,
 } from '@xylem/policy';
 import type {
   GrantedRole,
   PolicyDecision,
   PolicyQuery,
   RequestableRule,
+  Rule,
   Policy,
   Subject,
   Grant,
@@ -27,6 +29,7 @@ import type {
 import type { StoreMirror } from '../../store/mirror.ts';
 import {
   findDatabasePort,
+  findReservation,
   findIsCluster,
   findReportedPorts,
   findSiteFacts,
@@ -68,6 +71,12 @@ export class TargetDecisions {
    */
   decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
     return evaluatePolicy(this.#source.rules.policy, this.#buildQuery(question, extra));
+  }
+
+  /** Returns a rule that closes the target to the user, because it is another name for the upstream of an app. */
+  findReservation(question: UserTarget, extra: readonly string[] = []): Rule | undefined {
+    const rules = listRestrictingRules(this.#source.rules.policy, this.#buildQuery(question, extra));
+    return findReservation(this.#mirror, rules, question);
   }
 
   /** Evaluates a browser's request to an app. Rules that name the upstream's host in another way are left to the agent. */

@@ -39,6 +39,7 @@ const createPolicy = (formPosts) => ({
       signInTtl: '30d',
       requestHeaders: { A: '1' },
       responseHeaders: { B: '2' },
+      plainIdentityHeaders: true,
       webdav: true,
       missingKeyStatus: 400,
       corsOrigins: ['https://a.example', 'capacitor://localhost'],

@@ -16,7 +16,7 @@ import type { WorldProxy } from '../../testing/world.ts';
 
 const HOST = 'wiki.apps.example';
 const POLICY = `apps:
-  ${HOST}: wiki.berlin:80
+  ${HOST}: { upstream: 'wiki.berlin:80', plainIdentityHeaders: true }
   other.apps.example: other.berlin:80
   panel.apps.example: { upstream: 'other.berlin:80', embedOrigins: 'http://${HOST}' }
 rules:

@@ -72,7 +72,8 @@ test('the identity headers repeat the claims, and a comma in a name does not mak
     [{ groups_omitted: 200 }, { 'Xylem-Groups-Omitted': '200' }],
   ]) {
     const assertion = `h.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.s`;
-    assert.deepEqual(Object.fromEntries(listIdentityHeaders('carol', assertion)), {
+    assert.deepEqual(listIdentityHeaders('carol', assertion, {}), [['Xylem-Assertion', assertion]]);
+    assert.deepEqual(Object.fromEntries(listIdentityHeaders('carol', assertion, { plainIdentityHeaders: true })), {
       'Xylem-User': 'carol',
       'Xylem-Assertion': assertion,
       ...expected,

@@ -80,7 +80,8 @@ export function buildAppRequestHeaders(
     ['X-Forwarded-Proto', request.scheme],
   ];
   if (user !== '')
-    for (const [name, value] of listIdentityHeaders(user, assertion)) added.push([name, toHeaderBytes(value)]);
+    for (const [name, value] of listIdentityHeaders(user, assertion, request.app))
+      added.push([name, toHeaderBytes(value)]);
   return applyConfigured([...headers, ...added], requestHeaders);
 }
 

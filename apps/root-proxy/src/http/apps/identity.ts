@@ -1,5 +1,6 @@
 import { parseJson, BoundedMap } from '@xylem/base';
 import type { HeaderField } from '@xylem/http-proxy';
+import type { WebApp } from '@xylem/policy';
 import * as z from 'zod';
 
 const claimsSchema = z
@@ -9,8 +10,16 @@ const claimsSchema = z
 
 const claimsByAssertion = new BoundedMap<string, z.output<typeof claimsSchema>>(256);
 
-/** Returns the headers that tell an app who is signed in. They repeat the claims of the registry's assertion. */
-export function listIdentityHeaders(user: string, assertion: string): readonly HeaderField[] {
+/**
+ * Returns the headers that tell an app who is signed in: the registry's assertion and, if the app may have them, plain
+ * headers that repeat its claims.
+ */
+export function listIdentityHeaders(
+  user: string,
+  assertion: string,
+  app: Pick<WebApp, 'plainIdentityHeaders'>,
+): readonly HeaderField[] {
+  if (app.plainIdentityHeaders !== true) return [['Xylem-Assertion', assertion]];
   const claims =
     claimsByAssertion.get(assertion) ??
     claimsSchema.parse(parseJson(Buffer.from(assertion.split('.')[1] ?? '', 'base64url').toString()));

@@ -161,7 +161,7 @@ before(async () => {
     },
     raw: 'raw.berlin:80',
     down: 'down.berlin:80',
-    grpc: 'grpc.berlin:80',
+    grpc: { upstream: 'grpc.berlin:80', exclusive: true },
     h2c: { upstream: 'h2c.berlin:80', protocol: 'http2' },
     h2: { upstream: 'https://h2.berlin:80', protocol: 'http2' },
     'not-h2c': { ...plain, protocol: 'http2' },
@@ -382,7 +382,7 @@ describe('app options', () => {
       'http2-settings': '',
     });
     assert.doesNotMatch(body, /h2c|http2-settings/);
-    assert.match(body, /"xylem-user":"alice"/);
+    assert.match(body, /"xylem-assertion":/);
   });
 });
 

@@ -45,21 +45,38 @@ test('an app rule admits only the dial of a root proxy for that app', async () =
     assert.notEqual((await bench.issue(refused)).kind, 'granted', JSON.stringify(refused));
 });
 
-for (const [upstream, closed, open] of [
+const UPSTREAMS = [
   ['web:80', ['web:80', 'web:81', 'twin:8080', 'named:80', '10-9-0-5:3000'], ['web:82', 'other:80', '10-9-0-6:3000']],
   ['10-9-0-5:3000', ['10-9-0-5:3000', 'web:80', 'named:80'], ['other:80']],
   ['local:80', ['local:81', 'local:82'], ['web:80']],
   ['socket:80', ['socket:81'], ['socket:82']],
-] as const) {
-  test(`an exclusive app at ${upstream} closes its upstream under every name`, async () => {
+] as const;
+const CLOSERS = [
+  ['exclusive', true, []],
+  ['a deny rule', false, [{ deny: ['alice'], apps: [GIT] }]],
+  ['an mfa rule', false, [{ mfa: '5m', apps: [GIT] }]],
+] as const;
+
+for (const [upstream, closed, open, what, exclusive, rules] of UPSTREAMS.flatMap((each) =>
+  CLOSERS.map((closer) => [...each, ...closer] as const),
+)) {
+  test(`${what} closes the upstream ${upstream} under every name`, async () => {
     const bench = createBench();
-    await bench.sign({ rules: [EVERYTHING] });
+    const everything = { ...EVERYTHING, allow: ['alice', 'bob'] };
+    await bench.sign({ rules: [everything] });
     const connections = await Promise.all([...closed, ...open].map((target) => bench.open(dial(target), false)));
+    const address = upstream.replace(':', '.berlin:');
     await bench.sign({
-      rules: [EVERYTHING],
-      apps: { [GIT]: { upstream: upstream.replace(':', '.berlin:'), exclusive: true } },
+      rules: [everything, ...rules],
+      apps: { [GIT]: { upstream: address, exclusive }, [WIKI]: address },
     });
-    assert.equal((await bench.issue(dial(upstream, GIT))).kind, 'granted');
+    const isGranted = async (asked, requester) => (await bench.issue({ ...asked, requester })).kind === 'granted';
+    assert.equal(await isGranted(dial(upstream, GIT), { mfaAtMs: bench.startMs }), what !== 'a deny rule');
+    for (const target of closed) {
+      assert.equal(await isGranted(dial(target), { user: 'bob' }), !exclusive, target);
+      assert.equal(await isGranted(dial(target), { mfaAtMs: bench.startMs }), false, target);
+    }
+    assert.equal((await bench.issue(dial(upstream, WIKI))).kind, 'granted');
     for (const target of [...closed, ...open])
       assert.equal(
         (await bench.issue(dial(target, GIT, 'certificate'))).kind === 'granted',

@@ -55,6 +55,8 @@ export interface IssuedGrant {
   readonly databaseProtocol?: string | undefined;
   /** The databases on the host, if the connection can have SSH forwards. */
   readonly hostDatabases?: readonly carry.HostDatabase[];
+  /** The nodes' ports on the host, if the connection can open SSH forwards. */
+  readonly hostPorts?: readonly carry.HostPort[];
   /** The agent's other nodes on the host, separated by commas. */
   readonly hostNodes?: string | undefined;
   /**
@@ -166,7 +168,10 @@ export class GrantIssuer {
     const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
     if (resolved.kind === 'failed') return resolved;
     const { address, aliases } = resolved;
-    const forwarding = allowsSshForwards && { hostDatabases: await networks.findDatabases(address) };
+    const forwarding = allowsSshForwards && {
+      hostDatabases: await networks.findDatabases(address),
+      hostPorts: this.#deps.nodes.book.listHostPorts({ ...request, aliases }),
+    };
     if (aliases.length === 0) return { ...byName, ...forwarding, host: { ...host, address } };
     const byAddress = this.#decide(dial, requester, { ...request, aliases }, { ...host, address });
     if (byAddress.kind === 'granted') return { ...byAddress, ...forwarding, policy: byName.policy };

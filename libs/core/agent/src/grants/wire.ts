@@ -1,6 +1,6 @@
 import { isStandbyRequest } from '@xylem/connection';
 import { findPrivilegeExpiry, getRequestOfRule, listGrantRequests } from '@xylem/policy';
-import type { Privilege, TargetAlias } from '@xylem/policy';
+import type { Policy, Privilege, TargetAlias } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { IssuedGrant } from './issuer.ts';
 
@@ -21,6 +21,7 @@ export function grantToWire({
   resume,
   databaseProtocol,
   hostDatabases = [],
+  hostPorts = [],
   hostNodes,
   openUntilMs,
 }: IssuedGrant): carry.Grant {
@@ -65,7 +66,17 @@ export function grantToWire({
     ...(hostNodes !== undefined && { hostNodes }),
     aliases: distinct.map(aliasToWire),
     ...(requester.proxy !== undefined && ports.size > 0 && { hostDatabases: { entries: [...ports.values()] } }),
+    ...(requester.proxy !== undefined &&
+      hostPorts.length > 0 && { hostPorts: { entries: limitHostPorts(hostPorts, policy) } }),
   };
+}
+
+/** Keeps the closed upstreams of apps, and as many other ports as fit, because a later policy may close those too. */
+function limitHostPorts(ports: readonly carry.HostPort[], { rules }: Policy): carry.HostPort[] {
+  const toKey = ({ node, port }: Pick<carry.HostPort, 'node' | 'port'>): string => `${node}:${port}`;
+  const keys = new Set(rules.flatMap(({ reservedFor }) => reservedFor?.[0] ?? []).map(toKey));
+  const { closed = [], open = [] } = Object.groupBy(ports, (each) => (keys.has(toKey(each)) ? 'closed' : 'open'));
+  return [...closed, ...open].slice(0, MAX_ALIASES);
 }
 
 /**

@@ -59,7 +59,7 @@ export interface AliasQuery {
   readonly isOpen?: boolean;
 }
 
-/** The upstream of an exclusive app: its name in the policy, and the address to which that name leads. */
+/** The closed upstream of an app: its name in the policy, and the address to which that name leads. */
 export interface ReservedUpstream {
   readonly alias: TargetAlias;
   readonly address: NodeAddress;

@@ -142,7 +142,7 @@ export class AliasFinder {
       .filter((pattern) => pattern.includes('.') && !/[*/]/.test(pattern))
       .map((host) => ({ host, alias: { node: host, port, isListedNode: false } }));
     // Skip other nodes if a listed node was dialled, because nodes may share an address on purpose. Only `record` rules
-    // and exclusive apps carry over between nodes, and `NetworkGate` handles those.
+    // and closed upstreams carry over between nodes, and `NetworkGate` handles those.
     const nodes = query.isListedNode === true ? [] : this.#listNodeNames(port);
     return [...names, ...nodes].filter(({ alias, host }) => {
       // Include every node that needs no DNS lookup, restricted or not, because a root proxy also checks these aliases

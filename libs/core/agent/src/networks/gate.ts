@@ -145,12 +145,12 @@ export class NetworkGate {
 
   /**
    * Resolves the nodes' host names if aliases can affect access: when the agent offers a network, or the policy has a
-   * `record` rule or a rule for a network.
+   * `record` rule, a rule for a network or a closed upstream.
    */
   async refreshAddresses({ rules }: Policy): Promise<void> {
     const { nodes, resolve = systemResolver } = this.#deps;
-    const matters = ({ effect, targets }: Rule): boolean =>
-      effect === 'record' || targets.some(({ node }) => isNetworkPattern(node));
+    const matters = ({ effect, targets, reservedFor }: Rule): boolean =>
+      effect === 'record' || reservedFor !== undefined || targets.some(({ node }) => isNetworkPattern(node));
     if (this.#networks.length > 0 || rules.some(matters)) await nodes.refreshAddresses(resolve);
   }
 
@@ -165,17 +165,16 @@ export class NetworkGate {
     );
   }
 
-  /** Returns the upstreams of exclusive apps that the dial would reach if they were on the dialled host. */
+  /** Returns the closed upstreams of apps that the dial would reach if they were on the dialled host. */
   #listReservedUpstreams({ address }: DialledHost, { policy, request }: AliasQuery): readonly ReservedUpstream[] {
     if (request.app !== undefined || isUdp(request.port)) return [];
     const portOf = (each: NodeAddress): number | undefined => ('port' in each ? each.port : undefined);
-    return policy.rules
-      .flatMap(({ reservedFor }) => reservedFor?.[0] ?? [])
-      .flatMap(({ node, port }) => {
-        const upstream = this.find(node, port);
-        if (upstream.kind !== 'listed' || portOf(upstream.address) !== portOf(address)) return [];
-        return { alias: { node, port, isListedNode: true, isRecordOnly: true }, address: upstream.address };
-      });
+    const apps = policy.rules.flatMap(({ reservedFor }) => reservedFor?.[0] ?? []);
+    return [...new Map(apps.map((app) => [formatTarget(app), app])).values()].flatMap(({ node, port }) => {
+      const upstream = this.find(node, port);
+      if (upstream.kind !== 'listed' || portOf(upstream.address) !== portOf(address)) return [];
+      return { alias: { node, port, isListedNode: true, isRecordOnly: true }, address: upstream.address };
+    });
   }
 
   /**

@@ -2,7 +2,7 @@
 import { foldCase, formatAddressLabel, isUdp, parseSubnet, udpPort } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
 import { HostIndex, isLoopbackLabel } from '@xylem/policy';
-import type { GrantRequest } from '@xylem/policy';
+import type { GrantRequest, HostPort } from '@xylem/policy';
 import type { ServiceAddress } from '@xylem/service';
 import { tunnel } from '@xylem/wire';
 import type { Resolver } from '@xylem/net/resolve';
@@ -70,6 +70,13 @@ export class AddressBook {
       .flatMap((name) => this.index.listAliases(name, port))
       .filter((each) => each.isListedNode === true);
     return [...new Set(nodes.map((each) => each.node))].slice(0, MAX_HOST_NODES).join(',') || undefined;
+  }
+
+  /** Returns the TCP ports of the nodes on the host that a dial reaches. */
+  listHostPorts({ node, port, isListedNode, aliases }: GrantRequest): readonly HostPort[] {
+    const names = [{ node, isListedNode }, ...aliases.filter((each) => each.isListedNode !== true)];
+    const all = names.flatMap((name) => this.index.listHostPorts(name, port)).filter((each) => !isUdp(each.port));
+    return [...new Map(all.map((each) => [`${each.node}:${each.port}`, each])).values()];
   }
 
   /** Replaces the nodes. Returns whether an address has changed. */

@@ -15,7 +15,7 @@ import { isPostQuantumRecipient } from '../file/recordings.ts';
 import { toUnrecordableFallback } from './record-rules.ts';
 import { policySchema, ruleSchema } from '../file/schema.ts';
 import { expandPlainDate } from '../file/temporary.ts';
-import { resolveApps } from '../rules/apps.ts';
+import { isExclusiveRule, resolveApps } from '../rules/reservations.ts';
 import type { Policy } from '../rules/types.ts';
 
 /** Replaces `length` UTF-16 code units at `offset` with `text`. */
@@ -48,6 +48,7 @@ const INERT_RULE = 'deny: [xylem-nobody], leaves: [xylem-database-rule], nodes: 
  * release undoes those whose field it knows, so the rewrite for the newest keys comes first.
  */
 const REWRITES = {
+  identityUndo: withoutPlainIdentityHeaders,
   clientsUndo: withoutClientOptions,
   appsUndo: withoutAppRules,
   rolesUndo: withoutOptionalKeys,
@@ -173,6 +174,17 @@ export function withoutOptionalKeys(text: string, parse: Parser = parseAnew): Po
   ]);
 }
 
+/** Removes the key that release 0.8 rejects. That release sends these headers to every app. */
+function withoutPlainIdentityHeaders(text: string, parse: Parser): PortablePolicy {
+  if (!/plainIdentityHeaders|\\/.test(text)) return { yaml: text, undo: [] };
+  const document = parse(text);
+  const { apps = {} } = POLICY_WITH_APPS.safeParse(document.plain()).data ?? {};
+  const edits = Object.keys(apps).flatMap((host) =>
+    removeEntry(text, document, ['apps', host], 'plainIdentityHeaders'),
+  );
+  return editReversibly(text, edits);
+}
+
 /** Removes the options and CORS origins that release 0.7 rejects, and without which it grants no more. */
 function withoutClientOptions(text: string, parse: Parser): PortablePolicy {
   if (!/webdav|missingKeyStatus|corsOrigins|\\/.test(text)) return { yaml: text, undo: [] };
@@ -219,9 +231,11 @@ function withoutAppRules(text: string, parse: Parser, original?: Policy): Portab
       for (const key of ['exclusive', 'embedOrigins', 'cookieDomain', 'title', 'signInTtl'])
         edits.push(...removeEntry(text, document, ['apps', host], key));
   }
-  const denials = policy.rules.flatMap(({ name, leaves, targets, reservedFor }) =>
-    reservedFor ? JSON.stringify({ name, deny: ['everyone'], leaves, nodes: targets.map(formatTargetPattern) }) : [],
-  );
+  const denials = policy.rules
+    .filter(({ name, reservedFor }) => reservedFor && isExclusiveRule(name))
+    .map(({ name, leaves, targets }) =>
+      JSON.stringify({ name, deny: ['everyone'], leaves, nodes: targets.map(formatTargetPattern) }),
+    );
   return editReversibly(text, [...prependRules(text, document, denials), ...edits]);
 }
 

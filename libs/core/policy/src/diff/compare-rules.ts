@@ -74,7 +74,7 @@ export function compareRuleSets(
     const selected = select(changed);
     return selected.length === 0 ? [] : compareForNodeKind([select(before), select(after)], selected, budget);
   };
-  const apps = new Map(all.flatMap(listRuleApps).map((app) => [JSON.stringify(app), app]));
+  const apps = new Map([...new Set(all.flatMap(listRuleApps))].map((app) => [JSON.stringify(app), app]));
   return [
     ...compare(selectForOtherNodes),
     ...(all.some(isDatabaseRule) ? compare(selectForDatabases) : []),

@@ -4,6 +4,7 @@
  */
 import { truncate } from '@xylem/base';
 import { hasRuleExpired } from '../rules/expiry.ts';
+import { indexIdentityHeaders } from '../rules/identity-headers.ts';
 import { listSubjectKeys, resolvePrincipals } from '../rules/principals.ts';
 import { getRuleIndex, subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
@@ -64,6 +65,16 @@ const SUBJECT_SETTINGS = [
     },
   },
 ] as const;
+
+/** What it means when an app's identity headers change to each kind. */
+const IDENTITY_CHANGES = {
+  signed: { conditions: 'no longer receives Xylem-User, only the signed Xylem-Assertion', risk: 'conditions' },
+  plain: { conditions: 'receives Xylem-User, and its port is now closed', risk: 'restriction' },
+  forgeable: {
+    conditions: 'receives Xylem-User, which anyone who reaches its port can forge',
+    risk: 'protection-removed',
+  },
+} as const;
 
 /**
  * A subject whose access is compared: a specific user, a generic member of a group, or a generic user without groups.
@@ -132,6 +143,7 @@ export function diffPolicyAccess(
     const risk = readers === '' ? 'protection-removed' : 'conditions';
     list.add(EVERYONE, [], [{ kind: 'changes', access: 'new recordings', conditions, risk }]);
   }
+  list.add(EVERYONE, [], compareIdentityHeaders(policies));
   try {
     for (const { subject, keys, parents } of profiles) list.add(subject, parents, comparer.compare(keys));
   } catch (error) {
@@ -139,6 +151,14 @@ export function diffPolicyAccess(
     return { ...list.result(), incomplete: true };
   }
   return { ...list.result(), incomplete: false };
+}
+
+/** A new app is listed only if its headers can be forged. */
+function compareIdentityHeaders([before, after]: PolicyPair): readonly AccessDifference[] {
+  const old = indexIdentityHeaders(before.apps);
+  return [...indexIdentityHeaders(after.apps)]
+    .filter(([host, kind]) => (old.has(host) ? old.get(host) !== kind : kind === 'forgeable'))
+    .map(([host, kind]) => ({ kind: 'changes', access: `app ${host}`, ...IDENTITY_CHANGES[kind] }));
 }
 
 function buildGroupProfile(subject: string): SubjectProfile {

@@ -1,7 +1,7 @@
 /** Finds what a policy change destroys. Setting the earlier policy again does not restore it. */
 import { formatTarget } from '@xylem/base';
 import type { Policy } from '../rules/types.ts';
-import { listClosedUpstreams } from '../rules/apps.ts';
+import { listClosedUpstreams } from '../rules/reservations.ts';
 
 /** A publication, or with `isApp` the keys that one user has created for the app at `at`. */
 export interface PublicationSummary {

@@ -135,6 +135,7 @@ const appShape = {
   title: title.optional(),
   signInTtl: signInTtl.optional(),
   exclusive: flag.optional(),
+  plainIdentityHeaders: flag.optional(),
   webdav: flag.optional(),
   missingKeyStatus: z.enum(['400', '401']).optional(),
 };
@@ -146,7 +147,7 @@ export const APP_KEYS: readonly string[] = Object.keys(appShape);
 export const appSchema = z
   .preprocess((value) => (typeof value === 'string' ? { upstream: value } : value), z.strictObject(appShape))
   .transform(({ upstream: { target, isHttps }, title: shown, signInTtl: signInTtlMs, ...keys }, context): WebApp => {
-    const { ca: caText, pin: pins, exclusive, webdav, missingKeyStatus, ...others } = keys;
+    const { ca: caText, pin: pins, exclusive, plainIdentityHeaders, webdav, missingKeyStatus, ...others } = keys;
     const rest = { ...others, ...(exclusive === 'true' && { exclusive }) };
     const name = formatAppTarget(target);
     if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
@@ -170,6 +171,7 @@ export const appSchema = z
       ...target,
       ...(shown && { title: shown }),
       ...(signInTtlMs && { signInTtlMs }),
+      ...(plainIdentityHeaders === 'true' && { plainIdentityHeaders: true as const }),
       ...(webdav === 'true' && { webdav: true as const }),
       ...(missingKeyStatus && { missingKeyStatus }),
     };

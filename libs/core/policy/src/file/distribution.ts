@@ -38,6 +38,7 @@ const distributedRule = z.looseObject({
 const distributedExtras = z.object({
   title: z.string().optional(),
   signInTtlMs: z.int().optional(),
+  plainIdentityHeaders: z.literal(true).optional(),
   webdav: z.literal(true).optional(),
   missingKeyStatus: z.enum(['400', '401']).optional(),
 });
@@ -94,8 +95,15 @@ export function encodeDistributedPolicy({
   );
   const isPostQuantum = recipients?.some(isPostQuantumRecipient) === true;
   const isReplaced = ({ effect }: Rule): boolean => isPostQuantum && effect === 'record';
-  const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined);
-  const upstreams = new Map(rules.flatMap(listRuleApps).map(({ host, ...upstream }) => [host, upstream]));
+  // Each rule for an app closes its upstream, so listing all of that upstream's apps each time would grow quadratically.
+  const listed = new Set<string>();
+  const listReserved = ({ reservedFor }: Rule): readonly string[] | undefined => {
+    const hosts = reservedFor?.map(({ host }) => host).filter((host, index) => index === 0 || !listed.has(host));
+    for (const host of hosts ?? []) listed.add(host);
+    return hosts;
+  };
+  const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined, listReserved(rule));
+  const upstreams = new Map([...new Set(rules.flatMap(listRuleApps))].map(({ host, ...upstream }) => [host, upstream]));
   const appExtras = [...(apps ?? [])].flatMap(([host, app]) => {
     const extras = distributedExtras.parse(app);
     return Object.keys(extras).length === 0 ? [] : [[host, extras]];
@@ -120,7 +128,7 @@ export function encodeDistributedPolicy({
   });
 }
 
-function encodeRule(source: Rule, hasRecipients: boolean): object {
+function encodeRule(source: Rule, hasRecipients: boolean, reservedFor: readonly string[] | undefined): object {
   // Send the expiry only for allow rules, so that a component with a fast clock cannot lift a restriction early. A
   // restriction ends when a registry sends a policy that omits the rule.
   const { untilMs: _untilMs, ...lasting } = source;
@@ -143,7 +151,7 @@ function encodeRule(source: Rule, hasRecipients: boolean): object {
     ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
     ...{ labels: labels && formatRuleLabels(labels), logins, kubernetesGroups, databaseRoles, databases },
     ...(rule.apps && { apps: rule.apps.map(({ host }) => host), leaves: undefined, logins: undefined }),
-    reservedFor: rule.reservedFor?.map(({ host }) => host),
+    reservedFor,
     publish: publish?.map(formatPublishLocation),
     ...formatTemporaryKeys(rule),
     mfa: mfaMs === undefined ? undefined : formatAccessDuration(mfaMs),

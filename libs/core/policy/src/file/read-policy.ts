@@ -15,7 +15,7 @@ import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
 import { findPolicyWarnings } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
-import { resolveApps } from '../rules/apps.ts';
+import { resolveApps } from '../rules/reservations.ts';
 
 export type ReadPolicyResult =
   | {

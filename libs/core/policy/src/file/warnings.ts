@@ -3,7 +3,7 @@ import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
 import { formatExpiry, hasRuleExpired } from '../rules/expiry.ts';
-import { coversTargetPattern, isRestrictingRule } from '../rules/networks.ts';
+import { coversTargetPattern } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { firstPortOutside } from '../rules/ports.ts';
 import { findUnapprovableRules } from '../rules/requests.ts';
@@ -14,7 +14,6 @@ import { formatSubject } from './grammar.ts';
 import { findSshPortWarnings } from './ssh-port-warnings.ts';
 import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
-import { listClosedUpstreams } from '../rules/apps.ts';
 
 /** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
@@ -219,19 +218,14 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
   });
 }
 
-/** Warns about apps that do not exist, and about restrictions on an app that a connection to its port would bypass. */
 function appWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
-  const closed = listClosedUpstreams(apps);
   return rules.flatMap((rule) =>
-    (rule.apps ?? []).flatMap(({ host }) => {
-      const app = apps?.get(host);
-      if (app !== undefined && (closed.has(formatTarget(app)) || !isRestrictingRule(rule))) return [];
-      const problem =
-        app === undefined
-          ? `there is no app ${host}; check the spelling, or delete the name, because the rule would apply to any app added with it`
-          : `a user who may reach the port of ${host} can bypass this rule; set exclusive: true for the app`;
-      return { message: `rule ${rule.name}: ${problem}`, paths: [pathInRule(rule.name, 'apps')] };
-    }),
+    (rule.apps ?? [])
+      .filter(({ host }) => apps?.has(host) !== true)
+      .map(({ host }) => ({
+        message: `rule ${rule.name}: there is no app ${host}; check the spelling, or delete the name, because the rule would apply to any app added with it`,
+        paths: [pathInRule(rule.name, 'apps')],
+      })),
   );
 }
 
@@ -259,15 +253,17 @@ function embedOriginWarnings({ apps }: Policy): readonly PolicyWarning[] {
   );
 }
 
-/** Warns about an app that reaches another app's site on their shared port, past that app's rules. */
+/** Warns about an app that reaches another app's site on their shared port, without that app's allow rules. */
 function hostHeaderWarnings({ rules, apps }: Policy): readonly PolicyWarning[] {
-  const named = new Set(rules.flatMap((rule) => rule.apps ?? []).map(({ host }) => host));
+  const named = new Set(
+    rules.flatMap(({ effect, apps: own = [] }) => (effect === 'allow' ? own : [])).map(({ host }) => host),
+  );
   return [...(apps ?? [])].flatMap(([host, app]) => {
     const sent = app.options?.hostHeader?.toLowerCase().replace(/:\d+$/, '') ?? host;
-    const other = sent !== host && (named.has(host) || named.has(sent)) ? apps?.get(sent) : undefined;
+    const other = sent !== host && named.has(host) ? apps?.get(sent) : undefined;
     if (other === undefined || formatTarget(other) !== formatTarget(app)) return [];
     return {
-      message: `app ${host}: its hostHeader leads its users to ${sent}, whatever the rules for that app say`,
+      message: `app ${host}: its hostHeader leads its users to ${sent}, even if no rule allows them that app`,
       paths: [],
     };
   });

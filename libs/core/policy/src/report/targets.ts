@@ -124,7 +124,7 @@ export class TargetGrouper {
       const match = (each: SiteRule, names = [host, ...listGuardingNodes(site, host)]): HostRule | undefined =>
         toHostRule(each, (target) => names.some((name) => matchesTargetHost(each.rule, target.node, name)));
       const target = { leaf, host: host.node, period };
-      const restrictions = restricting.map((each) => match(each));
+      const restrictions = restricting.flatMap((each) => [match(each), matchOtherName(each, site, host)]);
       added += this.#put(
         target,
         host,
@@ -166,12 +166,15 @@ export class TargetGrouper {
         written.apps !== undefined || matchesTargetHost(written, target.node, { node, isListedNode });
       return rule && toHostRule({ rule, source }, matches);
     };
-    const isReserved = restricting.some(({ rule }) => rule.reservedFor?.some((each) => each.host === host));
+    // These match no request to the app. They tell `findTerms` whose port is closed, and when.
+    const reserving = restricting
+      .filter(({ rule }) => rule.reservedFor?.some((each) => each.host === host))
+      .map(({ rule, source }): HostRule => ({ source, ports: [], key: rule.name }));
     return this.#put(
       { leaf, host: node, period: site.period },
       { isCluster: false, port, app: host },
-      allowing.filter(({ rule }) => isReserved || rule.apps !== undefined).map(match),
-      restricting.map(match),
+      allowing.filter(({ rule }) => reserving.length > 0 || rule.apps !== undefined).map(match),
+      [...restricting.map(match), ...reserving],
     );
   }
 
@@ -214,6 +217,19 @@ function listGuardingNodes(
 ): readonly Pick<SelectedHost, 'node' | 'isListedNode'>[] {
   if (hosts === undefined || host.isListedNode === true) return [];
   return hosts.listOtherNames(host).filter(({ node }) => gateways.every((nodes) => nodes.includes(node)));
+}
+
+/** Matches a rule that closes an app's upstream with the ports of a host that lead to the same server. */
+function matchOtherName({ rule, source }: SiteRule, site: ReportSite, host: SelectedHost): HostRule | undefined {
+  const [upstream] = rule.reservedFor ?? [];
+  if (upstream === undefined || site.hosts === undefined) return undefined;
+  const isGuarded = listGuardingNodes(site, host).some(({ node }) => node === upstream.node);
+  const ports = isGuarded
+    ? site.hosts
+        .listHostPorts(host, 0)
+        .flatMap(({ node, port, hostPort }) => (node === upstream.node && port === upstream.port ? hostPort : []))
+    : site.hosts.listPortsClosedWith(host.node, upstream);
+  return ports.length === 0 ? undefined : { source, ports, key: `${rule.name}=${ports.join()}` };
 }
 
 function listNodes(

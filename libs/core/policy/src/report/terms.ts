@@ -41,8 +41,11 @@ export function findTerms(group: TargetGroup, member: UserWithGroups): readonly 
     group.allowing.source.period,
     restricting.map(({ source }) => source.period),
   );
-  const terms = periods.map((period) => {
+  // The row for an open port stands for its apps too.
+  const needsClosedPort = group.app !== undefined && group.allowing.source.rule.apps === undefined;
+  const terms = periods.flatMap((period) => {
     const active = restricting.filter(({ source }) => overlaps(source.period, period));
+    if (needsClosedPort && !active.some(({ source }) => source.rule.reservedFor)) return [];
     return decidePorts({ ...group, restricting: active }, member, period);
   });
   return joinPeriods(terms, (a, b) => a.key === b.key).filter(({ ports }) => ports.length > 0);

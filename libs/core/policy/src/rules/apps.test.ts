@@ -68,10 +68,13 @@ for (const [what, query, expected] of [
   ['a requestable app rule opens nothing', ask('dan', 80, 'photos.test'), 'denied'],
   ['a port rule opens every app on the port', ask('bob', 80, 'photos.test'), 'allowed by broad'],
   ['a deny rule for an app overrides a port rule', ask('bob', 80, 'notes.test'), 'denied by no-notes'],
-  ['a deny rule for an app leaves the port', ask('bob', 80), 'allowed by broad'],
+  ['a deny rule for an app closes its port', ask('bob', 80), 'denied by port.no-notes'],
+  ['to its own subjects only', ask('alice', 80), 'allowed by broad'],
+  ['and no other port', ask('bob', 81), 'allowed by broad'],
   ['a deny rule for a port overrides an app rule', ask('frank', 80, 'photos.test'), 'denied by no-port'],
   ['a second factor applies to its app', ask('eve', 80, 'notes.test'), 'allowed by broad with careful'],
   ['and to no other', ask('eve', 80, 'photos.test'), 'allowed by broad'],
+  ['but closes the port', ask('eve', 80), 'denied by port.careful'],
   ['an exclusive app closes its port', ask('alice', 3000), 'denied by exclusive.git.test'],
   ['without telling a user who has no access', ask('carol', 3000), 'denied'],
   ['an exclusive app opens', ask('alice', 3000, 'git.test'), 'allowed by broad'],
@@ -114,9 +117,18 @@ test('an exclusive app can be shared, but its port cannot be published', () => {
   assert.equal(mayPublish(policy, ask('alice', 80), 'public.test'), true);
 });
 
+test("a rule's subjects cannot publish the port of its app", () => {
+  for (const user of ['bob', 'eve']) assert.equal(mayPublish(policy, ask(user, 80), 'public.test'), false);
+});
+
 test('denials and warnings name the app', () => {
   const deny = (query: PolicyQuery) => formatDenial(evaluatePolicy(policy, query), query);
   assert.match(deny(ask('alice', 3000)), /^web.home:3000 is closed .* the app git.test is exclusive/);
+  assert.match(deny(ask('bob', 80)), /^rule port.no-notes closes web.home:80 .* by bob, .* restricts notes.test there/);
+  assert.match(
+    evaluatePolicy(policy, ask('eve', 80)).reason,
+    /^rule port.careful closes .* by user:eve, .* overrides rule broad/,
+  );
   assert.match(deny(ask('dan', 80, 'photos.test')), /xylem access request photos.test --for/);
   assert.match(evaluatePolicy(policy, ask('carol', 80)).reason, /only the app photos.test, not web.home:80/);
   assert.match(evaluatePolicy(policy, ask('gina', 80, 'photos.test')).reason, /^rule over has expired/);
@@ -124,12 +136,7 @@ test('denials and warnings name the app', () => {
   assert.match(findMfaDenial(evaluatePolicy(policy, careful).mfa, careful, 0, nowMs), /: notes.test requires/);
   assert.deepEqual(
     warnings.map((warning) => warning.split(/;| at /)[0]),
-    [
-      'rule family: there is no app gone.test',
-      'rule no-notes: a user who may reach the port of notes.test can bypass this rule',
-      'rule careful: a user who may reach the port of notes.test can bypass this rule',
-      'rule over expired',
-    ],
+    ['rule family: there is no app gone.test', 'rule over expired'],
   );
 });
 
@@ -156,7 +163,7 @@ test('an approval covers only the requested apps', () => {
   }
 });
 
-test('in older releases, an app rule affects no port, and an exclusive port stays closed', () => {
+test('in older releases, an app rule grants no port, and a closed port stays closed', () => {
   const stored = read(listPortableForms(TEXT).at(-1)?.yaml ?? '').policy;
   for (const older of [
     stored,
@@ -168,7 +175,7 @@ test('in older releases, an app rule affects no port, and an exclusive port stay
   ]) {
     const open = (port: number) =>
       ['alice', 'bob', 'carol', 'eve'].filter((user) => evaluatePolicy(older, ask(user, port)).allowed);
-    assert.deepEqual([open(80), open(3000)], [['alice', 'bob', 'eve'], []]);
+    assert.deepEqual([open(80), open(3000)], [older === stored ? ['alice', 'bob', 'eve'] : ['alice'], []]);
     assert.ok(older.apps?.has('notes.test') !== true || older.apps.get('notes.test')?.options?.trust?.kind === 'pin');
     assert.deepEqual(older.apps?.get('photos.test'), policy.apps?.get('photos.test'));
   }
@@ -205,16 +212,20 @@ test('a comparison tells an app from its port', () => {
       ({ subject, kind, access }) => `${subject} ${kind} ${access}`,
     );
   assert.deepEqual(compare('', 'Photos.test, '), ['user:carol gains app photos.test on web.home port 80']);
-  assert.deepEqual(compare('deny: [x]', 'deny: [bob]'), ['user:bob loses app notes.test on web.home port 80']);
-  assert.deepEqual(
-    compare('', 'exclusive: true, '),
-    ['alice', 'bob', 'eve'].map((user) => `user:${user} loses web.home port 3000`),
-  );
+  assert.deepEqual(compare('deny: [x]', 'deny: [bob]'), [
+    'user:bob loses web.home port 80',
+    'user:bob loses app notes.test on web.home port 80',
+  ]);
+  assert.deepEqual(compare('', 'exclusive: true, '), [
+    'everyone changes app wiki.test',
+    'everyone changes app git.test',
+    ...['alice', 'bob', 'eve'].map((user) => `user:${user} loses web.home port 3000`),
+  ]);
 });
 
-test('a report lists who has only an app, and leaves out an exclusive port', () => {
+test('a report lists who has only an app, and leaves out a closed port', () => {
   const period = { fromMs: nowMs, untilMs: nowMs + 1 };
-  const users = ['alice', 'carol', 'frank'].map((name) => ({
+  const users = ['alice', 'bob', 'carol', 'eve', 'frank'].map((name) => ({
     name,
     period,
     kind: 'user',
@@ -231,14 +242,23 @@ test('a report lists who has only an app, and leaves out an exclusive port', () 
       if (step.done === true)
         return step.value.map((row) => `${row.users.map(({ name }) => name).join()} ${row.app ?? 'port'}`);
   };
-  assert.deepEqual(report(80), ['alice port', 'carol photos.test']);
-  assert.deepEqual(report(3000), ['alice git.test', 'alice wiki.test']);
+  assert.deepEqual(report(80).sort(), [
+    'alice port',
+    'bob,eve photos.test',
+    'carol photos.test',
+    'eve notes.test',
+    'eve notes.test',
+  ]);
+  assert.deepEqual(report(3000), ['alice,bob,eve git.test', 'alice,bob,eve wiki.test']);
 });
 
-test('a policy warns of the ways around an app rule', () => {
-  const rules = [{ name: 'no', deny: ['dave'], apps: ['a.example'] }];
+test('a policy warns of app options that cannot do what they seem to', () => {
+  const rules = [
+    { name: 'no', deny: ['dave'], apps: ['a.example'] },
+    { name: 'b', allow: ['eve'], apps: ['b.example'] },
+  ];
   for (const [options, expected] of [
-    [{}, /can bypass this rule/],
+    [{}, /^$/],
     [{ exclusive: true }, /^$/],
     [{ exclusive: true, cookieDomain: 'a.example' }, /^app b.example: browsers refuse its cookies for a.example/],
     [{ exclusive: true, embedOrigins: ['https://home.b.example:8443'] }, /^$/],

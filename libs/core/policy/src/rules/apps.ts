@@ -1,12 +1,9 @@
-/** Rules that grant or deny a web app instead of a port, and the rules that close the upstreams of exclusive apps. */
+/** Rules that grant or deny a web app instead of a port. */
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { isRestrictingRule } from './networks.ts';
-import type { NamedApp, Policy, PolicyQuery, Rule, WebApp } from './types.ts';
+import type { NamedApp, Policy, PolicyQuery, Rule } from './types.ts';
 
 const NO_UPSTREAM: Target = { leaf: '', node: '', port: 0 };
-/** Leaves room for a number within the 63 characters of a rule name. */
-const MAX_NAME_STEM = 56;
 
 /** The credential of a dial, as in `UserRequest` of carry.proto. */
 interface DialCredential {
@@ -63,51 +60,6 @@ export function projectOntoApp(source: Rule, app: NamedApp): Rule | undefined {
   if (apps === undefined) return reservedFor === undefined ? source : undefined;
   if (!matchesApp(source, { ...app, app: app.host })) return undefined;
   return { ...rule, leaves: [app.leaf], targets: [{ node: app.node, ports: [app.port] }] };
-}
-
-/** Completes a parsed policy with what its apps and its rules imply for each other. */
-export function resolveApps(policy: Policy): Policy {
-  if (policy.apps === undefined) return policy;
-  const rules = policy.rules.map((rule) => withUpstreams(rule, policy.apps));
-  const restricting = rules.filter((rule) => isRestrictingRule(rule) && rule.requestable === undefined);
-  const restricted = new Set(restricting.flatMap(listRuleApps).map(({ host }) => host));
-  const apps = [...policy.apps].map(([host, app]): [string, WebApp] => [
-    host,
-    // Apps with options are distributed separately, and an older root proxy skips those that it cannot read.
-    restricted.has(host) ? { options: {}, ...app, isRestricted: true } : app,
-  ]);
-  return { ...policy, apps: new Map(apps), rules: [...rules, ...listReservations(policy)] };
-}
-
-/** Returns the targets that exclusive apps close, as `node.site:port`. */
-export function listClosedUpstreams(apps: Policy['apps']): ReadonlySet<string> {
-  return new Set([...(apps?.values() ?? [])].filter(isExclusiveApp).map((app) => formatTarget(app)));
-}
-
-function isExclusiveApp(app: WebApp | undefined): boolean {
-  return app?.options?.exclusive === 'true';
-}
-
-/** Returns one deny rule for each upstream that an exclusive app has. */
-function listReservations({ apps = new Map<string, WebApp>(), rules }: Policy): readonly Rule[] {
-  const names = new Set(rules.map(({ name }) => name));
-  const all = [...apps].map(([host, app]) => toNamedApp(host, app));
-  return [...Map.groupBy(all, (app) => formatTarget(app)).values()].flatMap((sharing): Rule | [] => {
-    const owner = sharing.find(({ host }) => isExclusiveApp(apps.get(host)));
-    if (owner === undefined) return [];
-    const stem = `exclusive.${owner.host}`.slice(0, MAX_NAME_STEM).replace(/[.-]+$/, '');
-    let name = stem;
-    for (let number = 2; names.has(name); number += 1) name = `${stem}-${number}`;
-    names.add(name);
-    return {
-      name,
-      effect: 'deny',
-      subjects: [{ kind: 'everyone' }],
-      leaves: [owner.leaf],
-      targets: [{ node: owner.node, ports: [owner.port] }],
-      reservedFor: [...new Set([owner, ...sharing])],
-    };
-  });
 }
 
 export const MAX_CHECKED_UPSTREAMS = 256;

@@ -56,7 +56,7 @@ export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecisi
   let mfa: MfaRequirement | undefined;
   for (const rule of findCandidateRules(policy, listSubjectKeys(principals), query.leaf)) {
     if (!matchesUserAndLeaf(rule, principals, query) || !matchesTarget(rule, query)) continue;
-    if (rule.reservedFor !== undefined) reserving = rule;
+    if (rule.reservedFor !== undefined) reserving = firstByName(reserving, rule);
     else if (rule.effect === 'deny') denying = firstByName(denying, rule);
     else if (rule.effect === 'allow') allowing = lastToExpire(allowing, rule);
     else if (rule.effect === 'seal') sealing = firstByName(sealing, rule);
@@ -136,7 +136,7 @@ export function listMatchingRules(policy: Policy, query: PolicyQuery): readonly 
 
 /**
  * Returns a deny, record or seal rule that matches the user and the node's port, whether or not a rule allows that
- * port. If `port` is `any`, a rule for any port of the node matches.
+ * port. If `port` is `any`, a rule for any port of the node matches. A rule that closes an app's upstream comes first.
  */
 export function findRestrictingRule(
   policy: Policy,
@@ -144,11 +144,12 @@ export function findRestrictingRule(
   port: number | 'any',
 ): Rule | undefined {
   const principals = resolvePrincipals(policy, query.user, query.groups);
-  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
+  const matching = findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
     .filter((rule) => rule.effect !== 'allow' && matchesUserAndLeaf(rule, principals, query))
-    .find((rule) =>
+    .filter((rule) =>
       port === 'any' ? matchingTargets(rule, query).length > 0 : matchesTarget(rule, { ...query, port }),
     );
+  return matching.find(({ reservedFor }) => reservedFor) ?? matching[0];
 }
 
 /** Returns the strictest `mfa` of the rules that match the user and the node's port. `any` matches every port. */

@@ -10,6 +10,7 @@ import { formatTarget, formatPort, isNetworkHost, isNetworkPattern, isPort, isUd
 import { SSH_PORT, includesPort, formatPortSpec } from './ports.ts';
 import { matchesSubject } from './principals.ts';
 import type { Principals } from './principals.ts';
+import { isExclusiveRule } from './reservations.ts';
 import { subjectKey } from './rule-index.ts';
 import { formatDatabaseSealDenial, formatSealDenial } from './sealing.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule, TargetPattern, PolicyDecision } from './types.ts';
@@ -69,14 +70,17 @@ export function explainDeny(
 ): string {
   const [app] = rule.reservedFor ?? [];
   const denied = app
-    ? formatReservation(formatTarget(query), app.host)
+    ? `${formatReservation(formatTarget(query), subjectText(rule, principals), rule.name, app.host)}${formatUntil(rule)}`
     : `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
   if (subjectText(rule, principals).startsWith('group:unconfirmed:')) return `${denied}, ${UNCONFIRMED_CAUSE}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
-function formatReservation(target: string, host: string): string {
-  return `${target} is closed to direct connections, because the app ${host} is exclusive`;
+/** Explains why `rule` closes the upstream of the app at `host` to `who`. */
+export function formatReservation(target: string, who: string, rule: string, host: string): string {
+  return isExclusiveRule(rule)
+    ? `${target} is closed to direct connections, because the app ${host} is exclusive`
+    : `rule ${rule} closes ${target} to direct connections by ${who}, because an app rule with deny or mfa restricts ${host} there`;
 }
 
 /** If an app rule gives the user another way to the same port, returns its limit as the reason for the denial. */
@@ -281,7 +285,8 @@ export function formatDenial(
   const { user } = query;
   // Recording, sealing and a request under a port rule concern the port, even if the dial is for an app.
   const target = allowed || (requestable && !requestable.apps) ? formatTarget(query) : formatDialTarget(query);
-  if (reservedFor !== undefined) return `${formatReservation(target, reservedFor)}; open the app by that name`;
+  if (reservedFor !== undefined)
+    return `${formatReservation(target, user, rule ?? '', reservedFor)}; open an app by its host name instead`;
   if (sealedBy !== undefined && query.isDatabase === true) {
     if (recordedBy === undefined) return formatDatabaseSealDenial(query);
     return `rule ${recordedBy} of the policy requires recording on ${target}${sealedBy === rule ? ', and this connection is not recorded; connect again' : ` and rule ${sealedBy} requires end-to-end encryption; ask an administrator to set recordings.recipients in the policy`}`;

@@ -43,3 +43,19 @@ test('only a whole loopback or unspecified address is a loopback label', () => {
   const loopback = ['127-10-0-1', '0-0-0-0', '0--1'];
   assert.deepEqual([...loopback, '10-0-0-1', '0--1f', '127-0-0-1-a'].filter(isLoopbackLabel), loopback);
 });
+
+test("a machine's ports include those of its other nodes, and its Unix sockets", () => {
+  const own = { dnsName: '', addresses: ['127-0-0-1'], isLocal: true };
+  const hosts = [
+    { ...own, node: 'box', ports: [22], hostPorts: [22] },
+    { ...own, node: 'wiki', ports: [80], hostPorts: [3_000] },
+    { ...own, node: 'git', addresses: [], ports: [80], hostPorts: [0] },
+    { ...own, node: 'box', addresses: ['10-0-0-9'], isLocal: false, ports: [81], hostPorts: [81] },
+  ];
+  const machine = new HostIndex([{ hosts, machineAddresses: ['127-0-0-1', '10-0-0-5'] }]);
+  const list = (name) =>
+    machine.listHostPorts(name, 22).map(({ node, port, hostPort }) => `${node}:${port}=${hostPort}`);
+  for (const name of [{ node: 'box', isListedNode: true }, { node: '10-0-0-5' }])
+    assert.deepEqual(list(name), ['box:22=22', 'wiki:80=3000', 'git:80=0']);
+  assert.deepEqual(list({ node: '10-0-0-6' }), []);
+});

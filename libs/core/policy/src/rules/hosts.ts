@@ -2,6 +2,7 @@
  * Finds the aliases of a host from the node addresses that agents report. An alias can restrict access and add rows to
  * an access report, but it never grants access.
  */
+import type { Target } from '@xylem/base';
 import type { TargetAlias } from './network-access.ts';
 
 /** A host to which some of a node's ports are forwarded. `NodeHost` in tunnel.proto describes the fields. */
@@ -18,6 +19,13 @@ export interface NodeHost {
 export interface AddressReport {
   readonly hosts: readonly NodeHost[];
   readonly machineAddresses: readonly string[];
+  /** Whether the agent closes the upstream of an app under its other names. */
+  readonly enforcesAppRules?: boolean | undefined;
+}
+
+/** A node's port, and the port of the host to which it is forwarded, which is 0 for a Unix socket. */
+export interface HostPort extends Pick<Target, 'node' | 'port'> {
+  readonly hostPort: number;
 }
 
 type HostName = Pick<TargetAlias, 'node' | 'isListedNode'>;
@@ -93,6 +101,31 @@ export class HostIndex {
     });
   }
 
+  /** Returns the ports of all nodes that lead to the machine behind a node's port, or to a network host. */
+  listHostPorts({ node, isListedNode }: HostName, port: number): readonly HostPort[] {
+    const dialled = (this.#byNode.get(node) ?? []).filter(({ ports }) => ports.includes(port));
+    const hosts = isListedNode === true ? dialled.flatMap((host) => this.#listSameHosts(host)) : this.#byName.get(node);
+    return (hosts ?? []).flatMap(listPorts);
+  }
+
+  /** Returns the ports of a node that close with an app's upstream, at every agent that offers them. */
+  listPortsClosedWith(node: string, upstream: Pick<Target, 'node' | 'port'>): readonly number[] {
+    const isUpstream = (host: LocatedHost, hostPort: number): boolean =>
+      this.#byNode.has(upstream.node)
+        ? this.#listSameHosts(host)
+            .filter((other) => other.report === host.report && other.node === upstream.node)
+            .some((other) => listForwardedPorts(other, hostPort).some(({ port }) => port === upstream.port))
+        : hostPort === upstream.port && listAllNames(host).includes(upstream.node);
+    const offers = (this.#byNode.get(node) ?? []).flatMap((host) =>
+      listPorts(host).map(({ port, hostPort }) => ({
+        port,
+        isClosed: host.report.enforcesAppRules === true && hostPort !== 0 && isUpstream(host, hostPort),
+      })),
+    );
+    const open = new Set(offers.flatMap(({ port, isClosed }) => (isClosed ? [] : port)));
+    return [...new Set(offers.map(({ port }) => port))].filter((port) => !open.has(port));
+  }
+
   /**
    * Returns the nodes at an address or DNS name. Each node is listed once with `port`, and once with each of its ports
    * that is forwarded to `port`.
@@ -133,6 +166,10 @@ function listOwnNames({ dnsName, addresses }: NodeHost): readonly string[] {
  */
 function listAllNames(host: LocatedHost): readonly string[] {
   return [...new Set([...listOwnNames(host), ...(host.isLocal ? host.report.machineAddresses : [])])];
+}
+
+function listPorts({ node, ports, hostPorts }: NodeHost): readonly HostPort[] {
+  return ports.map((port, index) => ({ node, port, hostPort: hostPorts[index] ?? 0 }));
 }
 
 function listForwardedPorts({ node, ports, hostPorts }: NodeHost, hostPort: number): readonly TargetAlias[] {

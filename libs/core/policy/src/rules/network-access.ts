@@ -11,7 +11,7 @@ import type { Policy, PolicyDecision, PolicyQuery, PortSpec, Rule } from './type
 /** Another name for the host and port that a dial reaches: a node, a DNS name or an address label. */
 export interface TargetAlias extends Pick<PolicyQuery, 'node' | 'port' | 'isListedNode' | 'isDatabase'> {
   /**
-   * If set, only this alias's record rules and exclusive apps apply, because two nodes on one host may deliberately
+   * If set, only this alias's record rules and closed upstreams apply, because two nodes on one host may deliberately
    * differ in access.
    */
   readonly isRecordOnly?: boolean | undefined;

@@ -48,10 +48,13 @@ export interface Rule {
   /** Set for an app rule. It has no `targets`, and matches only the requests that a root proxy forwards to these apps. */
   readonly apps?: readonly NamedApp[];
   /**
-   * Set for the deny rule that closes the upstream of an exclusive app: the apps on that upstream, an exclusive one
-   * first. The rule matches every dial except those for apps.
+   * Set for a deny rule that closes the upstream of an exclusive or restricted app: the apps on that upstream, that app
+   * first. The rule matches every dial except those for apps. Of several such rules in a distributed policy, only the
+   * first lists the other apps.
    */
   readonly reservedFor?: readonly NamedApp[];
+  /** Set for a rule that `resolveApps` has added, and that the policy's text therefore lacks. It is not distributed. */
+  readonly isDerived?: true;
   /** The trusted labels that a node must also have. The requirements are sorted by key, and none is negated. */
   readonly labels?: LabelSelector;
   /** Accounts that the subjects may log in to with an SSH certificate. Defaults to `{user}`, the user's own name. */
@@ -138,6 +141,8 @@ export interface AppExtras {
   readonly webdav?: true | undefined;
   /** The status for a program that lacks valid credentials. */
   readonly missingKeyStatus?: '400' | '401' | undefined;
+  /** Whether the app receives `Xylem-User` and the like. A root proxy also sets this if the upstream is closed. */
+  readonly plainIdentityHeaders?: true | undefined;
 }
 
 /** An HTTP server on a node that users open under its own host name. */
@@ -214,7 +219,7 @@ export interface PolicyDecision {
   readonly untilMs?: number;
   /** A rule under which the user may request the target. Present only if no rule allows or denies the dial. */
   readonly requestable?: RequestableRule;
-  /** Set if the dial is denied because it leads to the upstream of this exclusive app. */
+  /** Set if the dial is denied because it leads to the upstream of this exclusive or restricted app. */
   readonly reservedFor?: string | undefined;
   /** Set if the allowed dial needs a recent second factor. The caller must check it with `findMfaDenial`. */
   readonly mfa?: MfaRequirement;

@@ -1,5 +1,5 @@
 import { BoundedMap } from '@xylem/base';
-import { findSharedAppHost, decodeAppsWithOptions, listRuleApps } from '@xylem/policy';
+import { findSharedAppHost, decodeAppsWithOptions, indexIdentityHeaders, listRuleApps } from '@xylem/policy';
 import type { Policy, WebApp } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialAccessRequest } from './dial-access-request.ts';
@@ -45,7 +45,14 @@ export class ServedTargets {
   setApps(policy: Policy, appsWithOptions: string): readonly string[] {
     const { apps, unreadable } = decodeAppsWithOptions(appsWithOptions);
     const [before, all] = [this.#apps, [...(policy.apps ?? []), ...apps]];
-    this.#apps = new Map(all.map(([host, app]) => [host, { ...app, ...policy.appExtras?.get(host) }]));
+    const served = new Map(all.map(([host, app]) => [host, { ...app, ...policy.appExtras?.get(host) }]));
+    const headers = indexIdentityHeaders(served);
+    this.#apps = new Map(
+      [...served].map(([host, app]) => [
+        host,
+        headers.get(host) === 'plain' ? { ...app, plainIdentityHeaders: true } : app,
+      ]),
+    );
     for (const host of before.keys()) if (!this.#apps.has(host)) this.#pastApps.set(host, true);
     this.#appsWithRules = new Set(policy.rules.flatMap(listRuleApps).map(({ host }) => host));
     return unreadable;

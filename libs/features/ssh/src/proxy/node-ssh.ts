@@ -167,7 +167,8 @@ export class NodeSshClient {
     transport.onProblem = (detail) => this.#deps.onRelayRefused({ user, source, node: address, detail });
     const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
     const databases = grant?.hostDatabases?.entries ?? [];
-    const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, databases, ...session });
+    const hostPorts = grant?.hostPorts?.entries ?? [];
+    const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, databases, hostPorts, ...session });
     const watchAccess: NodeLogin['watchAccess'] = (notify) => {
       if (transport.stream.destroyed) return;
       const findEnd = () =>

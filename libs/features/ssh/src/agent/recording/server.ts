@@ -237,6 +237,7 @@ export class RecordingSshServer {
       allowsAllForwards: !isRecorded,
       isDelegated: request.delegation !== undefined,
       databases: issued.hostDatabases ?? [],
+      hostPorts: issued.hostPorts ?? [],
       aliases: request.aliases.map(aliasToWire),
       mfaAtMs: requester.mfaAtMs,
       lastMfaAt: () => Promise.resolve(requester.mfaAtMs),

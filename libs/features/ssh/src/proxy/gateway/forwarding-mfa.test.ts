@@ -15,7 +15,7 @@ function authorizeForward(port: number, factorAgeMinutes: number): string | unde
   const policy = canonicalPolicy(encodeMfaRules(POLICY.policy));
   gate.update({ revision: 1n, policyVersion: 1n, policy, groups: [], published: [] });
   const audit = { record: () => undefined, healthy: true };
-  const login = { user: 'alice', source: '127.0.0.1:1', login: 'alice', isRecorded: false, aliases: [] };
+  const login = { user: 'alice', source: '127.0.0.1:1', login: 'alice', isRecorded: false, aliases: [], hostPorts: [] };
   const target = { leaf: 'berlin', node: 'db', port: 22 };
   const mfaAtMs = Date.now() - factorAgeMinutes * 60_000;
   const factor = { mfaAtMs, lastMfaAt: () => Promise.resolve(mfaAtMs) };

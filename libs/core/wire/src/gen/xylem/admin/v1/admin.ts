@@ -798,7 +798,14 @@ export interface App {
     | OpenIdClient
     | undefined;
   /** Whether ACME is on, but a running root proxy serves `web.cert` for every name instead. */
-  isAcmeDisplaced?: boolean | undefined;
+  isAcmeDisplaced?:
+    | boolean
+    | undefined;
+  /**
+   * `signed` if the app receives only `Xylem-Assertion`. If it also receives `Xylem-User` and the like: `plain` if its port is
+   * closed, and `forgeable` if not.
+   */
+  identityHeaders?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8215,6 +8222,7 @@ function createBaseApp(): App {
     isDown: undefined,
     openidClient: undefined,
     isAcmeDisplaced: undefined,
+    identityHeaders: undefined,
     _unknownFields: {},
   };
 }
@@ -8256,6 +8264,9 @@ export const App: MessageFns<App> = {
     }
     if (message.isAcmeDisplaced !== undefined) {
       writer.uint32(96).bool(message.isAcmeDisplaced);
+    }
+    if (message.identityHeaders !== undefined) {
+      writer.uint32(106).string(message.identityHeaders);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8377,6 +8388,14 @@ export const App: MessageFns<App> = {
             message.isAcmeDisplaced = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.identityHeaders = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8416,6 +8435,7 @@ export const App: MessageFns<App> = {
       ? OpenIdClient.fromPartial(object.openidClient)
       : undefined;
     message.isAcmeDisplaced = object.isAcmeDisplaced ?? undefined;
+    message.identityHeaders = object.identityHeaders ?? undefined;
     return message;
   },
 };

@@ -606,7 +606,27 @@ export interface Grant {
     | string
     | undefined;
   /** When the node closes, in Unix milliseconds, if the site's owner has opened it for a limited time. */
-  openUntilMs?: bigint | undefined;
+  openUntilMs?:
+    | bigint
+    | undefined;
+  /**
+   * The nodes' ports that lead to the host, for checking SSH forwards against the closed upstreams of apps. They are sent
+   * like `aliases`.
+   */
+  hostPorts?: HostPorts | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostPorts {
+  entries: HostPort[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostPort {
+  node: string;
+  port: number;
+  /** The server's own port, or 0 for a Unix socket. */
+  hostPort: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3548,6 +3568,7 @@ function createBaseGrant(): Grant {
     hostNodes: undefined,
     standingAccounts: undefined,
     openUntilMs: undefined,
+    hostPorts: undefined,
     _unknownFields: {},
   };
 }
@@ -3640,6 +3661,9 @@ export const Grant: MessageFns<Grant> = {
         throw new globalThis.Error("value provided for field message.openUntilMs of type uint64 too large");
       }
       writer.uint32(200).uint64(message.openUntilMs);
+    }
+    if (message.hostPorts !== undefined) {
+      HostPorts.encode(message.hostPorts, writer.uint32(210).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3865,6 +3889,14 @@ export const Grant: MessageFns<Grant> = {
             message.openUntilMs = reader.uint64() as bigint;
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.hostPorts = HostPorts.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3923,6 +3955,175 @@ export const Grant: MessageFns<Grant> = {
     message.openUntilMs = (object.openUntilMs !== undefined && object.openUntilMs !== null)
       ? BigInt(object.openUntilMs)
       : undefined;
+    message.hostPorts = (object.hostPorts !== undefined && object.hostPorts !== null)
+      ? HostPorts.fromPartial(object.hostPorts)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseHostPorts(): HostPorts {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const HostPorts: MessageFns<HostPorts> = {
+  encode(message: HostPorts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      HostPort.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostPorts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostPorts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(HostPort.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostPorts>, I>>(base?: I): HostPorts {
+    return HostPorts.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostPorts>, I>>(object: I): HostPorts {
+    const message = createBaseHostPorts();
+    message.entries = object.entries?.map((e) => HostPort.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHostPort(): HostPort {
+  return { node: "", port: 0, hostPort: 0, _unknownFields: {} };
+}
+
+export const HostPort: MessageFns<HostPort> = {
+  encode(message: HostPort, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.port !== 0) {
+      writer.uint32(16).uint32(message.port);
+    }
+    if (message.hostPort !== 0) {
+      writer.uint32(24).uint32(message.hostPort);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostPort {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostPort();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hostPort = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostPort>, I>>(base?: I): HostPort {
+    return HostPort.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostPort>, I>>(object: I): HostPort {
+    const message = createBaseHostPort();
+    message.node = object.node ?? "";
+    message.port = object.port ?? 0;
+    message.hostPort = object.hostPort ?? 0;
     return message;
   },
 };
