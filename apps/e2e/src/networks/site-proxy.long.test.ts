@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { CHROMIUM, openBrowser } from '@xylem/e2e-kit/browser';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
+import { writeTrustedCertificate } from '@xylem/e2e-kit/trusted-certificate';
 import { Balancer, NatSite, Rig, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { requirePackages } from '@xylem/testkit';
@@ -63,7 +64,7 @@ else
 
 function testInside() {
   const balancer = new Balancer();
-  let rig, home, deployment, proxies, siteProxy, browser, page;
+  let rig, home, deployment, proxies, siteProxy, browser, page, web;
   const atHome = (...command) => run(home.launcher[0], [...home.launcher.slice(1), ...command]);
   const events = (event, source) => deployment.recorder.events(event, source);
   const readToken = (user) => readFileSync(join(deployment.directory, user, 'access-token'), 'utf8').trim();
@@ -115,6 +116,7 @@ function testInside() {
     const file = join(deployment.directory, `${name}.yaml`);
     writeFileSync(file, readFileSync(join(dir, `${service}.yaml`)));
     setConfigKeys(file, { log: { level: 'info' }, ops: { listen: `127.0.0.1:${9_200 + deployment.services.length}` } });
+    if (service === 'root-proxy') setConfigKeys(file, { web });
     const started = deployment.startFromFile(name, service);
     deployment.program = xylemCommand();
     return started;
@@ -140,9 +142,10 @@ function testInside() {
     });
     await deployment.startRegistry();
     const second = await deployment.startReplica('r2');
+    web = await writeTrustedCertificate(deployment.directory, ['root.test', '*.root.test']);
     proxies = [
-      await deployment.startProxy('p1'),
-      await deployment.startProxy('p2', undefined, {}, { registries: [second] }),
+      await deployment.startProxy('p1', undefined, web),
+      await deployment.startProxy('p2', undefined, web, { registries: [second] }),
     ];
     balancer.setBackends(proxies.map(({ addresses }) => addresses.public));
     await balancer.listen('0.0.0.0:7200');
@@ -159,7 +162,7 @@ function testInside() {
     const launcher = join(rig.directory, 'chromium');
     writeFileSync(launcher, `#!/bin/sh\nexec ${home.launcher.join(' ')} ${CHROMIUM} "$@"\n`, { mode: 0o755 });
     browser = await openBrowser([`--host-resolver-rules=MAP *.root.test ${HOME}`, '--no-proxy-server'], launcher);
-    page = await browser.newPage({ ignoreHTTPSErrors: true });
+    page = await browser.newPage();
     page.setDefaultTimeout(WAIT_MS);
   });
 
@@ -195,7 +198,7 @@ function testInside() {
   });
 
   test('signing out at the server closes a WebSocket at home, and a share link works there', async (t) => {
-    const profile = await browser.newContext({ ignoreHTTPSErrors: true });
+    const profile = await browser.newContext();
     t.after(() => profile.close());
     profile.setDefaultTimeout(WAIT_MS);
     const [app, account] = [await profile.newPage(), await profile.newPage()];
