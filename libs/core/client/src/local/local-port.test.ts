@@ -4,7 +4,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { connect } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -30,6 +30,16 @@ async function writeAndLeave(protocol: 'tcp' | 'udp', users: LocalUsers): Promis
 for (const protocol of ['tcp', 'udp'] as const) {
   test(`${protocol}: programs that write and exit are served with any`, async () => {
     assert.deepEqual(await writeAndLeave(protocol, new LocalUsers('any')), { served: 200, notes: [] });
+  });
+
+  test(`${protocol}: a port that another program has on ::1 is refused`, async (t) => {
+    const other = protocol === 'udp' ? createSocket('udp6').bind(0, '::1') : createServer().listen(0, '::1');
+    t.after(() => other.close());
+    const hasIpv6 = await once(other, 'listening').then(Boolean, () => false);
+    if (!hasIpv6) return t.skip('needs IPv6 on loopback');
+    const listen = protocol === 'udp' ? listenForDatagrams : listenOnLoopback;
+    const { port } = other.address();
+    await assert.rejects(listen(port, new LocalUsers('any'), assert.fail, assert.fail), /of ::1 is already in use/);
   });
 
   test(`${protocol}: otherwise they are rejected with the cause and the remedy`, async () => {

@@ -16,7 +16,7 @@ import { PendingTasks } from './pending-tasks.ts';
 
 /** Local listeners bind only to this address, so other machines cannot reach them. */
 export const LOOPBACK = '127.0.0.1';
-/** Many programs resolve `localhost` to this address first, so listeners also bind to it when possible. */
+/** Many programs resolve `localhost` to this address first, so listeners also bind to it if the machine has it. */
 const LOOPBACK_V6 = '::1';
 
 /** A local TCP port, UDP port or Unix socket that accepts connections. */
@@ -72,7 +72,9 @@ export async function listenOnLoopback(
   const bound = address !== null && typeof address === 'object' ? address.port : port;
   const drain = (): Promise<void> => untilQuiet(() => accepted).then(() => checks.settled());
   const serverV6 = createServer(SOCKET, accept).on('error', () => undefined);
-  await once(serverV6.listen(bound, LOOPBACK_V6), 'listening').catch(() => undefined);
+  await once(serverV6.listen(bound, LOOPBACK_V6), 'listening').catch((error: unknown) =>
+    refuseIfTaken(server, port, error),
+  );
   const close = (): void => {
     server.close();
     serverV6.close();
@@ -141,7 +143,9 @@ export async function listenForDatagrams(
     checks.add(checked);
   };
   const bound = await DatagramPort.listen(LOOPBACK, port, open).catch((error: unknown) => refusePort(port, error));
-  const boundV6 = await DatagramPort.listen(LOOPBACK_V6, bound.port, open).catch(() => undefined);
+  const boundV6 = await DatagramPort.listen(LOOPBACK_V6, bound.port, open).catch((error: unknown) =>
+    refuseIfTaken(bound, port, error),
+  );
   const drain = async (): Promise<void> => {
     await untilQuiet(() => bound.received + (boundV6?.received ?? 0));
     await checks.settled();
@@ -172,10 +176,20 @@ async function listening(server: Server, port: number): Promise<void> {
   await promise.catch((error: unknown) => refusePort(port, error));
 }
 
-function refusePort(port: number, error: unknown): never {
+/**
+ * Another program on the IPv6 address would get the connections to `localhost`, and the passwords in them. Clients of a
+ * port that the system has chosen use the printed address.
+ */
+function refuseIfTaken(listener: { close(): unknown }, port: number, error: unknown): undefined {
+  if (port === 0 || errorCode(error) !== 'EADDRINUSE') return undefined;
+  listener.close();
+  return refusePort(port, error, LOOPBACK_V6);
+}
+
+function refusePort(port: number, error: unknown, address = LOOPBACK): never {
   const code = errorCode(error);
   const why = code === 'EADDRINUSE' ? 'is already in use' : `cannot be opened (${String(code)})`;
-  throw new CommandError(STATUS.unavailable, `port ${port} of ${LOOPBACK} ${why}; choose another port`, {
+  throw new CommandError(STATUS.unavailable, `port ${port} of ${address} ${why}; choose another port`, {
     cause: error,
   });
 }
