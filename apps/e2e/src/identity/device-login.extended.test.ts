@@ -167,6 +167,12 @@ describe('login with a code', () => {
     await press(page, 'Continue');
     await page.getByRole('heading', { name: 'Login approved' }).waitFor();
     await login.assertLoggedIn('dora@example.com');
+
+    // After a sign-out, the provider's session may be the previous user's.
+    await page.evaluate(`localStorage.setItem('xylem-signed-out', '')`);
+    await enterCode(page, await startLogin(t, '--oidc'));
+    await press(page, /^Approve with 127/);
+    await page.locator('[name=login]').waitFor();
   });
 
   test('denying ends the command', async (t) => {

@@ -1,6 +1,6 @@
 import type { FactorChallenge, FactorResult } from '../mfa/api.ts';
 import { answerChallenge } from '../mfa/dialog.tsx';
-import { fetchSignInMethods } from '../session.ts';
+import { fetchSignInMethods, hasSignedOut } from '../session.ts';
 import { fetchWithBusyRetry } from '../busy-retry.ts';
 
 /** A machine on which `xylem login` is waiting for approval. */
@@ -33,7 +33,8 @@ const SIGN_ON_KEY = 'device:';
  */
 async function post<Answer>(body: object, prefix = ''): Promise<Answer & { readonly mfa?: FactorChallenge }> {
   const options = { method: 'POST', body: JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const response = await fetchWithBusyRetry(`${prefix}/api/device`, options).catch(() => {
+  const query = hasSignedOut() ? '?reauthenticate' : '';
+  const response = await fetchWithBusyRetry(`${prefix}/api/device${query}`, options).catch(() => {
     throw new Error('Cannot reach the root proxy. Check your network, then try again.');
   });
   const answer = (await response.json().catch(() => ({}))) as Answer & {

@@ -274,6 +274,7 @@ describe('an app', () => {
     assert.match(String(response.headers['set-cookie']), new RegExp(`^id=0; Path=/; Max-Age=0.*,${owner};`));
     const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' };
     assert.match(await text(await send('/', { ...headers, ...link })), /Sign in to continue/);
+    assert.equal((await send('/live', { ...headers, connection: 'upgrade', upgrade: 'websocket' })).statusCode, 307);
     assert.equal(users.length, served);
     const adopted = (await send('/', { cookie: `id=alice; ${session}` })).resume();
     assert.deepEqual([adopted.statusCode, adopted.headers['clear-site-data']], [200, undefined]);

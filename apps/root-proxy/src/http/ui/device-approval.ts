@@ -42,7 +42,8 @@ export async function serveDeviceApproval(
   if (body.action === 'describe') return sendJsonResponse(response, device);
   if (body.action !== 'approve') {
     const redirect = `${request.headers.origin}${SIGN_ON_CALLBACK_PATH}`;
-    const url = await signIn.startSignOn(redirect, browser, source, false, certificateRequest);
+    const reauthenticate = request.url?.endsWith('?reauthenticate') === true;
+    const url = await signIn.startSignOn(redirect, browser, source, reauthenticate, certificateRequest);
     return sendJsonResponse(response, { address: url }, { 'Set-Cookie': header });
   }
   try {
