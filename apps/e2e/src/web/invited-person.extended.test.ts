@@ -106,7 +106,7 @@ test('errors are pages in the browser, and text for programs', async () => {
 test('the sign-in to the app outlasts its login, until she signs out', async () => {
   await site.shortenLogins(60_000);
   const phone = await openPhone();
-  await eventually(async () => (await phone.request.get(`${home()}/api/ways`)).ok(), LONG_WAIT);
+  await eventually(async () => (await fetch(`http://127.0.0.1:${site.port}/api/ways`)).ok, LONG_WAIT);
   await phone.goto(urlOf('photos'));
   await signIn(phone, 'carol');
   await phone.getByText('hello carol').waitFor();
