@@ -18,7 +18,7 @@ const DIRECTORY = ['Engineering', 'Finance', 'Legal', 'Sales', 'Support'].map(
 
 const mayReach = async (at: BenchRegistry, user: string, node: string) =>
   (await at.call(AdminService.checkPolicy, { user, leaf: 'berlin', node, port: 22, groups: [] })).allowed;
-const signOn = ({ registry }: BenchRegistry, user: string, groups: readonly string[]) =>
+const signOn = ({ registry }: BenchRegistry, user: string, groups: readonly string[] | undefined) =>
   registry.services.users.recordExternal({ user, issuer: 'https://id.example', subject: user, groups });
 
 /** Suspends bob and takes `ops` from carol after a backup. Dave's groups stay provable in any log. */
@@ -59,16 +59,19 @@ test('if the log of release 0.4 does not prove a membership, the user is named a
   );
 });
 
-test('the groups of a later single sign-on restrict, also if they fill many lines or are the first', async (t) => {
+test('the groups of a later single sign-on restrict, also if they fill many lines, are the first or are unknown', async (t) => {
   const { r1, logs, stop, restore } = await openRestoreBench(t, STORES[0]);
   await r1.call(AdminService.setPolicy, { yaml: POLICY, expectedVersion: 0n, checkOnly: false });
   for (const name of ['many', 'kept']) await signOn(r1, name, ['ops']);
   await r1.putUser('first', {});
+  await signOn(r1, 'unknown', []);
   const backup = await r1.takeBackup();
   await signOn(r1, 'many', [...Array.from({ length: 255 }, (_, index) => `${index}${'é"'.repeat(250)}`), 'suspended']);
   await signOn(r1, 'first', ['suspended']);
+  await signOn(r1, 'unknown', undefined);
   await stop();
   const r3 = await restore(backup, [logs]);
   assert.deepEqual([await mayReach(r3, 'many', 'web'), await mayReach(r3, 'first', 'web')], [false, false]);
+  assert.equal(await mayReach(r3, 'unknown', 'web'), false);
   assert.deepEqual([await mayReach(r3, 'kept', 'db'), r3.report.undecided], [true, []]);
 });
