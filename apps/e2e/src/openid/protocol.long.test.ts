@@ -12,6 +12,7 @@ import { etcdctl } from '@xylem/testkit';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { RegistryService } from '@xylem/wire/registry';
 import * as openid from 'openid-client';
+import { parse, stringify } from 'yaml';
 import { withChannel } from '../access-model/driver/registry.ts';
 import { startAppSite } from '../web/app-site.ts';
 import { authorize, discover, fetchThrough } from './relying-party.ts';
@@ -118,6 +119,34 @@ for (const authenticate of [openid.ClientSecretBasic, openid.ClientSecretPost])
       assert.partialDeepStrictEqual(renewed.claims(), { ...expected, auth_time: tokens.claims().auth_time });
       assert.deepEqual(await openid.fetchUserInfo(own, renewed.access_token, sub), expected);
     });
+
+test('tokens expire with the rule that allows the app, and the refresh token follows an extension', async () => {
+  const guest = await site.addUser('guest', '--email', 'guest@example.com');
+  const file = join(site.deployment.directory, 'visit.yaml');
+  const { out: original } = await site.deployment.administer('policy', 'get');
+  const setPolicy = async (yaml) => {
+    writeFileSync(file, yaml);
+    await site.xylem(`policy set ${file}`);
+  };
+  const allowUntil = (seconds) => {
+    const policy = parse(original);
+    policy.rules.push({
+      name: 'visit',
+      allow: ['guest'],
+      apps: [HOST],
+      until: new Date(seconds * 1_000).toISOString(),
+    });
+    return setPolicy(stringify(policy));
+  };
+  const endS = Math.floor(Date.now() / 1_000) + 600;
+  await allowUntil(endS);
+  const tokens = await signIn(guest);
+  assert.ok(tokens.claims().exp <= endS && tokens.expires_in <= 600, JSON.stringify(tokens.claims()));
+  await allowUntil(endS + 600);
+  const { expires_in: seconds } = await refresh(tokens);
+  assert.ok(seconds > 600 && seconds <= 1_200, `${seconds} s`);
+  await setPolicy(stringify(parse(original)));
+});
 
 test("a phone app's scheme and a bare origin are redirect addresses", async () => {
   for (const uri of [PHONE, BARE_ORIGIN])
