@@ -23,6 +23,8 @@ export interface RegistryServices extends MachineServices, AccountServices, Acce
   readonly resources: ResourceReconciler;
   readonly standings: UserStandings;
   readonly requests: AccessRequestService;
+  readonly publications: AccessServices['publications'];
+  readonly workloadRules: AccountServices['workloadRules'];
 }
 
 export type Operation = Declared<RegistryServices>;

@@ -5,7 +5,7 @@ import type { CaService } from '../certificates/ca/ca-service.ts';
 import type { CaRotation } from '../certificates/ca/rotation.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
 import type { SiteEndServices } from './site-end.ts';
-import type { WorkloadRuleStore } from '../accounts/workloads/workload-rules.ts';
+import type { WorkloadRuleRecord } from '../store/records/workload-records.ts';
 import type { LabelStore } from './labels/label-store.ts';
 import type { FleetServices } from './fleet/open-fleet.ts';
 
@@ -18,7 +18,10 @@ export interface MachineServices extends SiteEndServices {
   readonly rotation: CaRotation;
   readonly signer: StatementSigner;
   readonly activePolicy: ActivePolicy;
-  readonly workloadRules: WorkloadRuleStore;
+  readonly workloadRules: {
+    list(): Promise<readonly WorkloadRuleRecord[]>;
+    remove(name: string, actor: string): Promise<boolean>;
+  };
   readonly labels: LabelStore;
   readonly fleet: FleetServices;
 }

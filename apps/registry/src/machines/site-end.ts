@@ -1,7 +1,6 @@
 /** What ends with a site besides its machines, so that a later site of the same name inherits none of it. */
 import { IDENTITIES_PREFIX, decodeIdentity, getLineage, toCertificateTime } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
-import type { PublicationService } from '../access/publications/publications.ts';
 import type { IdentityStore } from '../certificates/identities/identities.ts';
 import { removedSiteKey } from '../certificates/identities/site-removals.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -12,7 +11,10 @@ export interface SiteEndServices {
   readonly identities: IdentityStore;
   readonly joinTokens: JoinTokenStore;
   readonly requests: { revokeForSite(leaf: string, actor: string): Promise<string[]> };
-  readonly publications: PublicationService;
+  readonly publications: {
+    listForSite(leaf: string): readonly { readonly at: string }[];
+    removeForSite(leaf: string, actor: string): Promise<void>;
+  };
 }
 
 export const PROXIES_PREFIX = `${IDENTITIES_PREFIX}proxy/`;
