@@ -157,7 +157,7 @@ for (const [way, giveUp, expected] of [
     ['machine', ...OF_SITE],
   ],
 ])
-  test(`what a newcomer inherits after ${way}`, async (t) => {
+  test(`what a newcomer inherits after ${String(way)}`, async (t) => {
     const shop = await openShop(t);
     const result = await giveUp(shop, t);
     assert.deepEqual(await shop.listInherited(result?.registry === undefined ? shop.r1 : result), expected);

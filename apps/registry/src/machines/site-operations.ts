@@ -72,17 +72,7 @@ async function removeSite(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
   context: Call & Services,
 ): Promise<admin.RemoveSiteResponse> {
-  const {
-    store,
-    identities,
-    joinTokens: tokens,
-    activePolicy,
-    fleet,
-    labels,
-    workloadRules,
-    publications,
-    actor,
-  } = context;
+  const { store, identities, activePolicy, labels, publications, actor } = context;
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError(
       'invalid',
@@ -90,17 +80,8 @@ async function removeSite(
       'see: xylem machines ls',
     );
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
-  const siteTokens = (await tokens.list()).filter((token) => token.leaf === leaf);
-  const siteFleetTokens = (await fleet.tokens.list()).filter((token) => token.leaf === leaf);
-  const fingerprints = siteTokens
-    .filter(({ role, name }) => agent === '' || (role === 'agent' && name === agent))
-    .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
-  const fleetFingerprints = (agent === '' ? siteFleetTokens : []).map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
-  const joinRules = (agent === '' ? await workloadRules.list() : []).filter((rule) => rule.leaf === leaf);
-  // Delete the join tokens and workload rules first, so that no agent can join after the list of agents has been read.
-  if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
-  if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
-  if (!checkOnly) for (const { name } of joinRules) await workloadRules.remove(name, actor);
+  // This comes first, so that no agent can join after the list of agents has been read.
+  const { tokens, workloadRules, isAwaited } = await removeWaysToJoin({ leaf, agent, checkOnly }, context);
   const records = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity)).flatMap(({ record }) => record ?? []);
   const all = records
     .filter(isActive)
@@ -110,13 +91,6 @@ async function removeSite(
   const named = `leaf/${leaf}/agent/${agent}`;
   const isRenamed = agent !== '' && (await store.read(renamedMachineKey(named), String)).record !== undefined;
   const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
-  // A site without machines continues while another machine holds a token for it.
-  const isAwaited =
-    agent !== '' &&
-    [
-      ...siteTokens.filter(({ role, name }) => role === 'agent' && name !== agent),
-      ...siteFleetTokens.filter(({ uses, maxUses }) => uses < maxUses),
-    ].some(({ expiresAtMs }) => expiresAtMs > Date.now());
   const endsSite = removed.length > 0 && remaining.length === 0 && !isAwaited;
   const end = { leaf, isReversible: agent !== '' && !isRenamed };
   // A site without machines still has its SSH keys while a machine could return to it.
@@ -136,7 +110,7 @@ async function removeSite(
   const isUnknown =
     !checkOnly &&
     agent !== '' &&
-    fingerprints.length === 0 &&
+    tokens.length === 0 &&
     (await store.read(identityKey(named), String)).record === undefined;
   if (isUnknown) await identities.revoke(named, reason, actor);
   const hasLabels = (await store.read(labelsKey(leaf), String)).record !== undefined;
@@ -148,7 +122,7 @@ async function removeSite(
     remaining.length === 0 ? undefined : new Set(nodesOf(removed).filter((name) => !stillOffered.has(name)));
   return {
     agents: isUnknown ? [agent] : removed.map((each) => each.agent),
-    tokens: [...fingerprints, ...fleetFingerprints],
+    tokens,
     remainingAgents: remaining.length,
     hasLabels,
     retiresSshKeys: endsSite || former !== undefined,
@@ -156,9 +130,35 @@ async function removeSite(
     revokedRequests,
     siteProxies: siteProxies.map((identity) => identity.slice('proxy/'.length)),
     unpublished: [...new Set(unpublished)],
-    workloadRules: joinRules.map(({ name }) => name),
+    workloadRules,
     ...findReferences(activePolicy, leaf, lostNodes),
   };
+}
+
+/** Deletes the tokens and workload rules with which a machine could join the site, or join as the agent. */
+async function removeWaysToJoin(
+  { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
+  { joinTokens: tokens, fleet, workloadRules, actor }: Call & Services,
+): Promise<Pick<admin.RemoveSiteResponse, 'tokens' | 'workloadRules'> & { readonly isAwaited: boolean }> {
+  const siteTokens = (await tokens.list()).filter((token) => token.leaf === leaf);
+  const siteFleetTokens = (await fleet.tokens.list()).filter((token) => token.leaf === leaf);
+  const fingerprints = siteTokens
+    .filter(({ role, name }) => agent === '' || (role === 'agent' && name === agent))
+    .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  const fleetFingerprints = (agent === '' ? siteFleetTokens : []).map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  const joinRules = (agent === '' ? await workloadRules.list() : []).filter((rule) => rule.leaf === leaf);
+  if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const { name } of joinRules) await workloadRules.remove(name, actor);
+  // A site without machines continues while another machine holds a token for it.
+  const isAwaited =
+    agent !== '' &&
+    [
+      ...siteTokens.filter(({ role, name }) => role === 'agent' && name !== agent),
+      ...siteFleetTokens.filter(({ uses, maxUses }) => uses < maxUses),
+    ].some(({ expiresAtMs }) => expiresAtMs > Date.now());
+  const names = joinRules.map(({ name }) => name);
+  return { tokens: [...fingerprints, ...fleetFingerprints], workloadRules: names, isAwaited };
 }
 
 /**

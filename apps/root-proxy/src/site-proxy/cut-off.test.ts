@@ -66,7 +66,6 @@ test('a WebSocket at a site proxy ends after an hour of outage and with the site
   const [atHome, atServer] = [await open(attic), await open(p1)];
   assert.equal(attic.status().dials.openConnections, 1);
 
-  // oxlint-disable-next-line typescript/unbound-method
   const { silence } = RegistryChannel.prototype;
   const anHourLater = t.mock.method(RegistryChannel.prototype, 'silence', function () {
     const real = silence.call(this);

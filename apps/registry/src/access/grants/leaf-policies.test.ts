@@ -179,16 +179,16 @@ test('a leaf policy covers every revoked certificate, however many there are, an
     ['logouts under a truncated name', floodOf('e'.repeat(120)), false, false],
   ]) {
     const proxy = { identity: 'proxy/p1', issuedAtMs: 0 };
-    store.records = [...records, proxy].map(({ identity, issuedAtMs }) =>
-      encodeRecord({ identity, beforeMs: issuedAtMs + 1, reason: '' }),
-    );
-    const { revoked } = await read('berlin');
+    store.records = records
+      .concat(proxy)
+      .map(({ identity, issuedAtMs }) => encodeRecord({ identity, beforeMs: issuedAtMs + 1, reason: '' }));
+    const { revoked: listed } = await read('berlin');
     const isRefused = ({ name: holder, identity, issuedAtMs }) =>
-      [identity, `user/${holder}`, REVOCATION_FLOOR].some((each) => issuedAtMs < (revoked.get(each) ?? 0));
-    const found = [records.every(isRefused), revoked.has('proxy/p1'), revoked.size <= 1_000];
+      [identity, `user/${holder}`, REVOCATION_FLOOR].some((each) => issuedAtMs < (listed.get(each) ?? 0));
+    const found = [records.every(isRefused), listed.has('proxy/p1'), listed.size <= 1_000];
     assert.deepEqual(found, [true, true, true], name);
     assert.deepEqual(
-      [!revoked.has(REVOCATION_FLOOR), !isRefused(user('zoe', 700 * MINUTE_MS))],
+      [!listed.has(REVOCATION_FLOOR), !isRefused(user('zoe', 700 * MINUTE_MS))],
       [isExact, spares],
       name,
     );

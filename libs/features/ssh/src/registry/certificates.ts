@@ -91,7 +91,7 @@ export class SshCertificateIssuer {
   }
 
   answer(request: SshCertificateIssueRequest): SshCertificateIssueResult {
-    const { user, leaf, node, port, key, login, isForRootProxy = false, agent, delegation } = request;
+    const { user, leaf, node, port, key, login, isForRootProxy, agent, delegation, loginEndMs = Infinity } = request;
     const { policy, audit, sshSecrets } = this.#deps;
     const question = { user, leaf, node, port };
     const keys = this.listAuthorities(question);
@@ -116,11 +116,7 @@ export class SshCertificateIssuer {
     const nowMs = Date.now();
     // The certificate must not outlive a temporary SSH login name. Otherwise, a user with permanent access to the node
     // could still start a session under that name after it has expired.
-    const notAfterMs = Math.min(
-      nowMs + LIFETIME_MS,
-      policy.findFirstLoginExpiry(question),
-      request.loginEndMs ?? Infinity,
-    );
+    const notAfterMs = Math.min(nowMs + LIFETIME_MS, policy.findFirstLoginExpiry(question), loginEndMs);
     const [secret] = sshSecrets.ofSite(leaf);
     const certify = (
       holder: KeyObject,
@@ -150,7 +146,7 @@ export class SshCertificateIssuer {
           logins.filter((name) => name === login),
         ),
       };
-    if (isForRootProxy) return { ...issued, certificate: certify(key, logins) };
+    if (isForRootProxy === true) return { ...issued, certificate: certify(key, logins) };
     if (delegation || policy.needsTicket(question))
       return { ...issued, certificate: certify(key, logins, RECORDING_TICKETS) };
     const bound = policy.portBoundLoginsFor(question);
