@@ -103,7 +103,7 @@ export const ADMIN_METHODS: Readonly<
     Coverage
   >
 > = {
-  addToken: ENROLS,
+  addToken: ['addSiteProxy'],
   listTokens: READS,
   getAddresses: READS,
   addAddress: ADDRESS,
@@ -148,7 +148,7 @@ export const ADMIN_METHODS: Readonly<
   unlock: ENROLS,
   listIdentities: READS,
   listAgents: READS,
-  removeSite: ['revokeTokyo'],
+  removeSite: ['revokeTokyo', 'siteProxy'],
   listLabels: READS,
   updateLabels: ['label'],
   getAuthority: READS,
@@ -165,7 +165,7 @@ export const ADMIN_METHODS: Readonly<
   revokeApiKey: ['removeApiKey'],
   putWorkloadRule: ['readmitTokyo'],
   listWorkloadRules: READS,
-  removeWorkloadRule: ['readmitTokyo'],
+  removeWorkloadRule: ['readmitTokyo', 'removeAccountRule'],
   addScimToken: ['scimSetActive'],
   listScimTokens: READS,
   removeScimToken: ['scimSetActive'],
@@ -247,7 +247,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'scim.refused': OUTCOME,
   'scim-token.added': ['scimSetActive'],
   'scim-token.removed': ['scimSetActive'],
-  'user.signed-on': ['logIn'],
+  'user.signed-on': ['logIn', 'backdateSignOn'],
   'user.login': ['logIn', 'signIn', 'downloadLink', 'restartRegistry', 'lapse'],
   'user.device-login': { unmodelled: 'issues the same credentials as any other login' },
   'user.mfa-challenged': OUTCOME,

@@ -1,4 +1,5 @@
 /** Performs each action on the deployment. An action uses the CLI where the CLI has a part in its meaning. */
+import { randomUUID } from 'node:crypto';
 import { existsSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -21,14 +22,14 @@ import { listGainers, listIntruders } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
-import type { Action, Actions } from '../oracle/steps.ts';
+import type { Action, Actions, NewUser } from '../oracle/steps.ts';
 import { CERTIFICATE_KEY, HOME_KEY, PATH_KEY, PUBLIC_KEY, keysOf } from '../oracle/world.ts';
 import { applyChange, applyHost } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { HOME_ADDRESS, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { delegate, revokeDelegation } from './delegations.ts';
-import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
+import { BRIEF_APPROVAL_MS, BRIEF_MS, TOKYO_PROXY, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { endLogin, removeOwnSshKey, removeTotp } from './own-account.ts';
 import { forgetCertificates } from './paths/cli.ts';
@@ -49,8 +50,6 @@ type Performer<Kind extends keyof Actions> = (
 const EXPIRY_MS = 1_500;
 /** Allows for the rounding of lifetimes to seconds, and for the store to expire its leases. */
 const LAPSE_MARGIN_MS = 3_000;
-/** The steps between such an approval and `outlastRequests` must take less. */
-const BRIEF_APPROVAL_MS = 30_000;
 const downloadOffer = z.object({ downloads: z.object({ path: z.string() }) });
 
 function administer({ programs, registry }: ModelDeployment, ...args: readonly string[]): Promise<unknown> {
@@ -61,6 +60,14 @@ function setLabel({ registry }: ModelDeployment, { on, key, value }: Actions['la
   const where = on === 'berlin' || on === 'tokyo' ? { leaf: on } : { leaf: 'berlin', node: on };
   const change = value === undefined ? { remove: [key] } : { set: [`${key}=${value}`] };
   return registry.call(AdminService.updateLabels, admin.UpdateLabelsRequest.fromPartial({ ...where, ...change }));
+}
+
+/** The registry also remembers the users of earlier sequences, whose names are taken over without a question. */
+function describeNewUser(
+  { user: name, groups, inherits }: NewUser,
+  { removed }: State,
+): workload.AddServiceAccountRequest {
+  return { name, groups: [...groups], inherit: inherits ?? !removed.has(name) };
 }
 
 function removeUser(
@@ -145,7 +152,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     // Nothing is stored if files manage the policy, or if a rule of another name already has the effect.
     if (version === 0n) await deployment.setPolicy(applyForm(policy, edit) ?? policy);
   },
-  async setApp(deployment, { isPresent }, { policy: { apps: _apps, ...others } }) {
+  async setApp(deployment, { isPresent }, { policy: { apps: _apps, plainHeaders: _plainHeaders, ...others } }) {
     const { registry, nodes } = deployment;
     const request = admin.PutAppRequest.fromPartial({ host: APP_HOSTS.first, upstream: nodes.locate('web:http').text });
     const { change } = await (isPresent
@@ -174,16 +181,16 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     return programs.run(...session.flags, 'ssh', '-o', 'BatchMode=yes', destination, nodes.machine.lastingCommand);
   },
   deleteAccounts: ({ nodes }) => nodes.machine.deleteCreatedAccounts(),
-  addUser: (deployment, { user: name, groups, as }) =>
-    as === 'service'
-      ? deployment.registry.call(WorkloadService.addServiceAccount, { name, groups: [...groups] })
-      : deployment.people.choosePassword(name, (password) =>
-          deployment.putUser({ name, groups: [...groups], password }),
-        ),
-  async invite({ registry, people }, { user: name, groups }) {
-    const request = admin.InviteUserRequest.fromPartial({ name, groups: [...groups] });
+  addUser(deployment, action, state) {
+    const user = describeNewUser(action, state);
+    if (action.as === 'service') return deployment.registry.call(WorkloadService.addServiceAccount, user);
+    if (action.as === 'sso') return deployment.putUser(user);
+    return deployment.people.choosePassword(user.name, (password) => deployment.putUser({ ...user, password }));
+  },
+  async invite({ registry, people }, action, state) {
+    const request = admin.InviteUserRequest.fromPartial(describeNewUser(action, state));
     const { link } = await registry.call(AdminService.inviteUser, request);
-    people.person(name).invitation = link?.path.split('#')[1] ?? '';
+    people.person(action.user).invitation = link?.path.split('#')[1] ?? '';
   },
   acceptInvitation: (deployment, { user }) =>
     deployment.people.choosePassword(user, async (password) => {
@@ -216,6 +223,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   scimSetActive: setScimActive,
   scimDelete: deleteScimUser,
   scimSetGroup: setScimGroup,
+  async backdateSignOn(deployment, { user, days }, { isBrief }) {
+    await deployment.registry.stop();
+    deployment.registry.backdateSignOn(user, Date.now() - days * 86_400_000);
+    await deployment.startRegistry(isBrief);
+  },
   async addApiKey({ registry, people }, { user: account }) {
     const request = workload.AddApiKeyRequest.fromPartial({ account, ttlSeconds: 86_400 });
     const { key, secret } = await registry.call(WorkloadService.addApiKey, request);
@@ -230,6 +242,10 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   removeApiKey: ({ registry, people }, { user }) =>
     registry.call(WorkloadService.revokeApiKey, { id: people.person(user).apiKey?.id ?? '' }),
+  async removeAccountRule(deployment, { user }) {
+    await deployment.putWorkloadRule({ name: user, account: user });
+    return deployment.registry.call(WorkloadService.removeWorkloadRule, { name: user });
+  },
   addSshKey(deployment, { user, login }) {
     const { sshKey, password: currentPassword } = deployment.people.person(user);
     if (login === undefined) return changeUser(deployment, user, { sshKeys: { lines: [sshKey.public] } });
@@ -238,10 +254,16 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   removeSshKey: (deployment, { user, login }) =>
     login === undefined ? changeUser(deployment, user, { sshKeys: { lines: [] } }) : removeOwnSshKey(deployment, login),
-  async logIn(deployment, { login, signOnGroups, signWith }) {
-    const sign = signWith && deployment.owner.signWith(signWith);
-    deployment.setSignOnGroups(signOnGroups ?? []);
-    const session = await deployment.people.logIn(login, userNameOf(login), signOnGroups !== undefined, sign);
+  async logIn(deployment, { login, signOnGroups, omitsClaim, signWith }, { removed }) {
+    const [name, sign] = [userNameOf(login), signWith && deployment.owner.signWith(signWith)];
+    const isSignOn = signOnGroups !== undefined;
+    deployment.setSignOnGroups(omitsClaim ? undefined : signOnGroups);
+    const session = await deployment.people.logIn(login, name, isSignOn, sign).catch(async (error: unknown) => {
+      // The registry remembers the users of earlier sequences, which the oracle does not.
+      if (!String(error).includes('an earlier user was called') || removed.has(name)) throw error;
+      await deployment.putUser({ name, inherit: true });
+      return deployment.people.logIn(login, name, isSignOn, sign);
+    });
     const { text } = await deployment.fetch('/api/program', session.token);
     session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
@@ -317,6 +339,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   revokeKeys: (deployment, { except }, state) => applyHost(deployment, state, [except]),
   applyOldFiles: (deployment, _, state) => applyHost(deployment, state),
   apply: applyChange,
+  addSiteProxy({ registry, directory }) {
+    const name = `tokyo-${randomUUID().slice(0, 8)}`;
+    rmSync(join(directory, TOKYO_PROXY), { recursive: true, force: true });
+    return registry.enrol({ role: 'proxy', name }, join(directory, TOKYO_PROXY), 'tokyo');
+  },
   async renewTokyo(deployment) {
     await deployment.stopAgent('tokyo');
     await deployment.joinTokyo();
@@ -391,7 +418,12 @@ function changeAppKey(
   return programs.run('apps', ...args, '--admin-dir', registry.adminDirectory, '--root', root);
 }
 
-const INVALID_EDIT = [Status.INVALID_ARGUMENT, Status.NOT_FOUND, Status.ALREADY_EXISTS];
+/** The statuses with which the registry refuses these actions for good. */
+const REFUSALS: { readonly [Kind in keyof Actions]?: readonly Status[] } = {
+  editPolicy: [Status.INVALID_ARGUMENT, Status.NOT_FOUND, Status.ALREADY_EXISTS],
+  addUser: [Status.ALREADY_EXISTS],
+  invite: [Status.ALREADY_EXISTS],
+};
 
 /** Rejects unless the action succeeds or the registry refuses it for good. */
 export async function performAction<Kind extends keyof Actions>(
@@ -406,8 +438,7 @@ export async function performAction<Kind extends keyof Actions>(
     return { kind: 'allowed', detail: typeof result === 'string' ? result : undefined };
   } catch (error) {
     if (error instanceof EnrolmentError && error.stage === 'answer' && error.final) return refused(error.message);
-    if (action.do === 'editPolicy' && error instanceof StatusError && INVALID_EDIT.includes(error.code))
-      return refused(error.message);
+    if (error instanceof StatusError && REFUSALS[action.do]?.includes(error.code)) return refused(error.message);
     throw error;
   }
 }

@@ -116,10 +116,11 @@ async function createClientHello(servername: string): Promise<Buffer> {
 }
 
 function openWebAppWith(header: string): Opener {
-  return (deployment, { as = '', keep, isSecondApp }) =>
+  return (deployment, { as = '', keep, isSecondApp }, userId) =>
     atOwnHost(deployment, APP_HOSTS[isSecondApp ? 'second' : 'first'], (host) => {
       const isKept = keep !== undefined;
-      if (as === browserLoginOf(userNameOf(as))) return deployment.browser.visit(host, isKept);
+      if (as === browserLoginOf(userNameOf(as)))
+        return deployment.browser.visit(host, `${userNameOf(as)}-${userId}`, isKept);
       const authorization = `${header}: Bearer ${deployment.people.session(as).token}`;
       return visitHost(deployment, { host, authorization, isKept });
     });

@@ -3,6 +3,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import type { Actions } from '../oracle/steps.ts';
+import { exchangeTraces } from './browser-traces.ts';
 import { Transcript, awaitGreeting, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { LOOPBACK } from './nodes.ts';
@@ -13,6 +14,8 @@ const TOO_OLD = { status: 403, json: { error: 'Sign in again to make this change
 export class SharedBrowser {
   readonly #root: string;
   readonly #people: People;
+  /** The mark of each app's latest visitor. */
+  readonly #visitors = new Map<string, string>();
   #browser: Browser | undefined;
   #profile: BrowserContext | undefined;
 
@@ -50,8 +53,11 @@ export class SharedBrowser {
     });
   }
 
-  /** Opens an app in a new tab. The tab stays open with a WebSocket if `isKept`. */
-  async visit(host: string, isKept: boolean): Promise<Observation> {
+  /** Opens an app in a new tab, as the person with this mark. The tab stays open with a WebSocket if `isKept`. */
+  async visit(host: string, mark: string, isKept: boolean): Promise<Observation> {
+    const isReturning = this.#visitors.get(host) === mark;
+    // Even a visit that ends in a refusal may have entered the app.
+    if (!isReturning) this.#visitors.delete(host);
     const page = await this.#openTab();
     const close = (): void => void page.close().catch(() => undefined);
     try {
@@ -63,10 +69,12 @@ export class SharedBrowser {
         .or(refusal)
         .first()
         .innerText();
-      const [, detail] = /^hello (.*);/.exec(shown) ?? [];
-      if (detail !== undefined && isKept) return await greetOnWebSocket(page, host, close);
+      const [, greeting] = /^hello (.*);/.exec(shown) ?? [];
+      const faults = greeting === undefined ? '' : await exchangeTraces(page, mark, isReturning);
+      if (greeting !== undefined) this.#visitors.set(host, mark);
+      if (greeting !== undefined && faults === '' && isKept) return await greetOnWebSocket(page, host, close);
       close();
-      return detail === undefined ? refused(shown) : { kind: 'allowed', detail };
+      return greeting === undefined ? refused(shown) : { kind: 'allowed', detail: `${greeting}${faults}` };
     } catch (error) {
       close();
       throw error;
@@ -77,6 +85,7 @@ export class SharedBrowser {
   async reset(): Promise<void> {
     await this.#profile?.close();
     this.#profile = undefined;
+    this.#visitors.clear();
   }
 
   async close(): Promise<void> {

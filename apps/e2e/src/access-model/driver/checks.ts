@@ -2,12 +2,13 @@
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
+import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN } from '@xylem/harness';
-import { EnrolmentError, PASSKEYS_PATH, approvePasskey } from '@xylem/api';
+import { EnrolmentError, PASSKEYS_PATH, approvePasskey, renewIdentity } from '@xylem/api';
 import { AdminService, UserService, admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
@@ -15,6 +16,7 @@ import type { State } from '../oracle/state.ts';
 import type { Check, Checks } from '../oracle/steps.ts';
 import { ALLOWED, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
+import { TOKYO_PROXY } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { renewLate, returnLate } from './late-renewal.ts';
 import { presentAppCookie } from './paths/app-cookie.ts';
@@ -133,6 +135,12 @@ const CHECKERS: Checkers = {
   sessions: async (deployment, _, state) => ({ kind: 'allowed', detail: await findSessions(deployment, state) }),
   signingKey: (deployment, { login }) => findSigningKey(deployment, login),
   certificate: presentCertificates,
+  siteProxy: ({ directory, registry }) =>
+    renewIdentity(join(directory, TOKYO_PROXY), toEnrolmentAddresses(registry.addresses.enrol)).then(
+      () => ALLOWED,
+      (error: unknown) =>
+        error instanceof EnrolmentError && error.final ? refused(error.message) : Promise.reject(error as Error),
+    ),
   lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
   lateReturn: (deployment, check) => returnLate(deployment, check),
 };

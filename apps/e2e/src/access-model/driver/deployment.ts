@@ -33,6 +33,8 @@ import type { ServiceHome } from './registry.ts';
 
 /** The shortest `authority.userTtlMs` that a registry accepts. */
 export const BRIEF_MS = 60_000;
+/** The steps between such an approval and `outlastRequests` must take less. */
+export const BRIEF_APPROVAL_MS = 30_000;
 export const WORKLOAD_RULE = 'tokyo';
 const AUDIENCE = 'xylem-model';
 const ID_TOKEN_REFRESH_MS = 60_000;
@@ -40,6 +42,8 @@ const ID_TOKEN_REFRESH_MS = 60_000;
 const HOLDER_HOST = '127.0.0.2';
 const SITE_PROXY_HOST = '127.0.0.3';
 export const SITE_PROXY = 'site-proxy';
+/** The identity directory of a site proxy of tokyo, which never runs. */
+export const TOKYO_PROXY = 'tokyo-proxy';
 
 export interface Topology {
   /** Each agent has one tunnel, and users connect to a root proxy that has none. */
@@ -67,8 +71,8 @@ interface Parts {
   readonly siteProxy: string | undefined;
   readonly places: Readonly<Record<Place, string>>;
   readonly provider: LocalOidcProvider;
-  /** The groups that the OpenID provider reports for the next sign-on. */
-  readonly signOnGroups: string[];
+  /** What the OpenID provider reports for the next sign-on. */
+  readonly claims: { groups: readonly string[] | undefined };
   readonly issuer: LocalWorkloadIssuer;
 }
 
@@ -118,7 +122,7 @@ export class ModelDeployment {
     const directory = mkdtempSync(join(tmpdir(), 'xylem-model-'));
     const programs = new Programs(directory);
     const home = { directory, environment: programs.environment };
-    const signOnGroups: string[] = [];
+    const claims = { groups: undefined };
     const root = await freeAddress();
     const deployment = new ModelDeployment({
       home,
@@ -136,8 +140,8 @@ export class ModelDeployment {
         'published-app': APP_HOSTS.first,
         'published-passthrough': 'passthrough.apps.test',
       },
-      provider: await LocalOidcProvider.start(signOnGroups),
-      signOnGroups,
+      provider: await LocalOidcProvider.start([], { claims }),
+      claims,
       issuer: await LocalWorkloadIssuer.start(),
     });
     await deployment.#setUp().catch(async (error: unknown) => {
@@ -315,10 +319,13 @@ export class ModelDeployment {
     return kill(this.#running, site);
   }
 
-  async putWorkloadRule(): Promise<void> {
+  /** Adds a rule, by default the one for tokyo's agent. */
+  async putWorkloadRule(
+    grant: Partial<workload.WorkloadRule> = { name: WORKLOAD_RULE, leaf: 'tokyo', labels: ['env=prod'] },
+  ): Promise<void> {
     const claims = [{ claim: 'sub', patterns: ['workload'] }];
-    const rule = { name: WORKLOAD_RULE, issuer: this.#parts.issuer.url, audience: AUDIENCE, claims, leaf: 'tokyo' };
-    const request = workload.PutWorkloadRuleRequest.fromPartial({ rule: { ...rule, labels: ['env=prod'] } });
+    const rule = { issuer: this.#parts.issuer.url, audience: AUDIENCE, claims, ...grant };
+    const request = workload.PutWorkloadRuleRequest.fromPartial({ rule });
     await this.registry.call(WorkloadService.putWorkloadRule, request);
   }
 
@@ -336,8 +343,8 @@ export class ModelDeployment {
     return file;
   }
 
-  setSignOnGroups(groups: readonly string[]): void {
-    this.#parts.signOnGroups.splice(0, Infinity, ...groups);
+  setSignOnGroups(groups: readonly string[] | undefined): void {
+    this.#parts.claims.groups = groups;
   }
 
   async setPolicy(policy: Policy, expiring?: Parameters<typeof formatPolicy>[2]): Promise<void> {

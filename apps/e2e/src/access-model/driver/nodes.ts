@@ -16,8 +16,11 @@ import type { PostgresServer, SshdProcess } from '@xylem/testkit';
 import { createLoopbackCertificate } from '@xylem/pki';
 import { WebSocketServer } from 'ws';
 import type { WebSocket } from 'ws';
+import * as z from 'zod';
+import { IN_PLAIN_HEADERS } from '../oracle/steps.ts';
 import { HOSTS, hostOf, serviceOf } from '../oracle/world.ts';
 import type { Host, Service, Target } from '../oracle/world.ts';
+import { TRACES_PATH, leaveTraces } from './browser-traces.ts';
 import { Machine } from './machine.ts';
 
 export const LOOPBACK = '127.0.0.1';
@@ -36,6 +39,8 @@ const NODE_NAMES: Readonly<Record<Host, string>> = {
 const NODE_PORTS: Readonly<Partial<Record<Service, number>>> = { ssh: 22, ssh2: 2_222, api: 443 };
 /** The size of the sparse file whose download stands for an open file session. */
 const ENDLESS_BYTES = 2 ** 36;
+
+const assertedClaims = z.object({ sub: z.string(), groups: z.array(z.string()) });
 
 const SALES_SCHEMA = `CREATE SCHEMA sales AUTHORIZATION writer CREATE TABLE customers (id int PRIMARY KEY);
   CREATE PROCEDURE leave_table() LANGUAGE plpgsql AS $$ BEGIN IF pg_has_role('writer', 'usage') THEN
@@ -212,15 +217,19 @@ export class Nodes {
   }
 }
 
+/** Headers and transcripts are read as Latin-1, so the greeting has each group's name percent-encoded in full. */
 function identifyAppClient({ headers }: IncomingMessage): string {
-  const { 'xylem-user': user, 'xylem-groups': groups, host } = headers;
-  if (user === undefined && groups === undefined) return `a visitor at ${host}`;
-  // Headers and transcripts are read as Latin-1, so the greeting has each name percent-encoded in full.
-  const names = Buffer.from(String(groups ?? ''), 'latin1')
-    .toString()
-    .split(',')
-    .map(decodeURIComponent);
-  return `${String(user)} in ${names.map(encodeURIComponent).sort().join()} at ${host}`;
+  const { 'xylem-assertion': assertion, 'xylem-user': user, 'xylem-groups': groups, host } = headers;
+  const format = (name: unknown, names: readonly string[]): string =>
+    `${String(name)} in ${names.map(encodeURIComponent).sort().join()}`;
+  const [, payload] = String(assertion).split('.');
+  const claims =
+    payload === undefined ? undefined : assertedClaims.parse(JSON.parse(Buffer.from(payload, 'base64url').toString()));
+  const signed = claims === undefined ? 'a visitor' : format(claims.sub, claims.groups);
+  if (user === undefined && groups === undefined) return `${signed} at ${host}`;
+  const listed = Buffer.from(String(groups ?? ''), 'latin1').toString();
+  const plain = format(user, listed.split(',').map(decodeURIComponent));
+  return `${signed} at ${host}${plain === signed ? IN_PLAIN_HEADERS : `, but ${plain} in plain headers`}`;
 }
 
 function echoOn(socket: Duplex, greeting: string): void {
@@ -237,8 +246,9 @@ function echoInPod(session: WebSocket, greeting: string): void {
 
 function serveHttp(server: HttpServer, identify: (request: IncomingMessage) => string): HttpServer {
   server.on('request', (request, response) => {
-    response.setHeader('X-Node', '1').setHeader('Content-Type', 'text/plain');
-    if (request.method === 'PUT') request.pipe(response).write(`hello ${identify(request)};`);
+    response.setHeaders(new Headers({ 'X-Node': '1', 'Content-Type': 'text/plain', 'Cache-Control': 'max-age=3600' }));
+    if (request.url?.startsWith(TRACES_PATH)) leaveTraces(request, response);
+    else if (request.method === 'PUT') request.pipe(response).write(`hello ${identify(request)};`);
     else response.end(`hello ${identify(request)};`);
   });
   // The node ends neither a kept request nor a pooled connection.

@@ -31,7 +31,7 @@ export interface PolicyContext {
 
 /** @param expiring Overrides the `until` of one rule. */
 export function formatPolicy(
-  { rules, apps, secondApp, recordings, admins = [], ...rest }: Policy,
+  { rules, apps, secondApp, plainHeaders, recordings, admins = [], ...rest }: Policy,
   context: PolicyContext,
   expiring?: { readonly rule: string; readonly at: Date },
 ): string {
@@ -46,12 +46,13 @@ export function formatPolicy(
     ...(rule.name === expiring?.rule && { until: expiring.at.toISOString() }),
   }));
   const upstream = context.nodes.locate('web:http').text;
+  const signInTtl = typeof apps === 'string' ? SIGN_IN_TTLS[apps] : undefined;
   const document = {
     ...rest,
     // An administrator can revoke an approval even after its rule has been removed.
     admins: [...admins, KEEPER],
     apps: (apps ?? secondApp) && {
-      [APP_HOSTS.first]: typeof apps === 'string' ? { upstream, signInTtl: SIGN_IN_TTLS[apps] } : apps && upstream,
+      [APP_HOSTS.first]: apps && { upstream, signInTtl, plainIdentityHeaders: plainHeaders },
       [APP_HOSTS.second]: secondApp && { upstream, exclusive: secondApp === 'exclusive' },
     },
     recordings: recordings && { recipients: [context.recordings.recipient] },

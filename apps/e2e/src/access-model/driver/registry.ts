@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN, Service, serviceCommand, waitReady } from '@xylem/harness';
 import type { ServiceSpec } from '@xylem/harness';
@@ -135,6 +136,14 @@ export class Registry {
     await eventually('the registry answers', () => this.call(AdminService.getHealth, {}), { retryErrors: true });
     await assert.rejects(this.call(AdminService.removeUser, { name: 'nobody' }), /xylem restore --accept-rollback/);
     await Promise.all([this.stop(), started]);
+  }
+
+  /** Changes the time of a user's last single sign-on in the store. The registry must be stopped. */
+  backdateSignOn(user: string, atMs: number): void {
+    using database = new DatabaseSync(join(this.#home.directory, 'registry', 'store.db'));
+    const value = "CAST(json_replace(CAST(value AS TEXT), '$.external.confirmedAtMs', CAST(? AS INTEGER)) AS BLOB)";
+    const update = database.prepare(`UPDATE writes SET value = ${value} WHERE CAST(key AS TEXT) LIKE ?`);
+    assert.equal(update.run(atMs, `%/users/${user}`).changes, 1);
   }
 
   get #storeFiles(): readonly string[] {

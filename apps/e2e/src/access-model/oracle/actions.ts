@@ -9,6 +9,7 @@ import { listGainers, restore, takeBackup } from './restore.ts';
 import {
   isAdministrator,
   grantingRules,
+  groupsOf,
   mayDial,
   mustPresentFactor,
   entitlementsOfRule,
@@ -17,7 +18,7 @@ import {
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
-import type { Action, Actions, Expectation } from './steps.ts';
+import type { Action, Actions, Expectation, NewUser } from './steps.ts';
 import { hostOf } from './world.ts';
 import { applyForm } from './forms.ts';
 
@@ -48,6 +49,20 @@ function withdrawal<Arguments>(effect: Effect<Arguments>): Effect<Arguments> {
 function createUser(state: State, name: string, kind: User['kind'], groups: readonly string[]): User {
   const secrets = { hasSecret: false, hasFactor: false, sshKey: undefined, hasInvitation: false };
   return { id: state.nextUserId, name, kind, groups, logins: [], isDisabled: false, epoch: 0, ...secrets };
+}
+
+/** "Names and IDs" in docs/operate/users.md. */
+function mayCreate(state: State, { user: name, inherits }: Omit<NewUser, 'groups'>): Verdict {
+  if (state.users.has(name)) return undefined;
+  if (inherits || !state.removed.has(name)) return true;
+  const { admins = [], auditors = [], rules, apps, secondApp } = state.policy;
+  const own = [name, ...groupsOf(state, createUser(state, name, 'password', [])).map((group) => `group:${group}`)];
+  const isNamed = (subjects: readonly string[]): boolean => subjects.some((subject) => own.includes(subject));
+  const granting = rules.filter(({ effect, subjects }) => effect === 'allow' && isNamed(subjects));
+  if (isNamed([...admins, ...auditors]) || granting.some(({ until }) => until !== 'passed')) return false;
+  // An app may have an account of that name, also from a user of an earlier sequence.
+  if ((apps ?? secondApp) !== undefined) return state.removed.get(name) ? false : undefined;
+  return when(granting.length === 0);
 }
 
 function addUser(state: State, user: User): User {
@@ -95,11 +110,12 @@ function revoke(user: User, state: State, action?: Actions['setPassword']): void
 }
 
 /** Returns the user as they would be after the first factor of a login, or undefined if that fails. */
-function findAuthenticated(state: State, { login, signOnGroups }: Actions['logIn']): User | undefined {
+function findAuthenticated(state: State, { login, signOnGroups, omitsClaim }: Actions['logIn']): User | undefined {
   const user = state.users.get(userNameOf(login));
   if (user?.isDisabled ?? state.provisioned.get(userNameOf(login)) === false) return undefined;
   if (signOnGroups === undefined) return user?.hasSecret === true ? user : undefined;
-  const signOn = { groups: signOnGroups, age: state.isBrief ? 'brief' : 'current' } as const;
+  const age = state.isBrief ? 'brief' : 'current';
+  const signOn = { groups: omitsClaim ? [] : signOnGroups, lacksClaim: omitsClaim, age } as const;
   return { ...(user ?? createUser(state, userNameOf(login), 'sso', [])), signOn };
 }
 
@@ -109,7 +125,7 @@ function isAskedForFactor(state: State, user: User): boolean {
 
 const USER_EFFECTS = {
   addUser: {
-    succeeds: (state, { user }) => when(!state.users.has(user)),
+    succeeds: mayCreate,
     apply(state, { user, groups, as }) {
       const added = addUser(state, createUser(state, user, as ?? 'password', groups));
       if (as === undefined) giveSecret(state, added);
@@ -118,7 +134,7 @@ const USER_EFFECTS = {
     afterBackup: () => 'other',
   },
   invite: {
-    succeeds: (state, { user }) => when(!state.users.has(user)),
+    succeeds: mayCreate,
     apply: (state, { user, groups }) =>
       giveInvitation(state, addUser(state, createUser(state, user, 'password', groups))),
   },
@@ -194,8 +210,15 @@ const USER_EFFECTS = {
     onUser(always, (user, state) => {
       cutOff(user, state);
       state.users.delete(user.name);
+      const hasLoggedIn =
+        user.kind !== 'service' && [...state.logins.values()].some(({ userId }) => userId === user.id);
+      state.removed.set(user.name, hasLoggedIn);
       for (const [id, { userId }] of state.requests) if (userId === user.id) state.requests.delete(id);
     }),
+  ),
+  backdateSignOn: onUser(
+    (user) => user.kind === 'sso' && user.signOn !== undefined,
+    (user, _, { days }) => void Object.assign(user.signOn ?? {}, { daysAgo: days }),
   ),
   addApiKey: onUser(
     (user) => user.kind === 'service' && !user.hasSecret && !user.isDisabled,
@@ -209,6 +232,12 @@ const USER_EFFECTS = {
         cutOff(user, state);
         user.hasSecret = false;
       },
+    ),
+  ),
+  removeAccountRule: withdrawal(
+    onUser(
+      (user) => user.kind === 'service',
+      (user, state) => cutOff(user, state),
     ),
   ),
   addSshKey: {
@@ -287,7 +316,8 @@ const LOGIN_EFFECTS = {
       if (state.provisioned.get(name) === 'deleted' && !state.users.has(name)) return undefined;
       // A service account's login has a lifetime of its own.
       if (state.isBrief && state.users.get(name)?.kind === 'service') return undefined;
-      return findAuthenticated(state, action) !== undefined;
+      if (findAuthenticated(state, action) === undefined) return false;
+      return state.users.has(name) || mayCreate(state, { user: name });
     },
     apply(state, action) {
       const user = findAuthenticated(state, action);
@@ -457,7 +487,7 @@ const DEPLOYMENT_EFFECTS = {
     succeeds: ({ policy }, { isPresent }) =>
       when(isPresent !== (policy.apps !== undefined) && policy.rules.every(({ apps }) => !apps)),
     apply(state, { isPresent }) {
-      const { apps: _apps, ...others } = state.policy;
+      const { apps: _apps, plainHeaders: _plainHeaders, ...others } = state.policy;
       setPolicy(state, isPresent ? { ...others, apps: true } : others);
     },
   }),
@@ -481,6 +511,10 @@ const DEPLOYMENT_EFFECTS = {
       labels[on] = Object.fromEntries(value === undefined ? others : [...others, [key, value]]);
     },
   }),
+  addSiteProxy: {
+    succeeds: ({ isTokyoRevoked, caPhase }) => when(!isTokyoRevoked && caPhase === 'steady'),
+    apply: (state) => void (state.hasSiteProxy = true),
+  },
   renewTokyo: { succeeds: (state) => !state.isTokyoRevoked, apply: nothing },
   revokeTokyo: withdrawal({
     succeeds: (state) => when(!state.isTokyoRevoked),
@@ -488,6 +522,7 @@ const DEPLOYMENT_EFFECTS = {
       state.isTokyoRevoked = true;
       if (command !== 'sites rm') return;
       state.labels.tokyo = {};
+      state.hasSiteProxy &&= false;
       removeRequests(state, ({ targets = [] }) => targets.some((target) => hostOf(target) === 'app'));
     },
   }),

@@ -69,6 +69,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   sessions: ({ sessions }) => sessions.length > 0 || undefined,
   signingKey: (state, { login }) => expectAttempt(state, { open: 'openid', target: 'web:http', as: login }).isAllowed,
   certificate: judgeCertificate,
+  siteProxy: ({ hasSiteProxy }) => hasSiteProxy,
   lateRenewal: (_, { isRevoked }) => !isRevoked,
   lateReturn: (_, { decisions, isRolledBack = false }) => {
     const verdict = decisions.findLast((each) => each === 'approve' || each === 'deny');

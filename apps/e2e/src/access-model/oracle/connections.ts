@@ -1,5 +1,5 @@
 /** Which new connections are allowed, and what becomes of open ones. */
-import { fateOfSignIn, judgeSignIn } from './openid.ts';
+import { fateOfSignIn, isBriefSignIn, judgeSignIn } from './openid.ts';
 import { noteSession } from './report.ts';
 import {
   isAdministrator,
@@ -27,11 +27,12 @@ import {
   holderOf,
   isLoginValid,
   isOffered,
+  isOverdue,
   lacksActiveRoot,
   userNameOf,
 } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
-import { OWN_HOST } from './steps.ts';
+import { BRIEFLY, IN_PLAIN_HEADERS, OWN_HOST } from './steps.ts';
 import type { Action, Attempt, Expectation, Fate, RecordingKind } from './steps.ts';
 import {
   HOSTS,
@@ -55,6 +56,8 @@ import type { App, Path, Target } from './world.ts';
 function findPublication(state: State, path: Path, key = '') {
   const place = PLACES.find((each) => each === path);
   const publication = place && state.published.get(place);
+  const publisher = state.users.get(publication?.user ?? '');
+  if (publisher !== undefined && isOverdue(publisher)) return undefined;
   return publication?.keys?.includes(key) === false ? undefined : publication;
 }
 
@@ -91,7 +94,8 @@ function authenticate(state: State, attempt: Attempt): User | Verdict {
       return isLoginValid(state, as) && viewThrough(state, as, state.users.get(userNameOf(as)));
     case 'ssh-key': {
       const user = state.users.get(as);
-      return user?.sshKey !== undefined && !user.isDisabled && !mustPresentFactor(state, user) && user;
+      if (user?.sshKey === undefined || user.isDisabled || isOverdue(user)) return false;
+      return !mustPresentFactor(state, user) && user;
     }
     case 'anyone': {
       const publication = findPublication(state, path, findKeyName(state, attempt));
@@ -250,7 +254,9 @@ function formatIdentity(state: State, user: User): string {
 /** Returns who the node says that the client is. */
 function expectDetail(state: State, user: User, attempt: Attempt): string | undefined {
   const { needs, database, channel } = describe(state, user, attempt);
-  if (isWebApp(attempt.open)) return `${formatIdentity(state, user)} at ${OWN_HOST}`;
+  const { secondApp, plainHeaders } = state.policy;
+  const isPlain = secondApp === 'exclusive' || (plainHeaders && !attempt.isSecondApp);
+  if (isWebApp(attempt.open)) return `${formatIdentity(state, user)} at ${OWN_HOST}${isPlain ? IN_PLAIN_HEADERS : ''}`;
   if (attempt.open === 'published-app' || attempt.open === 'published-host') return `a visitor at ${OWN_HOST}`;
   if (database !== undefined)
     return `${user.name} ${database} ${needs.join()} as ${sessionRoleOf(state, user, attempt.target, database) ?? user.name}`;
@@ -262,7 +268,8 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const { open: path } = attempt;
   if (path === 'openid') {
     const user = state.users.get(userNameOf(attempt.as ?? ''));
-    return { isAllowed: judgeSignIn(state, attempt), ...(user && { detail: formatIdentity(state, user) }) };
+    const detail = user && `${formatIdentity(state, user)}${isBriefSignIn(state, user) ? BRIEFLY : ''}`;
+    return { isAllowed: judgeSignIn(state, attempt), ...(detail && { detail }) };
   }
   // Anyone may visit the name of the second app while it is published.
   if (attempt.isSecondApp && state.published.has('published-host')) return { isAllowed: undefined };

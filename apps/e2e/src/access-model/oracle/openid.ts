@@ -1,9 +1,9 @@
 /** The OpenID client of the first app. The login, the app's rule and the second factor are checked at every use. */
 import { when } from './effect.ts';
 import type { Effects } from './effect.ts';
-import { mayDial, viewFromApp } from './rules.ts';
+import { grantingRules, mayDial, viewFromApp } from './rules.ts';
 import { all, isLoginValid, userNameOf } from './state.ts';
-import type { Connection, State, Verdict } from './state.ts';
+import type { Connection, State, User, Verdict } from './state.ts';
 import type { Action, Attempt, Fate } from './steps.ts';
 
 export const CLIENT_EFFECTS = {
@@ -51,6 +51,12 @@ export function judgeSignIn(state: State, attempt: Attempt): Verdict {
   const { as = '', redirect = 'main', withOldSecret, isPrompt = false } = attempt;
   if (!state.logins.has(as)) return undefined;
   return all(state.client?.redirects.includes(redirect), withOldSecret !== true, judge(state, as, isPrompt));
+}
+
+/** Whether only brief approvals let the user open the app. */
+export function isBriefSignIn(state: State, user: User): boolean {
+  const requests = new Map([...state.requests].filter(([, { isBrief }]) => !isBrief));
+  return grantingRules(viewFromRegistry({ ...state, requests }), user, 'web:http').length === 0;
 }
 
 /** A sign-in is no connection, so neither a restart nor `cutOpenConnections` affects it. */

@@ -30,9 +30,9 @@ export interface ReportedAccess {
   readonly needsFactor: boolean;
 }
 
-/** Leaves out a user whose sign-on may have lapsed, because the report counts the groups that a new one would give. */
+/** Leaves out a user whose groups are not confirmed, because the report counts those that a new sign-on would give. */
 export function comparedUsers({ users }: State): readonly User[] {
-  return [...users.values()].filter(({ signOn }) => (signOn?.age ?? 'current') === 'current');
+  return [...users.values()].filter(({ signOn }) => (signOn?.age ?? 'current') === 'current' && !signOn?.lacksClaim);
 }
 
 export function comparedTargets(state: State): readonly Target[] {

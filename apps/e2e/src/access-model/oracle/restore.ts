@@ -51,7 +51,11 @@ function restoreUser({ policy }: State, since: SinceBackup, user: User): void {
   if (since.newPasswords.includes(user.name)) user.hasSecret = false;
   if (since.deactivated.includes(user.name)) user.hasScimBlock = false;
   if (since.signedOn.includes(user.name) && user.signOn !== undefined)
-    user.signOn = { groups: [...(signOn?.groups ?? []), ...user.signOn.groups], age: 'lapsed' };
+    user.signOn = {
+      groups: [...(signOn?.groups ?? []), ...user.signOn.groups],
+      lacksClaim: signOn?.lacksClaim === true || user.signOn.lacksClaim,
+      age: 'lapsed',
+    };
   user.hasInvitation = false;
 }
 
@@ -95,6 +99,8 @@ export function restore(state: State, action: Actions['restore']): void {
     restoreUser(state, since, user);
     if (noReplay) user.epoch += 1;
   }
+  // A restore may lose who has had a name.
+  state.removed.clear();
   state.backup = undefined;
 }
 

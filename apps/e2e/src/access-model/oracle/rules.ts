@@ -16,10 +16,19 @@ export interface Dial {
 type Port = Service | 'other-ssh';
 
 const APP_PORT = { leaves: ['berlin'], nodes: ['web:http'] } as const;
-const RESERVATION: Rule = { name: 'exclusive', effect: 'deny', subjects: ['everyone'], ...APP_PORT };
 
 export function hasApp({ policy }: State, app: App): boolean {
   return (app === 'first' ? policy.apps : policy.secondApp) !== undefined;
+}
+
+/** An exclusive app closes its port to everyone, and a `deny` or `mfa` app rule closes it to the rule's subjects. */
+function listPortClosures(state: State): readonly Rule[] {
+  const restricting = state.policy.rules.filter(
+    ({ apps = [], effect, mfa, requestable, until }) =>
+      apps.some((app) => hasApp(state, app)) && (effect === 'deny' || (mfa && !requestable)) && until !== 'passed',
+  );
+  const subjects = state.policy.secondApp === 'exclusive' ? ['everyone'] : restricting.flatMap((rule) => rule.subjects);
+  return [{ name: 'closed-port', effect: 'deny', subjects, ...APP_PORT }];
 }
 
 /** For the requests to an app, its rules count like rules for its port, and `exclusive` does not close that port. */
@@ -51,6 +60,7 @@ function grantsTo(state: State, subjects: readonly string[], user: User): boolea
 
 /** Whether the subjects restrict the user. The groups of a single sign-on still do so after it has lapsed. */
 function restricts(state: State, subjects: readonly string[], user: User): boolean {
+  if (user.signOn?.lacksClaim && subjects.some((subject) => subject.startsWith('group:'))) return true;
   return names(subjects, user, [...groupsOf(state, user), ...(user.signOn?.groups ?? [])]);
 }
 
@@ -181,7 +191,7 @@ function withRecordedPorts(rule: Rule): Rule {
 }
 
 function restrictions(state: State, user: User, effect: Rule['effect']): readonly Rule[] {
-  const rules = [...state.policy.rules, ...(state.policy.secondApp === 'exclusive' ? [RESERVATION] : [])].filter(
+  const rules = [...state.policy.rules, ...listPortClosures(state)].filter(
     (rule) => rule.effect === effect && rule.until !== 'passed' && restricts(state, rule.subjects, user),
   );
   return effect === 'record' ? rules.map(withRecordedPorts) : rules;

@@ -61,6 +61,8 @@ export interface Policy {
   readonly apps?: true | 'lasting' | 'shortened';
   /** Serves the same port as the second app, under the host name of `published-host`. */
   readonly secondApp?: 'shared' | 'exclusive' | undefined;
+  /** Sets `plainIdentityHeaders` for the first app. */
+  readonly plainHeaders?: true;
   readonly cutOpenConnections?: false;
   /** Lists a key under `recordings.recipients`. */
   readonly recordings?: 'encrypted';
@@ -76,6 +78,17 @@ export type CaPhase = 'steady' | 'trusted' | 'signing';
 /** The phase of the current rotation in which a credential was issued. Only in `signing` does the new root issue it. */
 export type Issued = CaPhase | 'retired' | 'distrusted';
 
+export interface SignOn {
+  readonly groups: readonly string[];
+  /** Whether the provider sent no groups claim, so that the user may be in any group. */
+  readonly lacksClaim?: boolean | undefined;
+  age: Age;
+  /** Set by `backdateSignOn`. */
+  daysAgo?: number;
+  /** The groups that SCIM has removed since. */
+  withdrawn?: readonly string[];
+}
+
 export interface User {
   /** Distinguishes the users who have had the same name. */
   readonly id: number;
@@ -84,8 +97,7 @@ export interface User {
   groups: readonly string[];
   /** The accounts that `{user}` stands for, besides the user's name. */
   logins: readonly Account[];
-  /** `withdrawn` lists the groups that SCIM has removed since. */
-  signOn?: { readonly groups: readonly string[]; age: Age; withdrawn?: readonly string[] };
+  signOn?: SignOn;
   isDisabled: boolean;
   /** Whether the user is disabled by a block that SCIM may lift. */
   hasScimBlock?: boolean;
@@ -244,6 +256,8 @@ export interface State {
   owner: OwnerConditions;
   policy: Policy;
   readonly users: Map<string, User>;
+  /** The names of removed users, and whether a person has logged in under each. */
+  readonly removed: Map<string, boolean>;
   /** Keyed by `<user>/<device>`. A login stays after it has ended, so that its credentials can be tried again. */
   readonly logins: Map<string, Login>;
   /** The login of the user who last signed in to the shared browser. */
@@ -272,6 +286,8 @@ export interface State {
   /** Whether each person whom the identity provider has provisioned is active. */
   readonly provisioned: Map<string, boolean | 'deleted'>;
   isTokyoRevoked: boolean;
+  /** Whether the latest site proxy of tokyo is valid, if there has been one. */
+  hasSiteProxy: boolean | undefined;
   caPhase: CaPhase;
   /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
   isBrief: boolean;
@@ -287,6 +303,7 @@ export function createState(): State {
     owner: {},
     policy: { rules: [] },
     users: new Map(),
+    removed: new Map(),
     logins: new Map(),
     browser: undefined,
     requests: new Map(),
@@ -304,6 +321,7 @@ export function createState(): State {
     issued: { secrets: new Set(), invitations: new Set() },
     provisioned: new Map(),
     isTokyoRevoked: false,
+    hasSiteProxy: undefined,
     caPhase: 'steady',
     isBrief: false,
     wasBrief: false,
@@ -316,6 +334,11 @@ export function createState(): State {
 export function findHolder(state: State, { user, userId, epoch }: Holder): User | undefined {
   const found = state.users.get(user);
   return found?.id === userId && found.epoch === epoch && !found.isDisabled ? found : undefined;
+}
+
+/** Without SCIM, what outlasts a login ends seven days after a single sign-on. No SCIM token outlasts its step. */
+export function isOverdue({ signOn }: User): boolean {
+  return (signOn?.daysAgo ?? 0) >= 7;
 }
 
 export function isOffered({ withdrawn, isTokyoRevoked }: State, target: Target): boolean {

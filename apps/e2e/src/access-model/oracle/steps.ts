@@ -17,6 +17,12 @@ interface OfUser {
   readonly user: string;
 }
 
+export interface NewUser extends OfUser {
+  readonly groups: readonly string[];
+  /** `--inherit`. */
+  readonly inherits?: true;
+}
+
 interface KeyChange {
   /** Changes an app's key with `--admin-dir`. The login only names the administrator who must own the key. */
   readonly asLocalAdmin?: true;
@@ -65,8 +71,8 @@ export interface Actions {
   createAccount: OfLogin & { readonly isOwn: boolean };
   /** The owner of `web` deletes the accounts that were created. */
   deleteAccounts: object;
-  addUser: OfUser & { readonly groups: readonly string[]; readonly as?: Extract<User['kind'], 'service'> };
-  invite: OfUser & { readonly groups: readonly string[] };
+  addUser: NewUser & { readonly as?: Exclude<User['kind'], 'password'> };
+  invite: NewUser;
   acceptInvitation: OfUser;
   /** `xylem users add --replace`, with `--group` or `--login`. */
   replaceUser: OfUser & ({ readonly groups: readonly string[] } | { readonly logins: readonly Account[] });
@@ -85,16 +91,25 @@ export interface Actions {
   scimDelete: OfUser;
   /** The identity provider adds a member to a group, or removes one. */
   scimSetGroup: OfUser & { readonly group: string; readonly isMember: boolean };
+  /** Moves the stored time of the user's last single sign-on back. Its logins and groups keep their own lifetime. */
+  backdateSignOn: OfUser & { readonly days: number };
   addApiKey: OfUser;
   /** Replaces the API key, without a grace period. */
   rotateApiKey: OfUser;
   removeApiKey: OfUser;
+  /** Adds a workload rule for the service account, and removes it. */
+  removeAccountRule: OfUser;
   /** Registers the user's SSH key, as the user if a login is given and otherwise as an administrator. */
   addSshKey: OfUser & Partial<OfLogin>;
   /** Removes the key, as the user if a login is given and otherwise as an administrator. */
   removeSshKey: OfUser & Partial<OfLogin>;
-  /** With `signOnGroups`, the login is a single sign-on that reports these groups. */
-  logIn: OfLogin & { readonly signOnGroups?: readonly string[]; readonly signWith?: SigningKey };
+  logIn: OfLogin & {
+    /** Makes the login a single sign-on of a person who is in these groups. */
+    readonly signOnGroups?: readonly string[];
+    /** The provider sends no groups claim, as some do if the person deletes a scope from the sign-on address. */
+    readonly omitsClaim?: true;
+    readonly signWith?: SigningKey;
+  };
   logOut: OfLogin;
   /** Signs in to the shared browser: while nobody is signed in, in the dialog "Sign in again", or with an invitation. */
   signIn: OfUser & { readonly via: 'form' | 'dialog' | 'invitation' };
@@ -145,6 +160,8 @@ export interface Actions {
   applyOldFiles: object;
   /** Makes a change with `xylem apply`, and `--prune` or complete files. It must have the effect of its own command. */
   apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]>; readonly isComplete?: boolean };
+  /** Gives a site proxy of tokyo its identity. */
+  addSiteProxy: object;
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
   renewTokyo: object;
   revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };
@@ -197,6 +214,8 @@ export interface Checks {
   sessions: object;
   /** Gets every certificate that Xylem issues for the target, and presents them straight to one of its SSH servers. */
   certificate: OfLogin & { readonly target: Target; readonly server: 'ssh' | 'ssh2'; readonly account: Account };
+  /** Renews the certificate of tokyo's latest site proxy. */
+  siteProxy: object;
   /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
   lateRenewal: { readonly isRevoked: boolean };
   /** Lets a spare agent return after more than `authority.absenceMs`, and renews after the administrator's decisions. */
@@ -261,6 +280,10 @@ export type Fate = 'open' | 'closed' | 'unknown';
 
 /** Stands for the `Host` that an app must receive: its name, with the root proxy's port. */
 export const OWN_HOST = 'its own host';
+/** An app is told the user in plain headers, and not only in the signed assertion. */
+export const IN_PLAIN_HEADERS = ', also in plain headers';
+/** An ID token expires no later than a brief approval does. */
+export const BRIEFLY = ', briefly';
 export const NAMING = 'naming';
 export const WITH_FACTOR = 'with a second factor';
 export const WITHOUT_FACTOR = 'without a second factor';

@@ -3,10 +3,14 @@ import type { Rule } from '../oracle/state.ts';
 import type { Step } from '../oracle/steps.ts';
 import { PATHS, PLACES, keysOf } from '../oracle/world.ts';
 import type { Path } from '../oracle/world.ts';
-import { ADD_CLIENT, ALICE, EVERYTHING, join, open, policy } from './phrases.ts';
+import { ADD_CLIENT, ALICE, BOB, EVERYTHING, join, open, policy } from './phrases.ts';
 
 const ONLY_APP: Rule = { name: 'only-app', effect: 'allow', subjects: ['alice'], apps: ['first'] };
 const [SHARED, EXCLUSIVE] = [{ secondApp: 'shared' }, { secondApp: 'exclusive' }] as const;
+const RESTRICTIONS = [
+  { name: 'denial', effect: 'deny' },
+  { name: 'second-factor', mfa: 'long' },
+] as const;
 const REPORT: Step = { check: 'report' };
 const PUBLISH: Step = { do: 'publish', login: ALICE, place: 'published-host', target: 'web:http' };
 const DEPENDENT: readonly Path[] = ['ssh-other-port', 'terminal-reattach', 'terminal-watch'];
@@ -17,6 +21,11 @@ function visitBoth(keep: string): readonly Step[] {
     open('web-app', ALICE, 'web:http', { keep: `${keep} second`, isSecondApp: true }),
     REPORT,
   ];
+}
+
+/** Dials the apps' port by the node's name and by its address. */
+function dialPort(login: string, keep: string): readonly Step[] {
+  return PATHS['proxy-http'].targets.map((target) => open('proxy-http', login, target, { keep: `${keep} ${target}` }));
 }
 
 /** Aims each path at the apps' port, or at its usual target if it cannot carry a stream. */
@@ -60,15 +69,29 @@ export const APP_OPENINGS = {
     { do: 'decide', id: 'app', decision: 'revoke' },
     ...visitBoth('revoked'),
   ],
+  'app-rule-at-its-port': [
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    { do: 'verify', login: ALICE },
+    ...RESTRICTIONS.flatMap((restriction) => [
+      policy([EVERYTHING], SHARED),
+      ...dialPort(ALICE, 'before'),
+      policy([EVERYTHING, { ...ONLY_APP, ...restriction, until: 'later' }], { ...SHARED, plainHeaders: true }),
+      ...[ALICE, BOB].flatMap((login) => dialPort(login, `${restriction.name} ${login}`)),
+      ...(['connect', 'http-connect', 'gateway-jump'] as const).map((path) => open(path, ALICE, 'web:http')),
+      open('gateway-local', ALICE, 'web:http', { account: 'root' }),
+      ...visitBoth(restriction.name),
+    ]),
+    { do: 'expireRule', rule: 'second-factor' },
+    ...dialPort(ALICE, 'expired'),
+  ],
   'exclusive-app': [
     policy([EVERYTHING], SHARED),
     ...join(ALICE, 'dev'),
     ...[SHARED, EXCLUSIVE].flatMap((keys) => [
       policy([EVERYTHING], keys),
       ...visitBoth(keys.secondApp),
-      ...PATHS['proxy-http'].targets.map((target) =>
-        open('proxy-http', ALICE, target, { keep: `${keys.secondApp} ${target}` }),
-      ),
+      ...dialPort(ALICE, keys.secondApp),
     ]),
     ...(['http-connect', 'gateway-jump', 'proxy-socks'] as const).map((path) => open(path, ALICE, 'web:http')),
     open('gateway-local', ALICE, 'web:http', { account: 'root' }),

@@ -16,7 +16,14 @@ const AS_ALICE: readonly Step[] = [
 ];
 
 export const BROWSER_OPENINGS = {
-  'browser-sign-out': [...AS_ALICE, signIn('alice', 'dialog'), SIGN_OUT, visit('alice')],
+  'browser-sign-out': [
+    ...AS_ALICE,
+    signIn('alice', 'dialog'),
+    SIGN_OUT,
+    visit('alice'),
+    signIn('alice', 'form'),
+    visit('alice'),
+  ],
   'browser-next-user': [
     ...AS_ALICE,
     { do: 'invite', user: 'bob', groups: GROUPS },
@@ -26,5 +33,11 @@ export const BROWSER_OPENINGS = {
     visit('bob'),
     SIGN_OUT,
     visit('bob'),
+    signIn('alice', 'form'),
+    visit('alice'),
+    { do: 'removeUser', user: 'alice' },
+    { do: 'addUser', user: 'alice', groups: ['dev'], inherits: true },
+    signIn('alice', 'form'),
+    visit('alice'),
   ],
 } satisfies Record<string, readonly Step[]>;

@@ -227,6 +227,8 @@ const PATH_OPENINGS = {
   ],
 } satisfies Record<string, readonly Step[]>;
 
+const signOn = (...signOnGroups: readonly string[]): Step => ({ do: 'logIn', login: SAM, signOnGroups });
+
 const IDENTITY_OPENINGS = {
   'reused-name': [
     policy([DEPLOY, rule('watched', 'record', 'everyone', { nodes: ['web:ssh'] })], {
@@ -243,6 +245,7 @@ const IDENTITY_OPENINGS = {
     { check: 'downloadLink', login: BOB },
     { check: 'changePasskeys', login: BOB },
     ...approvePasskey(BOB),
+    { do: 'addUser', user: 'bob', groups: [] },
     ...join('bob/phone'),
     echo(BOB),
     { check: 'recording', login: 'bob/phone', of: 'bob' },
@@ -256,6 +259,66 @@ const IDENTITY_OPENINGS = {
     { check: 'administer', login: 'bob/phone' },
     { check: 'audit', login: BOB },
     { check: 'audit', login: ALICE },
+  ],
+  'rights-of-a-removed-name': [
+    ...join(ALICE),
+    signOn(),
+    ...['alice', 'sam'].map((user): Step => ({ do: 'removeUser', user })),
+    ...[
+      { rules: [], admins: ['alice', 'sam'] },
+      { rules: [], auditors: ['group:leads'], groups: { leads: ['alice', 'sam'] } },
+      { rules: [{ ...ROOT, subjects: ['alice', 'sam'] }] },
+      { rules: [DEPLOY], apps: true as const },
+    ].flatMap((each): Step[] => [
+      { do: 'setPolicy', policy: each },
+      { do: 'addUser', user: 'alice', groups: [] },
+      { do: 'addUser', user: 'alice', groups: [], as: 'service' },
+      { do: 'invite', user: 'alice', groups: [] },
+      signOn(),
+    ]),
+    { do: 'setPolicy', policy: { rules: [DEPLOY, rule('no', 'deny', 'alice', { nodes: ['web:echo'] })] } },
+    { do: 'addUser', user: 'alice', groups: [] },
+    { do: 'logIn', login: PHONE },
+    signOn(),
+    ...[PHONE, SAM].flatMap((login): Step[] => [
+      echo(login),
+      shell('terminal', login, 'root'),
+      { check: 'audit', login },
+    ]),
+  ],
+  'missing-groups-claim': [
+    ...[
+      rule('no', 'deny', 'group:ops', { nodes: ['web:echo'] }),
+      rule('no', 'seal', 'group:ops', { nodes: ['web:echo'] }),
+      rule('no', 'allow', 'group:ops', { nodes: ['web:echo'], mfa: 'long' }),
+      { name: 'no', effect: 'deny', subjects: ['group:ops'], apps: ['first'] } as const,
+    ].flatMap((restriction): Step[] => [
+      policy([DEPLOY, restriction]),
+      signOn(),
+      echo(SAM),
+      { do: 'logIn', login: SAM, signOnGroups: ['ops'], omitsClaim: true },
+      echo(SAM),
+      open('proxy-socks', SAM, 'web:echo'),
+      open('proxy-http', SAM, 'web:http'),
+      open('web-app', SAM, 'web:http'),
+    ]),
+    policy([DEPLOY], { requireMfa: ['group:ops'] }),
+    { do: 'logIn', login: SAM, signOnGroups: ['ops'], omitsClaim: true },
+  ],
+  'keys-without-scim': [
+    policy([{ ...DEPLOY, publish: true }]),
+    signOn(),
+    { do: 'addSshKey', user: 'sam' },
+    publish(SAM),
+    ...[
+      { do: 'backdateSignOn', user: 'sam', days: 6 } as const,
+      { do: 'backdateSignOn', user: 'sam', days: 8 } as const,
+      signOn(),
+    ].flatMap((change, index): Step[] => [
+      change,
+      shell('gateway-key', 'sam', 'deploy'),
+      { ...PUBLISHED, keep: `visitor ${index}` },
+    ]),
   ],
   credentials: [
     policy([EVERYTHING]),
@@ -373,6 +436,28 @@ const IDENTITY_OPENINGS = {
     { do: 'renewTokyo' },
     { do: 'readmitTokyo' },
   ],
+  'removed-workload-rule': [
+    policy([EVERYTHING]),
+    ...join(CI, 'dev'),
+    publish(CI),
+    echo(CI, 'job'),
+    { do: 'backUp' },
+    { do: 'removeAccountRule', user: 'ci' },
+    PUBLISHED,
+    { do: 'restore' },
+    echo(CI),
+    PUBLISHED,
+  ],
+  'removed-site': [
+    { do: 'addSiteProxy' },
+    { do: 'revokeTokyo', command: 'identities revoke' },
+    { check: 'siteProxy' },
+    { do: 'readmitTokyo' },
+    { do: 'revokeTokyo', command: 'sites rm' },
+    { check: 'siteProxy' },
+    { do: 'readmitTokyo' },
+    { check: 'siteProxy' },
+  ],
   restore: [
     policy([EVERYTHING], { admins: ['dave'] }),
     ...join(ALICE, 'dev'),
@@ -446,7 +531,6 @@ const IDENTITY_OPENINGS = {
   ],
 } satisfies Record<string, readonly Step[]>;
 
-const signOn = (...signOnGroups: readonly string[]): Step => ({ do: 'logIn', login: SAM, signOnGroups });
 const setActive = (user: string, isActive: boolean): Step => ({ do: 'scimSetActive', user, isActive });
 const setMember = (group: string, isMember: boolean): Step => ({ do: 'scimSetGroup', user: 'sam', group, isMember });
 

@@ -20,11 +20,15 @@ export function policy(rules: readonly Rule[], keys: Omit<Policy, 'rules'> = {})
   return { do: 'setPolicy', policy: { rules, apps: true, ...keys } };
 }
 
-/** Adds the user of a login, and logs in. */
+/** Adds the user of a login, even under a removed user's name, and logs in. */
 export function join(login: string, ...groups: readonly string[]): readonly Step[] {
   const [user = ''] = login.split('/');
   const key: readonly Step[] = login === CI ? [{ do: 'addApiKey', user }] : [];
-  return [{ do: 'addUser', user, groups, ...(login === CI && { as: 'service' }) }, ...key, { do: 'logIn', login }];
+  return [
+    { do: 'addUser', user, groups, inherits: true, ...(login === CI && { as: 'service' }) },
+    ...key,
+    { do: 'logIn', login },
+  ];
 }
 
 export function open(path: Path, as: string, target: Target, more: Partial<Attempt> = {}): Attempt {

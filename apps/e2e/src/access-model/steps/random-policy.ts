@@ -101,9 +101,10 @@ export function editDatabaseRules(random: Random, policy: Policy): Policy {
   return { ...policy, rules: [...policy.rules.filter(({ name }) => name !== added.name), added] };
 }
 
-/** Changes the second app, or adds or replaces one of two rules for apps. */
+/** Changes an app, or adds or replaces one of two rules for apps. */
 export function editApps(random: Random, policy: Policy): Policy {
   if (random.chance(0.4)) return toggle(policy, 'secondApp', random.pick(['shared', 'exclusive'] as const));
+  if (random.chance(0.1)) return toggle(policy, 'plainHeaders', true);
   const added: Rule = {
     name: random.pick(['app-0', 'app-1']),
     effect: 'allow',
@@ -150,7 +151,7 @@ function editRules(random: Random, { rules }: Policy): readonly Rule[] {
 
 const EDITS: Readonly<
   Record<
-    Exclude<keyof Policy, 'secondApp'>,
+    Exclude<keyof Policy, 'secondApp' | 'plainHeaders'>,
     readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]
   >
 > = {

@@ -65,6 +65,10 @@ function keyAt(source: Source, place: string): { key?: string } {
 const ofLogin = ({ random }: Source) => ({ login: random.pick(LOGINS) });
 const someGroups = (random: Random) => [...(random.chance(0.4) ? OTHER_GROUPS : []), ...random.some(GROUPS)];
 const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: someGroups(random) });
+const ofNewUser = (source: Source) => ({
+  ...withGroups(source),
+  ...(source.index % 8 < 4 && { inherits: true as const }),
+});
 const isInactive = ({ provisioned }: State, user: string) => (provisioned.get(user) ?? true) !== true;
 const slow = (weight: number) => (source: Source) => (source.index < FIRST_SLOW_STEP ? 0 : weight);
 
@@ -115,9 +119,18 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   ],
   addUser: [
     20,
-    (source) => ({ ...withGroups(source), ...(source.random.chance(0.3) && { user: CAST.service, as: 'service' }) }),
+    (source) => {
+      const isService = source.random.chance(0.3);
+      // Only a name that was removed needs an administrator before its first sign-on.
+      const isSso = source.state.removed.has(CAST.sso) && source.random.chance(0.3);
+      return {
+        ...ofNewUser(source),
+        ...(isService && { user: CAST.service, as: 'service' }),
+        ...(isSso && { user: CAST.sso, as: 'sso' }),
+      };
+    },
   ],
-  invite: [8, withGroups],
+  invite: [8, ofNewUser],
   acceptInvitation: [20, ofUser],
   replaceUser: [
     2,
@@ -148,8 +161,10 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   ],
   scimDelete: [1, ofUser],
   scimSetGroup: [2, ({ random }) => ({ user: CAST.sso, group: random.pick(GROUPS), isMember: random.chance(0.3) })],
+  backdateSignOn: [slow(1), ({ random }) => ({ user: CAST.sso, days: random.pick([6, 8]) })],
   addApiKey: [20, () => ({ user: CAST.service })],
   rotateApiKey: [1, () => ({ user: CAST.service })],
+  removeAccountRule: [slow(0.7), () => ({ user: CAST.service })],
   removeApiKey: [0.7, () => ({ user: CAST.service })],
   addSshKey: [
     8,
@@ -164,7 +179,12 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     ({ random, state, index }) => {
       const login = random.weighted(LOGINS, (each) => (isLoginValid(state, each) === true ? 1 : 10));
       const signed = index >= FIRST_SLOW_STEP && random.chance(0.5) && { signWith: random.pick(SIGNING_KEYS) };
-      return { login, ...signed, ...(login.startsWith(CAST.sso) && { signOnGroups: someGroups(random) }) };
+      const omitsClaim = index >= FIRST_SLOW_STEP && random.chance(0.2) && { omitsClaim: true as const };
+      return {
+        login,
+        ...signed,
+        ...(login.startsWith(CAST.sso) && { signOnGroups: someGroups(random), ...omitsClaim }),
+      };
     },
   ],
   logOut: [1.5, ofLogin],
@@ -250,6 +270,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
       };
     },
   ],
+  // The proxy never runs, so it would hold up a CA rotation. It has its own opening.
+  addSiteProxy: [0, none],
   renewTokyo: [0.7, none],
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],
@@ -304,6 +326,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
       account: source.random.pick(ACCOUNTS),
     }),
   ],
+  siteProxy: [0, none],
   lateRenewal: [slow(0.005), ({ random }) => ({ isRevoked: random.chance(0.5) })],
   lateReturn: [
     slow(0.005),

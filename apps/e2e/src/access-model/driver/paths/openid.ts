@@ -4,9 +4,11 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import * as openid from 'openid-client';
 import * as z from 'zod';
 import { authorize, discover, fetchThrough } from '../../../openid/relying-party.ts';
+import { BRIEFLY } from '../../oracle/steps.ts';
 import type { Actions, Attempt } from '../../oracle/steps.ts';
 import { refused } from '../channel.ts';
 import type { Observation } from '../channel.ts';
+import { BRIEF_APPROVAL_MS } from '../deployment.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import { APP_HOSTS } from '../policy-text.ts';
 
@@ -71,7 +73,8 @@ export async function openSignIn(deployment: ModelDeployment, attempt: Attempt):
     if (refreshes !== informs) throw new Error(`only ${refreshes ? 'the refresh token' : 'userinfo'} works`);
     return refreshes;
   };
-  const detail = `${claims.name} in ${claims.groups.map(encodeURIComponent).sort().join()}`;
+  const isBrief = (tokens.claims()?.exp ?? Infinity) * 1_000 <= Date.now() + BRIEF_APPROVAL_MS;
+  const detail = `${claims.name} in ${claims.groups.map(encodeURIComponent).sort().join()}${isBrief ? BRIEFLY : ''}`;
   return { kind: 'allowed', detail, channel: { isOpen, close: () => undefined } };
 }
 
