@@ -8,8 +8,11 @@ import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { withoutAddress } from '@xylem/testkit/skips';
 import { listenForDatagrams, listenOnLoopback } from './local-port.ts';
 import { LocalUsers, readLocalUsers } from './local-users.ts';
+
+const skip = await withoutAddress('::1');
 
 /** Sends 200 lines from a shell that exits before the listener accepts the first one. */
 async function writeAndLeave(protocol: 'tcp' | 'udp', users: LocalUsers): Promise<{ served: number; notes: string[] }> {
@@ -32,11 +35,10 @@ for (const protocol of ['tcp', 'udp'] as const) {
     assert.deepEqual(await writeAndLeave(protocol, new LocalUsers('any')), { served: 200, notes: [] });
   });
 
-  test(`${protocol}: a port that another program has on ::1 is refused`, async (t) => {
+  test(`${protocol}: a port that another program has on ::1 is refused`, { skip }, async (t) => {
     const other = protocol === 'udp' ? createSocket('udp6').bind(0, '::1') : createServer().listen(0, '::1');
     t.after(() => other.close());
-    const hasIpv6 = await once(other, 'listening').then(Boolean, () => false);
-    if (!hasIpv6) return t.skip('needs IPv6 on loopback');
+    await once(other, 'listening');
     const listen = protocol === 'udp' ? listenForDatagrams : listenOnLoopback;
     const { port } = other.address();
     await assert.rejects(listen(port, new LocalUsers('any'), assert.fail, assert.fail), /of ::1 is already in use/);
