@@ -92,7 +92,7 @@ test('an assertion is soon replaced if it lists groups that this root proxy neve
       trust: () => authority.ca,
       fetchStatement: async () => ({ statement: String((fetches += 1)), assertion, validMs: HOUR_MS / 4 }),
       refusal: () => undefined,
-      authorizer: { groupsOf: () => ['b', 'a'], served: { apps }, findExpiry: () => endMs },
+      authorizer: { groupsOf: () => ['b', 'unconfirmed:no-db', 'a'], served: { apps }, findExpiry: () => endMs },
     });
     await sessions.enter(token, 'photos.example');
     sessions.dropOutdated();

@@ -11,7 +11,7 @@ import { StatementCache } from './statement-cache.ts';
 import { readClaims } from './statement-claims.ts';
 import type { DialAuthorizer, PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
-import { findSharedAppHost } from '@xylem/policy';
+import { UNCONFIRMED_PREFIX, findSharedAppHost } from '@xylem/policy';
 import type { WebApp } from '@xylem/policy';
 
 export interface TokenSessionsDeps extends VerifierOptions {
@@ -39,7 +39,7 @@ const SESSION_IDLE_MS = 30 * 60_000;
 const MAX_MFA_PROOFS = 10_000;
 const MFA_TIMEOUT_MS = 2_000;
 /** How long an assertion is used that lists other groups than this root proxy knows. */
-const DISPUTED_MS = 5_000;
+const MISMATCH_MS = 5_000;
 /** An assertion's expiry is rounded to seconds, and the registry has another clock. */
 const EXPIRY_SLACK_MS = 5_000;
 
@@ -78,8 +78,8 @@ export class TokenSessions {
         const fields = [statement, assertion, loginAtMs, userId, userCreatedAtMs, response.signedInUntilMs ?? 0n];
         // The registry may have signed during a change that was reversed before it was sent to this root proxy.
         const { groups: signed } = readClaims(assertion);
-        const isDisputed = Array.isArray(signed) && hashGroups(signed) !== groups;
-        return { statement: fields.join(' '), validMs: isDisputed ? Math.min(validMs, DISPUTED_MS) : validMs };
+        const hasGroupMismatch = Array.isArray(signed) && hashGroups(signed) !== groups;
+        return { statement: fields.join(' '), validMs: hasGroupMismatch ? Math.min(validMs, MISMATCH_MS) : validMs };
       },
       renewed: () => undefined,
       // Errors reach the waiting user through `obtain`.
@@ -245,8 +245,10 @@ export class TokenSessions {
   }
 }
 
+/** Hashes the groups that an app is told. */
 function hashGroups(groups: readonly unknown[]): string {
-  return hash('sha256', JSON.stringify(groups.map(String).sort()));
+  const told = groups.map(String).filter((group) => !group.startsWith(UNCONFIRMED_PREFIX));
+  return hash('sha256', JSON.stringify(told.sort()));
 }
 
 function refused(cause: TokenAuthFailure['cause'], detail: string): TokenAuthFailure {

@@ -101,7 +101,7 @@ export { indexIdentityHeaders } from './rules/identity-headers.ts';
 export { listClosedUpstreams } from './rules/reservations.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
-export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
+export { isAdmin, matchesSubject, mayAudit, resolvePrincipals, UNCONFIRMED_PREFIX } from './rules/principals.ts';
 export { formatDenial, formatReservation, permitsConnection } from './rules/explain.ts';
 export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
 export { listExpiringPrivileges, listRequestablePorts } from './rules/privileges.ts';

@@ -12,7 +12,7 @@ import { DOMAIN } from '../../testing/enrolment.ts';
 import { changeRecords, openUserBench, readAsOldRegistry } from '../../testing/user-bench.ts';
 import { embedded } from '../../testing/world.ts';
 import { encodePolicyParts } from './temporary-rules.ts';
-import { withUnconfirmedGroups } from './unconfirmed-groups.ts';
+import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 
 /** Starts a registry with the user alice, who has a password and can be given the result of a single sign-on. */
 async function openBench(t: TestContext, policy: string) {
@@ -73,6 +73,16 @@ test("A108: a rule's mfa for a single sign-on group is not escaped by letting th
   assert.match(reason, /careful\.sign-on-expired/);
   await call(AdminService.updateUser, admin.UpdateUserRequest.fromPartial({ name: 'alice', addGroups: ['ops'] }));
   await eventually(needsFactor);
+});
+
+test('a user without a groups claim has one unconfirmed group for all deny rules', () => {
+  const denials = ['a', 'b', 'all'].map((name) => ({ name, deny: [`group:${name}`], sites: ['*'], nodes: [name] }));
+  const careful = { name: 'careful', allow: ['group:a'], sites: ['*'], nodes: ['db'], mfa: '10m' };
+  const { policy } = readPolicy(JSON.stringify({ rules: [...denials, careful] }));
+  const of = (external) => new UnconfirmedGroups(policy).of({ name: 'sam', groups: [], external }, 2);
+  assert.deepEqual(of({ groups: [], untilMs: 3, complete: false }), ['unconfirmed:@all', 'unconfirmed:careful']);
+  assert.deepEqual(of({ groups: ['all'], untilMs: 1, complete: true }), ['unconfirmed:all']);
+  assert.equal(readPolicy(JSON.stringify({ rules: [{ ...careful, name: '@all' }] })).ok, false);
 });
 
 test('root proxies can read the rules that are added for unconfirmed members', () => {

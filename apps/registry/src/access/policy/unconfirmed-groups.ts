@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { isBasicGroupName } from '@xylem/base';
-import { POLICY_LIMITS, requiresMfaToLogIn } from '@xylem/policy';
+import { POLICY_LIMITS, UNCONFIRMED_PREFIX, requiresMfaToLogIn } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
 import { getUserGroups, listLapsedGroups } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
@@ -18,12 +18,17 @@ import type { UserRecord } from '../../store/records/user-record.ts';
  * so its targets are denied to its unconfirmed members until they sign on again.
  */
 
+/**
+ * Stands for the groups of all deny, record and seal rules, so that a user without a groups claim adds one name to a
+ * leaf policy, and not one for each rule. No rule name contains `@`.
+ */
+const ALL_UNCONFIRMED = `${UNCONFIRMED_PREFIX}@all`;
 const DENY_SUFFIX = '.sign-on-expired';
 /** A rule name has at most 63 characters. */
 const MAX_NAME_STEM = 63 - DENY_SUFFIX.length;
 
 function unconfirmedGroup(rule: Rule): string {
-  return `unconfirmed:${rule.name}`;
+  return `${UNCONFIRMED_PREFIX}${rule.name}`;
 }
 
 function restrictedGroups({ effect, subjects, mfaMs, requestable }: Rule): readonly string[] {
@@ -53,9 +58,10 @@ export function withUnconfirmedGroups(policy: Policy): Policy {
     if (restrictedGroups(rule).length === 0) return [rule];
     const subject: Subject = { kind: 'group', group: unconfirmedGroup(rule) };
     if (rule.effect === 'allow') return [rule, denyTargets(rule, subject)];
-    return rule.subjects.length < POLICY_LIMITS.names
-      ? [{ ...rule, subjects: [...rule.subjects, subject] }]
-      : [rule, { ...rule, subjects: [subject] }];
+    const added: readonly Subject[] = [subject, { kind: 'group', group: ALL_UNCONFIRMED }];
+    return rule.subjects.length + added.length <= POLICY_LIMITS.names
+      ? [{ ...rule, subjects: [...rule.subjects, ...added] }]
+      : [rule, { ...rule, subjects: added }];
   });
   return { ...policy, rules };
 }
@@ -73,15 +79,21 @@ export class UnconfirmedGroups {
       const groups = restrictedGroups(rule);
       const own = unconfirmedGroup(rule);
       for (const group of groups) this.#byGroup.set(group, [...(this.#byGroup.get(group) ?? []), own]);
-      if (rule.effect === 'allow') this.#allowRules.set(own, rule);
+      if (rule.effect === 'allow' && groups.length > 0) this.#allowRules.set(own, rule);
     }
   }
 
   of(record: UserRecord, nowMs: number): readonly string[] {
     if (record.external === undefined) return [];
+    const all = this.#listPossible(record, nowMs);
+    return [...new Set(all)].filter((own) => !this.#stillMatches(this.#allowRules.get(own), record, nowMs)).sort();
+  }
+
+  #listPossible(record: UserRecord, nowMs: number): readonly string[] {
+    if (record.external?.complete === false && this.#byGroup.size > 0)
+      return [ALL_UNCONFIRMED, ...this.#allowRules.keys()];
     const possible = [...listLapsedGroups(record, nowMs), ...listUnreported(record, this.#byGroup.keys())];
-    const all = new Set(possible.flatMap((group) => this.#byGroup.get(group) ?? []));
-    return [...all].filter((own) => !this.#stillMatches(this.#allowRules.get(own), record, nowMs)).sort();
+    return possible.flatMap((group) => this.#byGroup.get(group) ?? []);
   }
 
   /** Whether a rule covers the user even without the unconfirmed groups. If so, the rule's `mfa` applies as usual. */

@@ -8,7 +8,7 @@ import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { formatTarget, formatPort, isNetworkHost, isNetworkPattern, isPort, isUdp } from '@xylem/base';
 import { SSH_PORT, includesPort, formatPortSpec } from './ports.ts';
-import { matchesSubject } from './principals.ts';
+import { matchesSubject, UNCONFIRMED_PREFIX } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { isExclusiveRule } from './reservations.ts';
 import { subjectKey } from './rule-index.ts';
@@ -72,7 +72,7 @@ export function explainDeny(
   const denied = app
     ? `${formatReservation(formatTarget(query), subjectText(rule, principals), rule.name, app.host)}${formatUntil(rule)}`
     : `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
-  if (subjectText(rule, principals).startsWith('group:unconfirmed:')) return `${denied}, ${UNCONFIRMED_CAUSE}`;
+  if (subjectText(rule, principals).startsWith(`group:${UNCONFIRMED_PREFIX}`)) return `${denied}, ${UNCONFIRMED_CAUSE}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 

@@ -1,6 +1,9 @@
 import { getRuleIndex, subjectKey } from './rule-index.ts';
 import type { Policy, Subject } from './types.ts';
 
+/** Starts the groups with which a registry applies restrictions to users whose memberships it cannot confirm. */
+export const UNCONFIRMED_PREFIX = 'unconfirmed:';
+
 /** A user and all of the user's groups. */
 export interface Principals {
   readonly user: string;
