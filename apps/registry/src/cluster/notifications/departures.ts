@@ -22,11 +22,16 @@ export function findDeparture(
   const name = createdBy.replace(/^user\//, '');
   if (name.startsWith(ADMIN_PREFIX)) return undefined;
   const { record, state } = directory.get(name);
-  const isNamesake = state !== undefined && !isFirstHolder(state) && state.createdAtMs > createdAtMs;
-  if (record === undefined || isNamesake) return `${name}, who added it, was removed`;
-  if (record.disabled) return `${name}, who added it, is disabled`;
+  const isNameReused = state !== undefined && !isFirstHolder(state) && state.createdAtMs > createdAtMs;
+  // With an external CA, an administrator may never have had a record.
+  if ((record === undefined && state !== undefined) || isNameReused) return `${name}, who added it, was removed`;
+  if (record?.disabled === true) return `${name}, who added it, is disabled`;
   // An unreadable policy is itself a problem to notify of.
   if (!activePolicy.known || activePolicy.isUnreadable) return undefined;
-  const isStillAdmin = isAdmin(activePolicy.rules.policy, name, toPolicyUser(record).groups);
+  const isStillAdmin = isAdmin(
+    activePolicy.rules.policy,
+    name,
+    record === undefined ? [] : toPolicyUser(record).groups,
+  );
   return isStillAdmin ? undefined : `${name}, who added it, is no longer an administrator`;
 }

@@ -93,12 +93,13 @@ test('a notification about an access request outlasts the registry that could no
 test('a receiver gets nothing once the administrator who added it has left', async (t) => {
   const { r1 } = await openRestoreBench(t, STORES[0]);
   const { receivers, activePolicy } = r1.registry.services;
-  const yaml = `admins: ['group:ops']`;
+  const yaml = `admins: ['group:ops', external]`;
   await r1.call(AdminService.setPolicy, { yaml, expectedVersion: 0n, checkOnly: false });
   const promote = () => r1.putUser('ada', { groups: ['ops'], password: 'correct horse' });
   await promote();
   const request = admin.AddReceiverRequest.fromPartial({ url: 'http://127.0.0.1:1/', only: 'requests' });
   await r1.call(AdminService.addReceiver, { ...request, name: 'chat' });
+  await receivers.add({ ...request, name: 'pager' }, 'user/external');
   await receivers.add({ ...request, name: 'phone' }, 'user/ada');
   for (const [change, cause] of [
     [() => undefined, undefined],
@@ -111,7 +112,7 @@ test('a receiver gets nothing once the administrator who added it has left', asy
     await change();
     await activePolicy.catchUp();
     const names = receivers.subscribedTo('requests').map(({ name }) => name);
-    assert.deepEqual(names, cause ? ['chat'] : ['chat', 'phone'], String(cause));
+    assert.deepEqual(names, cause ? ['chat', 'pager'] : ['chat', 'pager', 'phone'], String(cause));
     assert.match(receivers.listWarnings()[0]?.detail ?? '', cause ?? /^$/);
   }
   assert.match((await receivers.test('phone')).failure, /was removed/);
