@@ -20,7 +20,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     verifier,
     refusal: () => undefined,
     findUserState: () => undefined,
-    leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
+    leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }), findCutoffMs: () => 0 },
     ready: async () => true,
     published: () => undefined,
     findAppAccessEnd: () => Infinity,
@@ -46,6 +46,21 @@ test('a session is bound to the user, the calling root proxy and its key, and la
   const { user, proxy, login, key } = verdict.content;
   assert.deepEqual({ user, proxy, login, key }, { user: 'alice', proxy: 'p1', login: 'l1', key: KEY });
   assert.equal(validMs, 900_000);
+});
+
+test('a session for a published service is no older than the cutoff that agents have for its user', async () => {
+  const one = { at: '20022', user: 'ci', leaf: 'berlin', node: 'web', port: 22, loginAtMs: 2_000 };
+  for (const [cutoffMs, expected] of [
+    [1_000, 2_000],
+    [3_000, 3_000],
+  ]) {
+    const { permission, verifier } = await opened({
+      published: () => one,
+      leafPolicies: { findCutoffMs: () => cutoffMs },
+    });
+    const { statement } = await permission.session({ accessToken: '', key: KEY, app: '', published: one.at }, 'p1');
+    assert.equal((await verifier.session(statement)).content.loginAtMs, expected);
+  }
 });
 
 test('a session for a published service allows only that service', async () => {

@@ -23,7 +23,7 @@ export interface GrantIssuerDeps {
   /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
   readonly findUserState: (user: string) => UserState | undefined;
-  readonly leafPolicies: Pick<LeafPolicySigner, 'get' | 'getRevocationList'>;
+  readonly leafPolicies: Pick<LeafPolicySigner, 'get' | 'getRevocationList' | 'findCutoffMs'>;
   /** Signs the JWT that identifies a user to an app. */
   readonly signAssertion: (user: string, app: string, lifetimeMs: number) => Promise<string>;
   readonly findApp: (host: string) => WebApp | undefined;
@@ -196,7 +196,8 @@ export class GrantIssuer {
   #signPublishedSession(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
     const one = this.#deps.published(at);
     if (one === undefined) throw denied(`nothing is published at ${at}`);
-    const { user, loginAtMs } = one;
+    const { user } = one;
+    const loginAtMs = Math.max(one.loginAtMs, this.#deps.leafPolicies.findCutoffMs(user));
     const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(one) };
     const validMs = MAX_SESSION_LIFETIME_MS;
     return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };

@@ -139,6 +139,12 @@ export class LeafPolicySigner {
     return sign({});
   }
 
+  /** Returns the time before which agents refuse a user's logins. It may be later than the user's own revocation. */
+  findCutoffMs(user: string): number {
+    this.#refresh();
+    return this.#revoked.get(`user/${user}`) ?? 0;
+  }
+
   #refresh(): void {
     const { policy, mirror } = this.#deps;
     const records = mirror.under(REVOCATIONS_PREFIX);
