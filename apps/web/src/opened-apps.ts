@@ -3,7 +3,7 @@
 /** In localStorage, `<OPENED><host>` holds `<time> <user>`: the app's last user, and since when. */
 const OPENED = 'xylem-user ';
 /** In localStorage while the apps have yet to be told. It holds the `owner` who has signed in since, if any. */
-const UNTOLD = 'xylem-left';
+const PENDING_NOTICE = 'xylem-left';
 const TIMEOUT_MS = 5_000;
 
 export function listOpenedApps(): readonly string[] {
@@ -28,15 +28,15 @@ export function formatAppUrl(host: string, path: string): string {
 
 /** Notes that a user has left, for `tellOpenedApps`, which another page calls if this one is closed. */
 export function noteUserLeft(nextOwner = ''): void {
-  localStorage.setItem(UNTOLD, nextOwner);
+  localStorage.setItem(PENDING_NOTICE, nextOwner);
 }
 
 /** @param isFinal Whether the user's logins have ended. Until then the cache can fill again, so the note stays. */
 export async function tellOpenedApps(isFinal: boolean): Promise<void> {
-  const next = localStorage.getItem(UNTOLD);
+  const next = localStorage.getItem(PENDING_NOTICE);
   if (next === null) return;
   await Promise.all(listOpenedApps().map((host) => tellApp(host, { next })));
-  if (isFinal && localStorage.getItem(UNTOLD) === next) localStorage.removeItem(UNTOLD);
+  if (isFinal && localStorage.getItem(PENDING_NOTICE) === next) localStorage.removeItem(PENDING_NOTICE);
 }
 
 /** Never rejects, because the app may have been removed. Unlike a navigation, this passes by the app's service worker. */

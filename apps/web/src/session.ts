@@ -275,8 +275,8 @@ export async function loadSession(): Promise<void> {
   // If another tab has changed the user in the meantime, this response may be about the previous one.
   if (userBefore !== localStorage.getItem(USER)) return loadSession();
   const { user, owner } = loaded;
-  const isNamesake = owner !== undefined && owner !== (localStorage.getItem(OWNER) ?? owner);
-  if (user !== userBefore || isNamesake) noteUserLeft(owner);
+  const isNameReused = owner !== undefined && owner !== (localStorage.getItem(OWNER) ?? owner);
+  if (user !== userBefore || isNameReused) noteUserLeft(owner);
   if (owner !== undefined) localStorage.setItem(OWNER, owner);
   const ending = endLogins(user);
   keepReceipt(`${loaded.notAfterMs} ${user}`, user, loaded.receipt);

@@ -4,6 +4,7 @@ import type { IdentityRecord } from '@xylem/pki';
 import type { IdentityStore } from '../certificates/identities/identities.ts';
 import { removedSiteKey } from '../certificates/identities/site-removals.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { FINGERPRINT_LENGTH } from './joining/join-tokens.ts';
 import type { JoinTokenStore } from './joining/join-tokens.ts';
 
 export interface SiteEndServices {
@@ -18,7 +19,6 @@ export interface SiteEndServices {
 }
 
 export const PROXIES_PREFIX = `${IDENTITIES_PREFIX}proxy/`;
-export const FINGERPRINT_LENGTH = 8;
 const REASON = 'its site was removed';
 
 /** Returns the site that a root proxy serves, unless it is revoked or bound to none. */

@@ -15,7 +15,8 @@ import { labelsKey } from '../store/records/label-record.ts';
 import { describeKnownAgent } from './inventory/inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { MachineServices } from './services.ts';
-import { FINGERPRINT_LENGTH, listSiteProxies, withdrawFromSite } from './site-end.ts';
+import { FINGERPRINT_LENGTH } from './joining/join-tokens.ts';
+import { listSiteProxies, withdrawFromSite } from './site-end.ts';
 import { readPage } from '../store/paging.ts';
 
 type Services = Pick<

@@ -206,7 +206,7 @@ export class ResourceReconciler {
       return refuse([{ ...scope.source, message: excess }, ...planned.problems]);
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
-    problems.push(...(await findHeirs(new StagedStore(this.#deps.store, snapshot), stage, changes)));
+    problems.push(...(await findNameReuseProblems(new StagedStore(this.#deps.store, snapshot), stage, changes)));
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
     const removals = changes.filter(isCountedRemoval);
@@ -318,7 +318,7 @@ async function findPolicyWarnings(
 }
 
 /** Reports the created users who would inherit from an earlier user. What the run itself grants or deletes does not count. */
-async function findHeirs(
+async function findNameReuseProblems(
   before: StagedStore,
   after: StagedStore,
   changes: readonly Change[],

@@ -73,7 +73,7 @@ const DEFAULT_TTL_S = 600;
 const MAX_TTL_S = 24 * 60 * 60;
 const MS_PER_SECOND = 1_000;
 const FINGERPRINT = /^[0-9a-f]{8}$/;
-const FINGERPRINT_LENGTH = 8;
+export const FINGERPRINT_LENGTH = 8;
 /** Limit on unused tokens, as a guard against runaway scripts. */
 const MAX_TOKENS = 10_000;
 

@@ -24,7 +24,13 @@ import { chooseAuthority, normalizeHost } from './authority.ts';
 import { addCorsHeaders, preflightHeaders } from './cors.ts';
 import { isFromProgram, isNavigation } from './fetch-metadata.ts';
 import { CookieOwners, GUEST } from './cookie-owners.ts';
-import { completeHandover, hasOtherOwner, noteOwnership, sendLastWorker, updatesOrphanedWorker } from './handover.ts';
+import {
+  completeHandover,
+  hasOtherOwner,
+  noteOwnership,
+  sendUnregisteringWorker,
+  updatesOrphanedWorker,
+} from './handover.ts';
 import { readAppCookie } from './form-posts.ts';
 import { sendPage } from './pages.ts';
 import { explainToBrowser } from './error-pages.ts';
@@ -259,7 +265,7 @@ export class WebAppProxy {
       const fail = (): void => this.#fail(exchange, failure, request, client?.user ?? '');
       const isSignedOut = failure instanceof HttpStatusError && failure.status === 401;
       if (isSignedOut && request !== undefined && updatesOrphanedWorker(request))
-        return await sendLastWorker(request).catch(fail);
+        return await sendUnregisteringWorker(request).catch(fail);
       if (!(failure instanceof SignInPromptError)) return fail();
       await sendPage(exchange, failure.status, failure.page, Object.entries(failure.headers)).catch(fail);
     }

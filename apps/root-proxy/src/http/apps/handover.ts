@@ -18,7 +18,7 @@ const CLEAR_ALL: HeaderField = ['Clear-Site-Data', '"cache", "storage"'];
 const SOMEONE_ELSE = 'unknown';
 /** The value of the worker's cookie from its user's leaving until a user fetches the worker again. */
 const ORPHANED = 'orphaned';
-const LAST_WORKER = `self.oninstall = () => self.skipWaiting();
+const UNREGISTERING_WORKER = `self.oninstall = () => self.skipWaiting();
 self.onactivate = (event) => event.waitUntil(self.registration.unregister().then(async () => {
   for (const tab of await self.clients.matchAll()) tab.navigate(tab.url);
 }));`;
@@ -82,13 +82,13 @@ export function updatesOrphanedWorker(request: Request): boolean {
  * Answers that check with a worker that removes itself, and leaves the storage. Nothing else reaches a worker after a
  * sign-out, or from a web UI on another site, whose requests clear only a partition of the storage.
  */
-export function sendLastWorker({ exchange }: Request): Promise<void> {
+export function sendUnregisteringWorker({ exchange }: Request): Promise<void> {
   const headers: HeaderList = [
     ['Content-Type', 'text/javascript'],
     ['Service-Worker-Allowed', '/'],
     ['Cache-Control', 'no-store'],
   ];
-  const body = { chunks: Readable.from([Buffer.from(LAST_WORKER)]), trailers: () => [] };
+  const body = { chunks: Readable.from([Buffer.from(UNREGISTERING_WORKER)]), trailers: () => [] };
   return exchange.respond({ status: 200, reason: undefined, headers }, body);
 }
 
