@@ -17,17 +17,20 @@ export async function checkFirstSignOn(
   login: ExternalLogin,
 ): Promise<void> {
   const { user, issuer, subject } = login;
-  const refuse = (cause: string): RegistryRequestError =>
-    new RegistryRequestError('denied', `${cause}; ask an administrator to run: xylem users add ${user} --no-password`);
+  const remedy = `ask an administrator to run: xylem users add ${user} --no-password`;
   await Promise.all([checkNotDeactivated(store, login), activePolicy.catchUp()]);
   if ((await listInheritance(store, user)).length > 0)
-    throw refuse(`an earlier user was called ${user}, and you would inherit their access`);
+    throw new RegistryRequestError(
+      'denied',
+      `an earlier user was called ${user}, and you would inherit their access; if that was you, ${remedy} --inherit`,
+    );
   // A new name at the provider makes a new user, which must not free the person of a block or a restriction.
   const earlier = (await users.list())
     .filter(({ name, external }) => name !== user && external?.issuer === issuer && external.subject === subject)
     .find(({ name, groups, disabled }) => disabled || isRestricted(activePolicy.rules.policy, name, groups));
   if (earlier !== undefined)
-    throw refuse(
-      `this single sign-on account belongs to the ${earlier.disabled ? 'disabled' : 'restricted'} user ${earlier.name}`,
+    throw new RegistryRequestError(
+      'denied',
+      `this single sign-on account belongs to the ${earlier.disabled ? 'disabled' : 'restricted'} user ${earlier.name}; ${remedy}`,
     );
 }

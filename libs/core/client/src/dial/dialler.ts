@@ -292,7 +292,7 @@ export class Dialler {
     const problem =
       offered === undefined
         ? `${name} is unknown, offline or not accessible to you${formatNodeSuggestion(name, nodes)}`
-        : `${name} offers port ${offered.map(formatPort).join(', ')}, not ${formatPort(target.port)}; to offer another port, run xylem nodes add on the agent's machine`;
+        : `${name} offers port ${offered.map(formatPort).join(', ')}, not ${formatPort(target.port)}, to you; if a rule closes that port, xylem connect names the rule; otherwise run xylem nodes add on the agent's machine`;
     throw new CommandError(STATUS.noHost, problem);
   }
 
