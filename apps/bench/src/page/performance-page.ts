@@ -16,11 +16,6 @@ limits, and the other tunnels with their defaults except as listed here.
 The *server* faces the internet, the *agent* runs next to the node, and the *client* runs next to the user. CPU time
 (user and system) and memory are summed over these processes. Xylem's registry forwards no data, so it is left out. "Up" is from the user to the node.
 
-If other people's accounts are running processes on the client machine, \`xylem forward\` also
-[checks which local account](../use/port-forwarding.md#choose-who-may-use-the-port) opened each connection. The check reads
-the kernel's socket table, which slows dials while the table holds thousands of sockets in TIME_WAIT. No other account
-was active during the benchmark, so the results do not include the cost of this check.
-
 The outage benchmark runs the whole fleet on one machine, so 10,000 agents need fast cores. On two 2 GHz Xeon cores, the
 four processes that run them stall for longer than a root proxy waits for a PONG, and the agents lose their tunnels. Even
 on faster cores, the shared CPU sets the time of the recovery, and the agents use more of it than the root proxies. For a
