@@ -62,7 +62,7 @@ export function PublicationTable({ publications, onChange }: TableProps) {
   const rows = publications.flatMap((each) => [undefined, ...each.keys].map((key) => ({ ...each, key })));
   return (
     <PagedTable label="Published ports" headings={headings} items={rows}>
-      {({ at, to, user: owner, requiresKey, keys, key, passthrough, isApp, sources }) => (
+      {({ at, to, user: owner, requiresKey, keys, key, passthrough, isApp, sources, isSuspended }) => (
         <tr key={`${at} ${owner} ${key?.name}`}>
           <th scope="row" class="wrap">
             {key === undefined ? (
@@ -71,6 +71,7 @@ export function PublicationTable({ publications, onChange }: TableProps) {
                 <small>
                   to {to}
                   {passthrough && ', with TLS passthrough'}
+                  {isSuspended && ' (suspended)'}
                 </small>
               </>
             ) : (

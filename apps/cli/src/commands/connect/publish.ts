@@ -195,11 +195,14 @@ async function listPublished(config: ClientConfig, json: boolean): Promise<strin
   const all = published.map((each) => ({ ...each, at: addressAt(config, root, each.at) }));
   if (json) return formatJsonOutput({ published: all });
   if (all.length === 0) return 'nothing is published\n';
-  const rows = all.flatMap(({ at, to, user, keys, passthrough, sources }) =>
+  const rows = all.flatMap(({ at, to, user, keys, passthrough, sources, isSuspended }) =>
     (passthrough === true ? ['anyone, with TLS passthrough'] : describeClients(keys)).map((clients) =>
-      [at, to, user, sources === undefined ? clients : `${clients}, only${describeSources(sources)}`].map(
-        escapeUnprintable,
-      ),
+      [
+        isSuspended === true ? `${at} (suspended)` : at,
+        to,
+        user,
+        sources === undefined ? clients : `${clients}, only${describeSources(sources)}`,
+      ].map(escapeUnprintable),
     ),
   );
   const width = all.some(({ keys, passthrough, sources }) => (keys ?? passthrough ?? sources) !== undefined) ? 4 : 3;

@@ -87,7 +87,10 @@ export class PublicationService {
     return {
       root: hosts[0] ?? '',
       at,
-      published: visible.map(describePublication),
+      published: visible.map((each) => ({
+        ...describePublication(each),
+        ...(this.at(each.at) === undefined && { isSuspended: true }),
+      })),
       ...(key?.secret !== undefined && { secret: key.secret }),
     };
   }

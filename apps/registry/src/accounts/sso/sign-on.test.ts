@@ -81,9 +81,11 @@ test('keys, passkeys and publications lapse seven days after the last sign-on, a
   const request = wire.GetSessionRequest.fromPartial({ published: '20000', key: Buffer.from('key') });
   const isServed = (): Promise<boolean> =>
     proxy.unary(RegistryService.getSession, request, WAIT_MS).then(Boolean, () => false);
+  const isSuspended = async (): Promise<unknown> =>
+    (await registry.services.publications.answer('dora', Date.now(), {})).published[0].isSuspended;
   const assertAllWork = async (): Promise<void> => {
     await eventually(async () => (await ssh.logIn()).accessToken !== '' && (await isServed()));
-    assert.equal((await byPasskey()).status, 200);
+    assert.deepEqual([(await byPasskey()).status, await isSuspended()], [200, undefined]);
   };
 
   await editUser('dora', { passkeys: [passkey.record] }, daysAgo(6.99));
@@ -96,6 +98,7 @@ test('keys, passkeys and publications lapse seven days after the last sign-on, a
     const { code, error } = await byPasskey();
     assert.match(`${code}: ${error}`, /^sign-on-required: your passkey has lapsed.*; to renew it/);
     await eventually(async () => !(await isServed()));
+    assert.equal(await isSuspended(), true);
   }
 
   await bench.replacePolicy(`requireMfa: [everyone]\nrules: [${EVERYONE}]`);

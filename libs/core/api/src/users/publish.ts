@@ -129,6 +129,7 @@ const responseSchema = z.object({
       sources: z.array(line).optional(),
       passthrough: z.boolean().optional(),
       isApp: z.boolean().optional(),
+      isSuspended: z.boolean().optional(),
     }),
   ),
   /** The new key, if one was requested. */

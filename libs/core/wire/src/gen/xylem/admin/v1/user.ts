@@ -505,6 +505,8 @@ export interface Publication {
     | undefined;
   /** The networks (CIDR) from which clients may connect. Empty for all. */
   sources: string[];
+  /** Whether it is not served for now, because the policy denies it or its user's single sign-on has lapsed. */
+  isSuspended?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5512,6 +5514,7 @@ function createBasePublication(): Publication {
     passthrough: undefined,
     isApp: undefined,
     sources: [],
+    isSuspended: undefined,
     _unknownFields: {},
   };
 }
@@ -5541,6 +5544,9 @@ export const Publication: MessageFns<Publication> = {
     }
     for (const v of message.sources) {
       writer.uint32(66).string(v!);
+    }
+    if (message.isSuspended !== undefined) {
+      writer.uint32(72).bool(message.isSuspended);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5630,6 +5636,14 @@ export const Publication: MessageFns<Publication> = {
             message.sources.push(reader.string());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isSuspended = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5663,6 +5677,7 @@ export const Publication: MessageFns<Publication> = {
     message.passthrough = object.passthrough ?? undefined;
     message.isApp = object.isApp ?? undefined;
     message.sources = object.sources?.map((e) => e) || [];
+    message.isSuspended = object.isSuspended ?? undefined;
     return message;
   },
 };
