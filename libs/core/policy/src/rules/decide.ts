@@ -8,7 +8,7 @@ import { stricterMfa } from './mfa.ts';
 import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { coversPort, firstPortOutside, includesPort } from './ports.ts';
-import { isAdmin, matchesSubject, resolvePrincipals, listSubjectKeys } from './principals.ts';
+import { isAdmin, matchesSubject, resolvePrincipals, listSubjectKeys, matchesOnlyUnconfirmed } from './principals.ts';
 import type { Principals } from './principals.ts';
 import {
   explainAllow,
@@ -210,6 +210,7 @@ function buildDecision(
       allowed: false,
       rule: denying.name,
       ...(denying.reservedFor && { reservedFor: denying.reservedFor[0]?.host }),
+      ...(matchesOnlyUnconfirmed(denying, principals) && { isUnconfirmed: true }),
       recordedBy: undefined,
       get reason() {
         return explainDeny(denying, allowing, principals, query);

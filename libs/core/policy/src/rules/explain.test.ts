@@ -77,3 +77,15 @@ test('a user who is refused is told what the rules require, and of which target'
     assert.match(formatDenial(evaluatePolicy(buildPolicy(rules), query), query), message);
   }
 });
+
+test('a user learns if a denial is due only to unconfirmed groups', () => {
+  const subjects = ['contractors', 'unconfirmed:@all'].map((group) => ({ kind: 'group', group }));
+  const policy = buildPolicy([{}, { effect: 'deny', subjects }]);
+  for (const [groups, message] of [
+    [['unconfirmed:@all'], /had no groups claim; sign on again/],
+    [['unconfirmed:@all', 'contractors'], /an administrator can change the rule$/],
+  ]) {
+    const query = { ...ALICE_AT_WEB, groups };
+    assert.match(formatDenial(evaluatePolicy(policy, query), query), message);
+  }
+});

@@ -8,7 +8,7 @@ import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
 import { formatTarget, formatPort, isNetworkHost, isNetworkPattern, isPort, isUdp } from '@xylem/base';
 import { SSH_PORT, includesPort, formatPortSpec } from './ports.ts';
-import { matchesSubject, UNCONFIRMED_PREFIX } from './principals.ts';
+import { matchesSubject, matchesOnlyUnconfirmed } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { isExclusiveRule } from './reservations.ts';
 import { subjectKey } from './rule-index.ts';
@@ -72,7 +72,7 @@ export function explainDeny(
   const denied = app
     ? `${formatReservation(formatTarget(query), subjectText(rule, principals), rule.name, app.host)}${formatUntil(rule)}`
     : `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatDialTarget(query)}${formatSelection(rule)}${formatUntil(rule)}`;
-  if (subjectText(rule, principals).startsWith(`group:${UNCONFIRMED_PREFIX}`)) return `${denied}, ${UNCONFIRMED_CAUSE}`;
+  if (matchesOnlyUnconfirmed(rule, principals)) return `${denied}, ${UNCONFIRMED_CAUSE}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
@@ -279,12 +279,13 @@ export function permitsConnection(
  * access nor whether the node exists. `PolicyDecision.reason` has those details, for administrators.
  */
 export function formatDenial(
-  { allowed, rule, recordedBy, sealedBy, requestable, reservedFor }: Omit<PolicyDecision, 'reason'>,
+  { allowed, rule, recordedBy, sealedBy, requestable, reservedFor, isUnconfirmed }: Omit<PolicyDecision, 'reason'>,
   query: Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port' | 'isDatabase' | 'app'>,
 ): string {
   const { user } = query;
   // Recording, sealing and a request under a port rule concern the port, even if the dial is for an app.
   const target = allowed || (requestable && !requestable.apps) ? formatTarget(query) : formatDialTarget(query);
+  if (isUnconfirmed === true) return `rule ${rule} of the policy denies ${target} to ${user}, ${UNCONFIRMED_CAUSE}`;
   if (reservedFor !== undefined)
     return `${formatReservation(target, user, rule ?? '', reservedFor)}; open an app by its host name instead`;
   if (sealedBy !== undefined && query.isDatabase === true) {

@@ -5,6 +5,7 @@ import { evaluatePolicy, evaluatePolicyForAnyPort, listMatchingRules, listUserRu
 import { isClusterTarget, KUBERNETES_PORT } from './kubernetes.ts';
 import { stricterMfa } from './mfa.ts';
 import { coversTargetPattern, isAmbiguousHost, isRestrictingRule } from './networks.ts';
+import { matchesOnlyUnconfirmed, resolvePrincipals } from './principals.ts';
 import { findRequestableRules } from './requests.ts';
 import type { Policy, PolicyDecision, PolicyQuery, PortSpec, Rule } from './types.ts';
 
@@ -85,6 +86,7 @@ export function evaluatePolicyWithAliases(
       rule: denying.name,
       recordedBy: undefined,
       reservedFor: denying.reservedFor?.[0]?.host,
+      isUnconfirmed: matchesOnlyUnconfirmed(denying, resolvePrincipals(policy, query.user, query.groups)),
       reason,
     };
   }

@@ -1,5 +1,5 @@
 import { getRuleIndex, subjectKey } from './rule-index.ts';
-import type { Policy, Subject } from './types.ts';
+import type { Policy, Rule, Subject } from './types.ts';
 
 /** Starts the groups with which a registry applies restrictions to users whose memberships it cannot confirm. */
 export const UNCONFIRMED_PREFIX = 'unconfirmed:';
@@ -32,6 +32,13 @@ export function matchesSubject(subject: Subject, principals: Principals): boolea
     case 'group':
       return principals.groups.has(subject.group);
   }
+}
+
+/** Whether a rule that matches the user does so only through a group with `UNCONFIRMED_PREFIX`. */
+export function matchesOnlyUnconfirmed({ subjects }: Pick<Rule, 'subjects'>, principals: Principals): boolean {
+  return subjects.every(
+    (each) => (each.kind === 'group' && each.group.startsWith(UNCONFIRMED_PREFIX)) || !matchesSubject(each, principals),
+  );
 }
 
 /** Whether the user is an administrator. `everyone` is ignored, even if a programmatically built policy lists it. */

@@ -221,6 +221,8 @@ export interface PolicyDecision {
   readonly requestable?: RequestableRule;
   /** Set if the dial is denied because it leads to the upstream of this exclusive or restricted app. */
   readonly reservedFor?: string | undefined;
+  /** Set if the deny rule applies only because the user's groups are not confirmed. */
+  readonly isUnconfirmed?: boolean;
   /** Set if the allowed dial needs a recent second factor. The caller must check it with `findMfaDenial`. */
   readonly mfa?: MfaRequirement;
   /** A one-line explanation, computed lazily. */
