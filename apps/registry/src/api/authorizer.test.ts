@@ -39,6 +39,7 @@ function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuth
     mayAudit: (user: string) => user === 'root' || user === 'reader',
   };
   return new RegistryAuthorizer({
+    confirmations: { refusedRevoked: () => undefined },
     domain: DOMAIN,
     activePolicy,
     callers: { refusal: () => refusal, issuerRefusal: () => undefined, isDeactivated: () => false },

@@ -11,6 +11,7 @@ import type { ActivePolicy } from '../access/policy/active-policy.ts';
 import { NOT_LOADED } from '../accounts/users/callers.ts';
 import type { CallerChecker } from '../accounts/users/callers.ts';
 import { SITE_PROXY_METHODS } from '@xylem/wire/registry';
+import type { ChangeConfirmations } from '../cluster/updates/confirmations.ts';
 import type { SiteProxies } from '../cluster/site-proxies.ts';
 
 export interface AuthorizerDeps {
@@ -19,6 +20,7 @@ export interface AuthorizerDeps {
   readonly callers: Pick<CallerChecker, 'refusal' | 'issuerRefusal' | 'isDeactivated'>;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly siteProxies: Pick<SiteProxies, 'findSite'>;
+  readonly confirmations: Pick<ChangeConfirmations, 'refusedRevoked'>;
 }
 
 interface GuardedMethod {
@@ -85,6 +87,7 @@ export class RegistryAuthorizer {
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;
     const refusal = callers.refusal(actor, issuedAtMs);
     if (refusal === NOT_LOADED) throw new RegistryRequestError('unavailable', refusal);
+    if (refusal !== undefined && identity.kind === 'proxy') this.#deps.confirmations.refusedRevoked(identity.proxy);
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
     const callerName = this.#findName(identity, role);
     if (callerName === undefined) throw deny(REQUIREMENTS[role]);

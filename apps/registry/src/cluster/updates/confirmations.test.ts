@@ -90,14 +90,19 @@ for (const [issuedAtMs, lost] of [
 }
 
 const HOUR_MS = 3_600_000;
-for (const [name, { ageMs, site, isRevoked, wasConnected }, expected] of [
+for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] of [
   ['lost just now', { ageMs: 0 }, /attic \(has no connection to a registry\)$/],
   ['lost for two hours', { ageMs: 2 * HOUR_MS, site: 'home' }, /has no connection.*identities revoke proxy\/attic$/],
   ['lost for two months', { ageMs: 1_440 * HOUR_MS }, /has no connection/],
   ['lost and revoked', { ageMs: 1_000, isRevoked: true }, /^confirmed$/],
-  ['cut off at its site and revoked', { ageMs: 1_000, site: 'home', isRevoked: true }, /was revoked while/],
+  ['cut off at its site and revoked', { ageMs: 1_000, site: 'home', isRevoked: true }, /has not learnt/],
   ['the same after its hour', { ageMs: 2 * HOUR_MS, site: 'home', isRevoked: true }, /^confirmed$/],
-  ['revoked while connected', { ageMs: 1_000, site: 'home', isRevoked: true, wasConnected: true }, /^confirmed$/],
+  ['revoked while connected', { ageMs: 1_000, site: 'home', isRevoked: true, wasConnected: true }, /has not learnt/],
+  [
+    'revoked, and refused when it returned',
+    { ageMs: 1_000, site: 'home', isRevoked: true, wasTold: true },
+    /^confirmed$/,
+  ],
 ] as const) {
   test(`a change is reported as enforced only if no root proxy may still serve: ${name}`, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] });
@@ -121,6 +126,7 @@ for (const [name, { ageMs, site, isRevoked, wasConnected }, expected] of [
     const session = { proxy: 'attic', issuedAtMs: 0, ask: () => undefined };
     if (wasConnected) confirmations.attach(session);
     confirmations.detach(session, false);
+    if (wasTold) confirmations.refusedRevoked('attic');
     t.mock.timers.tick(10_000);
     assert.match((await confirmations.wait())?.warning ?? 'confirmed', expected);
   });

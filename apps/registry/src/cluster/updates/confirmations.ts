@@ -54,7 +54,7 @@ const CAUSES = {
   silent: 'has not confirmed the latest change',
   unsent: 'will receive the change once the store responds and any large xylem apply has finished',
   lost: 'has no connection to a registry',
-  revoked: 'was revoked while it had no connection to a registry, and closes its connections within an hour',
+  revoked: 'has not learnt that it was revoked, and closes its connections within an hour',
   unsupported: 'cannot confirm changes until it and its registry are upgraded',
 } as const;
 
@@ -104,14 +104,14 @@ export class ChangeConfirmations {
 
   /** @param hasLeft Whether the root proxy has shut down, and so has nothing left to enforce. */
   detach(session: ConfirmingSession, hasLeft: boolean): void {
-    if (!this.#sessions.delete(session)) return;
-    if (hasLeft) this.#forget(session.proxy);
-    // It was revoked while it was connected, so there is no hour to wait for.
-    else if (this.#isSessionRevoked(session) && this.#findSession(session.proxy) === undefined) {
-      const stored = this.#readRecords().get(session.proxy);
-      if (stored !== undefined && this.#isRevoked(stored) && !this.#isRetired(stored))
-        this.#put(RECORDS_PREFIX + session.proxy, JSON.stringify({ ...stored, atMs: 0 }));
-    }
+    if (this.#sessions.delete(session) && hasLeft) this.#forget(session.proxy);
+  }
+
+  /** Records that a root proxy is being told of its revocation. A site proxy then closes its connections at once. */
+  refusedRevoked(proxy: string): void {
+    const stored = this.#readRecords().get(proxy);
+    if (stored !== undefined && this.#isRevoked(stored) && !this.#isRetired(stored))
+      this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ ...stored, atMs: 0 }));
   }
 
   answered(session: ConfirmingSession, revision: bigint): void {
@@ -122,7 +122,7 @@ export class ChangeConfirmations {
     if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
     state.revisionToSave = undefined;
     // A revoked root proxy may still answer while its connection closes. A newer record would report it as lost.
-    if (this.#isSessionRevoked(session)) return;
+    if (this.#isRevoked({ proxy: session.proxy, atMs: (session.issuedAtMs ?? Infinity) + 1 })) return;
     this.#save(session.proxy, revision);
   }
 
@@ -257,10 +257,6 @@ export class ChangeConfirmations {
     return site === undefined || Date.now() - stored.atMs > GONE_AFTER_MS + SITE_PROXY_CUT_OFF_MS;
   }
 
-  #isSessionRevoked({ proxy, issuedAtMs = Infinity }: ConfirmingSession): boolean {
-    return this.#isRevoked({ proxy, atMs: issuedAtMs + 1 });
-  }
-
   #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
     const text = this.#deps.store.mirror.get(revocationKey(`proxy/${proxy}`));
     return (decodeRevocation(text ?? '')?.beforeMs ?? 0) >= atMs;
@@ -286,8 +282,10 @@ export class ChangeConfirmations {
     const records = this.#readRecords();
     const ageOf = (proxy: string): number => Date.now() - (records.get(proxy)?.atMs ?? 0);
     for (const [proxy, { atMs }] of this.#clones) if (Date.now() - atMs > CLONE_MEMORY_MS) this.#clones.delete(proxy);
+    // Without its record, a revoked root proxy that still holds its lease would seem unable to confirm.
+    const members = new Set(this.#deps.replica.listRunning());
     for (const [proxy, stored] of records)
-      if (this.#isRetired(stored) && this.#findSession(proxy) === undefined) this.#forget(proxy);
+      if (this.#isRetired(stored) && !members.has(proxy) && this.#findSession(proxy) === undefined) this.#forget(proxy);
     this.#askAndSave([...this.#sessions.keys()].filter(({ proxy }) => ageOf(proxy) > REFRESH_MS));
     this.#requested = 0n;
     await this.#collect();
