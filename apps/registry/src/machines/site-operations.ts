@@ -174,8 +174,10 @@ function findReferences(
 ): Pick<admin.RemoveSiteResponse, 'rules' | 'apps' | 'published'> {
   const isLost = (target: Target): boolean => target.leaf === leaf && (nodes?.has(target.node) ?? true);
   const rules = policy.rules.filter(
-    ({ leaves, targets }) =>
-      leaves.includes(leaf) && (nodes === undefined || targets.some(({ node }) => nodes.has(node))),
+    ({ leaves, targets, isDerived }) =>
+      isDerived !== true &&
+      leaves.includes(leaf) &&
+      (nodes === undefined || targets.some(({ node }) => nodes.has(node))),
   );
   return {
     rules: rules.map(({ name }) => name),

@@ -156,7 +156,14 @@ export async function removeSite(
     );
   else if (result.retiresSshKeys === true)
     terminal.note(`a new site named ${leaf} gets new SSH CA keys, and cannot log in to this site's SSH servers\n`);
-  if (agent !== undefined && result.remainingAgents === 0 && result.hasLabels)
+  if (result.siteProxies.length > 0)
+    terminal.note('a site proxy had the keys of any self-signed web certificates, so those are being replaced\n');
+  if (agent === undefined || result.remainingAgents > 0) return;
+  if (result.retiresSshKeys === false)
+    terminal.note(
+      `site ${leaf} has no machine left, but stays with its keys, site proxies and publications, because it has an unused join token; to end it: xylem machines rm ${leaf}\n`,
+    );
+  else if (result.hasLabels)
     terminal.note(
       `site ${leaf} has no machine left, but keeps its labels; to delete them: xylem machines rm ${leaf}\n`,
     );
