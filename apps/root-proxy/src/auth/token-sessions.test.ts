@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementSigner } from '@xylem/pki/statements';
+import { eventually } from '@xylem/testkit/eventually';
 import { TokenSessions } from './token-sessions.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -101,4 +102,35 @@ test('an assertion is soon replaced if it lists groups that this root proxy neve
     sessions.close();
     assert.equal(fetches, expectedFetches, JSON.stringify([groups, endMs]));
   }
+});
+
+test("a publication that returns to its address does not find the session of the address's user in between", async (t) => {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const signer = new StatementSigner({ issuer: () => authority });
+  const signed = new Map<string, string>();
+  let publisher = 'ci';
+  const sessions = new TokenSessions({
+    proxy: 'p1',
+    domain: DOMAIN,
+    trust: () => authority.ca,
+    async fetchStatement({ key }) {
+      const login = { user: publisher, login: 'published 20000', loginAtMs: 0 };
+      const statement = signer.session({ ...login, proxy: 'p1', key, only: 'web.berlin:80' }, HOUR_MS / 4);
+      signed.set(statement, publisher);
+      return { statement, assertion: '', validMs: HOUR_MS / 4 };
+    },
+    refusal: () => undefined,
+  });
+  t.after(() => sessions.close());
+  const visit = async (user: string) => {
+    const { userRequest } = await sessions.visit({ at: '20000', user, leaf: 'berlin', node: 'web', port: 80 });
+    return signed.get(userRequest.who.value);
+  };
+  assert.equal(await visit('ci'), 'ci');
+  publisher = 'alice';
+  sessions.renewAll();
+  assert.equal(await visit('alice'), 'alice');
+  await eventually(() => signed.size === 3);
+  publisher = 'ci';
+  assert.equal(await visit('ci'), 'ci');
 });

@@ -74,6 +74,12 @@ export class TokenSessions {
         const { statement, assertion, validMs, mfaProof, userId = '', userCreatedAtMs = 0n } = response;
         await this.#keepMfaProof(accessToken, mfaProof);
         const session = published === '' ? undefined : await this.#verifier.session(statement);
+        // A session is renewed for a while after its last use, by when the address may be someone else's.
+        if (
+          session?.kind === 'verified' &&
+          what !== formatPublishedKey(published, session.content.user, session.content.only)
+        )
+          throw new Error(`the publication at ${published} has changed`);
         const loginAtMs = session?.kind === 'verified' ? session.content.loginAtMs : 0;
         const fields = [statement, assertion, loginAtMs, userId, userCreatedAtMs, response.signedInUntilMs ?? 0n];
         // The registry may have signed during a change that was reversed before it was sent to this root proxy.
@@ -194,8 +200,7 @@ export class TokenSessions {
   /** Authorises a dial to a published target. Rejects if no registry allows it. */
   async visit({ at, user, leaf, node, port }: PublishedDial): Promise<AuthorizedPublishedDial> {
     const dial = { user, leaf, node, port };
-    // The cache key includes the target, because what is published at an address can change at any time.
-    const key = `  ${at} ${user} ${formatTarget(dial)}`;
+    const key = formatPublishedKey(at, user, formatTarget(dial));
     const sign = async (target: Omit<SignedDialFields, 'user'>): Promise<carry.UserRequest> =>
       this.#signDial(await this.#obtainPublished(key, user), target, findSharedAppHost(at));
     const reauthorize: ReauthorizeDial = (target) =>
@@ -243,6 +248,11 @@ export class TokenSessions {
   close(): void {
     this.#statements.close();
   }
+}
+
+/** The cache key includes the user and the target, because what is published at an address can change at any time. */
+function formatPublishedKey(at: string, user: string, target = ''): string {
+  return `  ${at} ${user} ${target}`;
 }
 
 /** Hashes the groups that an app is told. */
