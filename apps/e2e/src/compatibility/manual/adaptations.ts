@@ -108,6 +108,14 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   // Users and their requests.
   [/production\.md.*: xylem diff/, { before: 'cd /opt/xylem/deploy/production', status: 1, output: /\+ User bob/ }],
   [/OPERATIONS\.md.*: xylem users add alice --group/, { before: 'xylem users rm alice --yes', add: '--inherit' }],
+  [
+    /users invite erin/,
+    {
+      before: 'add_user erin; xylem policy role erin auditor; xylem users rm erin --yes',
+      status: 1,
+      output: /inherit: auditors/,
+    },
+  ],
   [/OPERATIONS\.md.*: xylem login .*--user/, { before: 'restore_alice' }],
   [/xylem\.internal:7280/, { before: 'log_in; open_front_door' }],
   [/reset-mfa carol|access report --user bob/, { before: 'add_user carol; add_user bob' }],
