@@ -362,7 +362,12 @@ test('A50: users cannot publish at the host name of the web UI or of an app', as
   const rule = "{name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: ['*.example']}";
   await policies.initialise(`apps: {wiki.example: 'web.berlin:80'}\nrules: [${rule}]`, ADMIN);
   await whenever(({ version }) => version > 0);
-  const publications = new PublicationService({ users, activePolicy, hosts: ['root.example', 'www.example'] });
+  const publications = new PublicationService({
+    directory: { get: () => ({}) },
+    users,
+    activePolicy,
+    hosts: ['root.example', 'www.example'],
+  });
   const publish = (at: string): Promise<unknown> =>
     publications.answer('alice', Date.now(), { at, to: 'web.berlin:80' });
   await publish('shop.example');
