@@ -1,5 +1,4 @@
 import { useEffect } from 'preact/hooks';
-import { UploadStatus } from './files/upload-status.tsx';
 import { mayOpen, Navigation } from './navigation.tsx';
 import { followsShareLink, OpenScreen } from './open/open.tsx';
 import { endMarkedLogins, endMarkedLoginsLater, isSignOutUnfinished } from './receipts.ts';
@@ -7,7 +6,7 @@ import { followLink, path, screen } from './route.ts';
 import { signInError, RequestFailedError, loadSession, mayAudit, reloadIfUserLeft, session } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
 import { SitesScreen } from './sites/screen.tsx';
-import { LazyScreen } from './ui/lazy-screen.tsx';
+import { LazyScreen, LazyUploadStatus } from './ui/lazy-screen.tsx';
 import type { ScreenName } from './ui/lazy-screen.tsx';
 import { Empty, Screen } from './ui/screen.tsx';
 
@@ -91,7 +90,7 @@ function Page() {
       </a>
       <Navigation session={session.value} />
       <CurrentScreen />
-      <UploadStatus />
+      <LazyUploadStatus />
     </div>
   );
 }

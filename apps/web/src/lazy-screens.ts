@@ -12,6 +12,7 @@ export { ConnectionsScreen } from './connections/connections.tsx';
 export { MachineScreen } from './machines/screen.tsx';
 export { MeshScreen } from './mesh/mesh.tsx';
 export { FilesScreen } from './files/screen.tsx';
+export { UploadStatus } from './files/upload-status.tsx';
 export { RecordingsScreen } from './recordings/screen.tsx';
 export { DeviceScreen } from './device/screen.tsx';
 export { WatchScreen } from './terminals/watch.tsx';

@@ -27,3 +27,9 @@ export function LazyScreen({ name }: { readonly name: ScreenName }) {
     </main>
   );
 }
+
+/** Only the Files screen starts uploads, so their status loads with the screens. */
+export function LazyUploadStatus() {
+  const Loaded = loaded.value?.UploadStatus;
+  return Loaded === undefined ? null : <Loaded />;
+}
