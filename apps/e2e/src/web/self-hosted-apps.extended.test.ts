@@ -13,6 +13,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
 import { startKeycloak } from '@xylem/e2e-kit/keycloak';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { formatTrustFlag } from '@xylem/e2e-kit/trusted-certificate';
 import { openConnect } from '@xylem/harness';
 import { freeAddress, guardChild, findDownload, NEWER_PEBBLE, startPebble } from '@xylem/testkit';
 import { LONG_WAIT_MS } from '@xylem/testkit/deadlines';
@@ -233,6 +234,8 @@ test("an app receives Keycloak's form POST once the provider is named", async (t
     users: [{ ...person, credentials: [{ type: 'password', value: 'secret' }] }],
   });
   t.after(keycloak.stop);
+  const trusting = await openBrowser([await formatTrustFlag(readFileSync(keycloak.caFile, 'utf8'))]);
+  t.after(() => trusting.close());
   const query = `client_id=app&scope=openid&response_type=code&response_mode=form_post&redirect_uri=${origin}/callback`;
   const app = createServer((request, response) => {
     if (request.url === '/login')
@@ -242,7 +245,7 @@ test("an app receives Keycloak's form POST once the provider is named", async (t
   await once(app.listen(ports[2], '127.0.0.1'), 'listening');
   t.after(() => app.close());
   const logIn = async (by) => {
-    const page = await site.enter(browser, 'sso.localhost', by);
+    const page = await site.enter(trusting, 'sso.localhost', by);
     await page.goto(`${origin}/login`);
     await page.locator('#username').fill('ada');
     await page.locator('#password').fill('secret');
