@@ -111,6 +111,8 @@ test('two people take turns at Gitea in one browser, and each works in an accoun
   const [settings, home] = [`${apps.origin('git')}/user/settings`, apps.origin()];
   await apps.addUser('ben', 'family');
   const page = await openAs(settings, 'amy');
+  // The three entries must not pass for a redirect loop, even on a machine that makes them within seconds.
+  await page.addInitScript(`Date.now = () => ${Date.now()}`);
   assert.equal((await enterGitea(apps, page)).user, 'amy');
   const signOut = async () => {
     await page.goto(`${home}/account`);

@@ -95,7 +95,8 @@ async function open(host: string): Promise<void> {
 }
 
 function detectRedirectLoop(host: string): void {
-  const key = `opened ${host}`;
+  // A return after another sign-in is no loop, however quickly it comes.
+  const key = `opened ${host} ${session.value?.notAfterMs}`;
   const [openedAt = 0, earlierReturns = 0] = (sessionStorage.getItem(key) ?? '').split(' ').map(Number);
   const returns = Date.now() - openedAt < REDIRECT_LOOP_MS ? earlierReturns + 1 : 0;
   if (returns > 1) {
