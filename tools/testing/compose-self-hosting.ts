@@ -114,10 +114,13 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
     const token = xylem('tokens add --site home --ttl 1h').trim();
     up(token);
     /** Adds an app, and returns a function that requests its front page with a key. */
-    const addApp = (host: string, upstream: string): (() => string) => {
-      xylem(`apps add ${host} ${upstream}`);
+    const share = (host: string): void => {
       const key = /xylem_pk_\S+/.exec(xylem(`apps share ${host}`))?.[0] ?? '';
       writeFileSync(join(home, host), `Xylem-Key: ${key}`, { mode: 0o600 });
+    };
+    const addApp = (host: string, upstream: string): (() => string) => {
+      xylem(`apps add ${host} ${upstream}`);
+      share(host);
       const options = ['-H', `@${join(home, host)}`, '--connect-to', `::${published}`, `https://${host}/`];
       return () => run('sh', ['-c', 'curl -sk --noproxy "*" -m 5 "$@" || true', 'sh', ...options]);
     };
@@ -129,8 +132,9 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
       up('');
     };
     const rejoin = (): void => {
-      xylem('machines rm home/photos --yes');
+      assert.ok(xylem('machines rm home/photos --yes').includes(`no longer published or shared: ${APP}`));
       up(xylem('tokens add --site home --name photos').trim());
+      share(APP);
     };
     const steps: Readonly<Record<string, () => unknown>> = {
       'the first start': () => undefined,
