@@ -222,7 +222,7 @@ test('without session IDs, a forwarded connection is a copy only of a dial withi
 });
 
 test('a session stays one if it names its port only when it resumes', async () => {
-  const begun = leg(0, 5, 'p1').map((text) => text.replace(':22', ''));
+  const begun = leg(0, 5, 'p1').map((text) => text.replace('berlin:22', 'berlin'));
   assert.deepEqual(summarize(await find([...begun, ...leg(5, 9, 'p2', { resumed: true })])), ['s1 closed 9m 20B']);
 });
 
