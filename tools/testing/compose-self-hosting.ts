@@ -132,9 +132,8 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
       up('');
     };
     const rejoin = (): void => {
-      assert.ok(xylem('machines rm home/photos --yes').includes(`no longer published or shared: ${APP}`));
+      xylem('machines rm home/photos --yes');
       up(xylem('tokens add --site home --name photos').trim());
-      share(APP);
     };
     const steps: Readonly<Record<string, () => unknown>> = {
       'the first start': () => undefined,

@@ -62,5 +62,6 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
     state: revoked === undefined ? 'active' : 'revoked',
     detail: revoked?.reason ?? '',
     ...(record.lineage?.isUnattended === true && { unattendedReturn: true }),
+    ...(record.site !== undefined && { site: record.site }),
   };
 }

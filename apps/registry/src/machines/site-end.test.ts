@@ -13,7 +13,7 @@ import type { BenchRegistry } from '../testing/restore-bench.ts';
 import { STORES } from '../testing/world.ts';
 import { Absences } from './fleet/absences.ts';
 import { fleetDeviceKey } from './fleet/records.ts';
-import { revokeOutlivedSiteProxies } from './site-end.ts';
+import { endAbandonedSites, revokeOutlivedSiteProxies } from './site-end.ts';
 
 const HOST = 'till.example';
 const policy = (apps = `{ ${HOST}: { upstream: 'https://web.shop:443' } }`) => `admins: [ada]
@@ -36,6 +36,23 @@ async function setPolicy({ call, registry }: BenchRegistry, yaml: string): Promi
 
 const remove = ({ call }: BenchRegistry, agent = '', checkOnly = false) =>
   call(AdminService.removeSite, { leaf: 'shop', agent, checkOnly });
+
+const sweep = async ({ registry: { services } }: BenchRegistry) => {
+  await eventually(services.store.mirror.trackOwnWrites());
+  await Promise.all([endAbandonedSites(services, 'registry/r1'), endAbandonedSites(services, 'registry/r2')]);
+};
+
+/** Removes the last machine while another has a token. Resolves with a function that revokes the token. */
+async function removeAwaited(r1: BenchRegistry) {
+  await makeToken(r1.registry, { leaf: 'shop', name: 'spare' });
+  await remove(r1, 'nas');
+  await sweep(r1);
+  return async (at = r1) => {
+    await remove(at, 'spare');
+    await sweep(at);
+    return at;
+  };
+}
 
 /** Creates the site `shop` with one of everything, and a neighbour with a site proxy. */
 async function openShop(t: TestContext) {
@@ -112,6 +129,47 @@ for (const [way, giveUp, expected] of [
   ['a preview', ({ r1 }) => remove(r1, '', true), ['machine', ...OF_SITE, 'share key', ...OF_APP]],
   ['the removal of the site', ({ r1 }) => remove(r1), OF_APP],
   ['the removal of its last machine', ({ r1 }) => remove(r1, 'nas'), [...SETUP, ...OF_APP]],
+  [
+    'the removal and return of its last machine',
+    ({ r1 }, t) => remove(r1, 'nas').then(() => join(t, r1, 'nas')),
+    ['machine', 'SSH key', ...SETUP, 'port', 'share key', ...OF_APP],
+  ],
+  [
+    'the removal of its last machine while another has a token',
+    async ({ r1 }) => {
+      await removeAwaited(r1);
+    },
+    [...OF_SITE, 'share key', ...OF_APP],
+  ],
+  ['the end of that token', async ({ r1 }) => (await removeAwaited(r1))(), [...SETUP, ...OF_APP]],
+  [
+    'the end of that token, and the return of the machine',
+    async ({ r1 }, t) => join(t, await (await removeAwaited(r1))(), 'nas'),
+    ['machine', 'SSH key', ...SETUP, 'port', 'share key', ...OF_APP],
+  ],
+  [
+    'the use of that token, and the revocation of the new machine',
+    async ({ r1 }, t) => {
+      const revokeToken = await removeAwaited(r1);
+      await join(t, r1, 'other');
+      await sweep(r1);
+      await r1.registry.services.identities.revoke('leaf/shop/agent/other', 'stolen', 'ada');
+      await revokeToken();
+    },
+    [...OF_SITE, 'share key', ...OF_APP],
+  ],
+  [
+    'a restore, which loses that token',
+    async ({ r1, stop, restore, logs }) => {
+      const backup = await r1.takeBackup();
+      await removeAwaited(r1);
+      await stop();
+      const restored = await restore(backup, [logs]);
+      await sweep(restored);
+      return restored;
+    },
+    [...SETUP, ...OF_APP],
+  ],
   [
     'the removal of one of two machines',
     ({ r1 }, t) => join(t, r1, 'spare').then(() => remove(r1, 'nas')),

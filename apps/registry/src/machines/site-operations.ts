@@ -9,14 +9,14 @@ import { findSharedAppHost } from '@xylem/policy';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { isUnlisted } from '../certificates/identities/identities.ts';
-import { readFinalRemoval, renamedMachineKey, wasActiveSince } from '../certificates/identities/site-removals.ts';
+import { readFinalRemoval, wasActiveSince } from '../certificates/identities/site-removals.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
 import { labelsKey } from '../store/records/label-record.ts';
 import { describeKnownAgent } from './inventory/inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { MachineServices } from './services.ts';
 import { FINGERPRINT_LENGTH } from './joining/join-tokens.ts';
-import { listSiteProxies, withdrawFromSite } from './site-end.ts';
+import { isRenamed, isSiteAwaited, listMachines, listSiteProxies, withdrawFromSite } from './site-end.ts';
 import { readPage } from '../store/paging.ts';
 
 type Services = Pick<
@@ -82,28 +82,29 @@ async function removeSite(
     );
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   // This comes first, so that no agent can join after the list of agents has been read.
-  const { tokens, workloadRules, isAwaited } = await removeWaysToJoin({ leaf, agent, checkOnly }, context);
-  const records = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity)).flatMap(({ record }) => record ?? []);
+  const { tokens, workloadRules } = await removeWaysToJoin({ leaf, agent, checkOnly }, context);
+  const isAwaited = agent !== '' && (await isSiteAwaited(context, leaf, agent));
+  const records = await listMachines(store, leaf);
   const all = records
     .filter(isActive)
     .map((record) => ({ identity: record.identity, ...describeKnownAgent(store.mirror, record) }));
   const removed = all.filter((each) => agent === '' || each.agent === agent);
   const remaining = all.filter((each) => agent !== '' && each.agent !== agent);
   const named = `leaf/${leaf}/agent/${agent}`;
-  const isRenamed = agent !== '' && (await store.read(renamedMachineKey(named), String)).record !== undefined;
   const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
-  const endsSite = removed.length > 0 && remaining.length === 0 && !isAwaited;
-  const end = { leaf, isReversible: agent !== '' && !isRenamed };
+  const last = remaining.length === 0 ? removed.at(-1) : undefined;
+  const endsSite = last !== undefined && !isAwaited;
+  const end = { leaf, isReversible: agent !== '' && !(await isRenamed(store, named)), isAwaited };
   // A site without machines still has its SSH keys while a machine could return to it.
   const finalRemoval = await readFinalRemoval(store, leaf);
   const former = agent === '' && !endsSite ? records.find((each) => wasActiveSince(each, finalRemoval)) : undefined;
   const isGone = endsSite || agent === '';
   const siteProxies = isGone ? await listSiteProxies(store, leaf) : [];
-  const unpublished = (isGone ? publications.listForSite(leaf) : []).map(({ at }) => findSharedAppHost(at) ?? at);
+  const unpublished = isGone && !end.isReversible ? publications.listForSite(leaf) : [];
   // Revoke the last agent last, so that a repeated call still finds a site to end.
-  const revokedRequests = isGone && !checkOnly ? await withdrawFromSite(context, leaf, actor) : [];
+  const revokedRequests = isGone && !checkOnly ? await withdrawFromSite(context, end, actor) : [];
   for (const each of checkOnly ? [] : removed)
-    await identities.revoke(each.identity, reason, actor, false, endsSite && each === removed.at(-1) ? end : undefined);
+    await identities.revoke(each.identity, reason, actor, false, each === last ? end : undefined);
   if (!checkOnly && former !== undefined)
     await identities.revoke(former.identity, former.revoked?.reason ?? reason, actor, isUnlisted(former), end);
   // Revoke a named agent even without a record, because the store may have lost the record while the agent's
@@ -130,7 +131,7 @@ async function removeSite(
     isReversible: endsSite && end.isReversible,
     revokedRequests,
     siteProxies: siteProxies.map((identity) => identity.slice('proxy/'.length)),
-    unpublished: [...new Set(unpublished)],
+    unpublished: [...new Set(unpublished.map(({ at }) => findSharedAppHost(at) ?? at))],
     workloadRules,
     ...findReferences(activePolicy, leaf, lostNodes),
   };
@@ -140,7 +141,7 @@ async function removeSite(
 async function removeWaysToJoin(
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
   { joinTokens: tokens, fleet, workloadRules, actor }: Call & Services,
-): Promise<Pick<admin.RemoveSiteResponse, 'tokens' | 'workloadRules'> & { readonly isAwaited: boolean }> {
+): Promise<Pick<admin.RemoveSiteResponse, 'tokens' | 'workloadRules'>> {
   const siteTokens = (await tokens.list()).filter((token) => token.leaf === leaf);
   const siteFleetTokens = (await fleet.tokens.list()).filter((token) => token.leaf === leaf);
   const fingerprints = siteTokens
@@ -151,15 +152,8 @@ async function removeWaysToJoin(
   if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
   if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
   if (!checkOnly) for (const { name } of joinRules) await workloadRules.remove(name, actor);
-  // A site without machines continues while another machine holds a token for it.
-  const isAwaited =
-    agent !== '' &&
-    [
-      ...siteTokens.filter(({ role, name }) => role === 'agent' && name !== agent),
-      ...siteFleetTokens.filter(({ uses, maxUses }) => uses < maxUses),
-    ].some(({ expiresAtMs }) => expiresAtMs > Date.now());
   const names = joinRules.map(({ name }) => name);
-  return { tokens: [...fingerprints, ...fleetFingerprints], workloadRules: names, isAwaited };
+  return { tokens: [...fingerprints, ...fleetFingerprints], workloadRules: names };
 }
 
 /**
@@ -182,6 +176,6 @@ function findReferences(
   return {
     rules: rules.map(({ name }) => name),
     apps: [...(policy.apps ?? [])].filter(([, app]) => isLost(app)).map(([host]) => host),
-    published: [...published.values()].filter(isLost).map(({ at }) => at),
+    published: [...published.values()].filter(isLost).map(({ at }) => findSharedAppHost(at) ?? at),
   };
 }

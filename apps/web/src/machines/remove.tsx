@@ -19,7 +19,7 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
         agent,
         checkOnly: true,
       });
-    const references = [...rules.map((rule) => `rule ${rule}`), ...apps, ...(unpublished.length > 0 ? [] : published)];
+    const references = [...rules.map((rule) => `rule ${rule}`), ...apps, ...(retiresSshKeys === true ? [] : published)];
     const isConfirmed = await askToConfirm({
       title: `Remove ${formatMachineName({ leaf, agent })}?`,
       verb: 'Remove',
@@ -34,6 +34,11 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
           : []),
         ...siteProxies.map((name) => `The site proxy ${name} is revoked.`),
         ...(unpublished.length === 0 ? [] : [`These are no longer published or shared: ${unpublished.join(', ')}.`]),
+        ...(isReversible === true && published.length > 0
+          ? [
+              `These work again if this machine rejoins, and are deleted if another joins first: ${published.join(', ')}.`,
+            ]
+          : []),
         ...(references.length === 0
           ? []
           : [`These references to the machine are not removed: ${references.join(', ')}.`]),

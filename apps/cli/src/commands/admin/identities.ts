@@ -48,15 +48,22 @@ async function listIdentities(registry: Registry, json: boolean, now: number): P
 /** Revokes an identity and returns the confirmation message. */
 async function revokeIdentity(registry: Registry, identity: string, { reason, force }: RevokeFlags): Promise<string> {
   const { channel, deadlineMs } = registry;
-  const known = force === true ? [identity] : await knownIdentities(registry);
-  if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {
+  const records = await fetchIdentities(registry);
+  const users = force === true ? [] : await fetchUsers(registry);
+  const known = [...records.map((each) => each.identity), ...users.map(({ name }) => `user/${name}`)];
+  if (
+    force !== true &&
+    !known.includes(identity) &&
+    !identity.startsWith('user/admin@') &&
+    !(await hasExternalCa(registry))
+  ) {
     const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
     throw new CommandError(STATUS.noHost, `${text} (to revoke it anyway, add --force)`);
   }
   // Look the user up first, because administrators can revoke their own login.
   const next = identity.startsWith('user/')
     ? await describeFutureLogins(registry, identity.slice('user/'.length))
-    : `to let it join again: ${formatTokenCommand(identity)}`;
+    : `to let it join again: ${formatTokenCommand(identity, records.find((each) => each.identity === identity)?.site)}`;
   const { unconfirmed, warnings } = await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
   return `${identity} has been revoked${unconfirmed === undefined ? ' and its connections closed' : ''}; ${next}\n${warningLines(warnings)}`;
 }
@@ -76,7 +83,7 @@ async function removeIdentity(registry: Registry, identity: string): Promise<str
   }
   const request = { identity, reason: record.detail || 'the identity was removed', unlist: true };
   await registry.channel.unary(AdminService.revoke, request, registry.deadlineMs);
-  return `${identity} is revoked and no longer listed; to let it join again: ${formatTokenCommand(identity)}\n`;
+  return `${identity} is revoked and no longer listed; to let it join again: ${formatTokenCommand(identity, record.site)}\n`;
 }
 
 async function removeRegistry({ channel, deadlineMs }: Registry, name: string): Promise<string> {
@@ -99,11 +106,6 @@ async function describeFutureLogins(registry: Registry, name: string): Promise<s
 }
 
 /** Returns the identities of all enrolled services and all users. */
-async function knownIdentities(registry: Registry): Promise<readonly string[]> {
-  const [identities, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
-  return [...identities.map(({ identity }) => identity), ...users.map(({ name }) => `user/${name}`)];
-}
-
 /**
  * Parses an identity as it appears in certificates, without the trust domain. Throws a CommandError if it is invalid.
  */

@@ -112,7 +112,8 @@ function removalText(subject: string, result: admin.RemoveSiteResponse): string 
     ['no longer published or shared', result.unpublished],
     ['revoked access requests', revokedRequests],
   ]);
-  const references = formatReferences({ rules, apps, published });
+  // A new machine does not inherit the publications of a site that has ended.
+  const references = formatReferences({ rules, apps, published: result.retiresSshKeys === true ? [] : published });
   const remedy =
     'these references will apply to any new machine that joins under the same name; see: xylem policy get\n';
   return [
@@ -152,7 +153,7 @@ export async function removeSite(
   terminal.out(json === true ? removalJson(leaf, result) : removalText(subject, result));
   if (result.isReversible === true)
     terminal.note(
-      `site ${leaf} keeps its SSH CA keys only if the next machine to join has the name of a removed one, such as ${agent}; to retire the keys now: xylem machines rm ${leaf}\n`,
+      `site ${leaf} keeps its SSH CA keys, publications and share links only if the next machine to join has the name of a removed one, such as ${agent}; to end them now: xylem machines rm ${leaf}\n`,
     );
   else if (result.retiresSshKeys === true)
     terminal.note(`a new site named ${leaf} gets new SSH CA keys, and cannot log in to this site's SSH servers\n`);
@@ -160,9 +161,7 @@ export async function removeSite(
     terminal.note('a site proxy had the keys of any self-signed web certificates, so those are being replaced\n');
   if (agent === undefined || result.remainingAgents > 0) return;
   if (result.retiresSshKeys === false)
-    terminal.note(
-      `site ${leaf} has no machine left, but stays with its keys, site proxies and publications, because it has an unused join token; to end it: xylem machines rm ${leaf}\n`,
-    );
+    terminal.note(`site ${leaf} has no machine left, and ends when its unused join tokens expire or are revoked\n`);
   else if (result.hasLabels)
     terminal.note(
       `site ${leaf} has no machine left, but keeps its labels; to delete them: xylem machines rm ${leaf}\n`,

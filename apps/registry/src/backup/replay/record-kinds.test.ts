@@ -10,7 +10,11 @@ const WITHOUT_CASE = {
   'the restore reports a later change': ['app-pins', 'http2'],
   'it holds a text that only the record `policy` puts into effect': ['policy-texts/v1'],
   'it is read only while apply/progress exists, which the restore deletes': ['apply-journals/v1'],
-  'sites.ts replays it together with removed-sites/ and identities/': ['renamed-machines', 'reversible-removals'],
+  'sites.ts replays it together with removed-sites/ and identities/': [
+    'awaited-sites',
+    'renamed-machines',
+    'reversible-removals',
+  ],
   'the restore itself writes or deletes it': [
     ...['format', 'notifications/outbox', 'on-hold', 'original', 'recent-restore', 'restored', 'rollback'],
   ],

@@ -2,6 +2,7 @@
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import * as z from 'zod';
 import {
+  AWAITED_SITES_PREFIX,
   decodeReversibleRemoval,
   findReversibleRemoval,
   removedSiteKey,
@@ -14,7 +15,13 @@ import { parseAgent } from './machines.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 const siteChange = z
-  .object({ siteRemovedAtMs: z.int(), isReversible: z.boolean(), undoesRemoval: z.boolean(), renamedFrom: z.string() })
+  .object({
+    siteRemovedAtMs: z.int(),
+    isAwaited: z.boolean(),
+    isReversible: z.boolean(),
+    undoesRemoval: z.boolean(),
+    renamedFrom: z.string(),
+  })
   .partial();
 
 /** Must run before `replayMachines` changes the backup's identities. */
@@ -24,11 +31,19 @@ export function replaySiteRemovals(store: RestoredStore, events: readonly Replay
   for (const { kind, subject, change, atMs, values } of events) {
     const leaf = parseAgent(subject)?.leaf;
     if (leaf === undefined) continue;
-    const { siteRemovedAtMs, isReversible, undoesRemoval, renamedFrom = '' } = siteChange.safeParse(change).data ?? {};
+    const {
+      siteRemovedAtMs,
+      isAwaited,
+      isReversible,
+      undoesRemoval,
+      renamedFrom = '',
+    } = siteChange.safeParse(change).data ?? {};
     const [removedKey, reversibleKey] = [removedSiteKey(leaf), reversibleRemovalKey(leaf)];
     const before = store.get(removedKey, String);
     if (kind === 'identity.joined' && values.awayMs === undefined) store.delete(renamedMachineKey(subject));
     if (parseAgent(renamedFrom) !== undefined) store.put(renamedMachineKey(renamedFrom), subject);
+    if (isAwaited === true) store.put(AWAITED_SITES_PREFIX + leaf, subject);
+    else if (kind === 'identity.joined' || siteRemovedAtMs !== undefined) store.delete(AWAITED_SITES_PREFIX + leaf);
     if (siteRemovedAtMs !== undefined) {
       const removal = String(siteRemovedAtMs);
       // The backup has this removal, or the join that undid it.

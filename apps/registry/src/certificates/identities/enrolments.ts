@@ -108,6 +108,8 @@ const TIMER_SLACK_MS = 10;
  */
 export class EnrolmentService {
   readonly renewals = new RenewalAdmission();
+  /** Runs before a newcomer's join makes the removal of its site final. `openFleet` replaces this default. */
+  beforeSiteIsReused: (leaf: string) => Promise<void> = () => Promise.resolve();
   readonly #deps: EnrolmentServiceDeps;
 
   constructor(deps: EnrolmentServiceDeps) {
@@ -299,6 +301,7 @@ export class EnrolmentService {
     const steps = revocation === undefined ? [] : [putRevocation(revocation, this.#deps.now())];
     const isAgentJoin = line.kind === 'identity.joined' && identity.kind === 'agent';
     const site = isAgentJoin ? await planSiteJoin(store, identity.leaf, grant.identity) : undefined;
+    if (isAgentJoin && site?.undoesRemoval === false) await this.beforeSiteIsReused(identity.leaf);
     const plan = mergeTransactions(
       buildPlan({ ...issuance, ...lineage }),
       { compares: [], steps },

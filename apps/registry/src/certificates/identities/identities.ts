@@ -63,7 +63,8 @@ export class IdentityStore {
     }
     const { store, audit, now, longestTtlMs } = this.#deps;
     const siteRemovedAtMs = now();
-    const change = endedSite !== undefined && { change: { siteRemovedAtMs, isReversible: endedSite.isReversible } };
+    const { isAwaited = false, isReversible } = endedSite ?? {};
+    const change = endedSite !== undefined && { change: isAwaited ? { isAwaited } : { siteRemovedAtMs, isReversible } };
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason }, ...change } as const;
     // Write the audit entry first. Revocation is idempotent, so a retry is harmless.
     await runAudited(audit, line, () =>
@@ -77,7 +78,7 @@ export class IdentityStore {
           longestTtlMs,
           unlist ? UNLISTED_CODE : undefined,
         );
-        const end = endedSite === undefined ? [] : [await planSiteEnd(store, endedSite, siteRemovedAtMs)];
+        const end = endedSite === undefined ? [] : [await planSiteEnd(store, endedSite, identity, siteRemovedAtMs)];
         const plan = mergeTransactions(revocation, planDeletion(returnKey(identity)), ...end);
         return (await store.commit(plan)) || undefined;
       }),

@@ -13,7 +13,12 @@ export interface SiteEnd {
   readonly leaf: string;
   /** Whether a returning machine gets the site's SSH keys back. */
   readonly isReversible: boolean;
+  /** Postpones the end for as long as another machine holds a token for the site. */
+  readonly isAwaited?: boolean;
 }
+
+/** The value under a site's name is the identity of its last machine, whose removal has not ended the site yet. */
+export const AWAITED_SITES_PREFIX = `${AUTHORITY_PREFIX}awaited-sites/`;
 
 const reversibleRemoval = z.object({
   /** The value that this removal wrote to `removedSiteKey`. Release 0.7 changes that key without this record. */
@@ -81,12 +86,16 @@ export async function readFinalRemoval(store: RegistryStore, leaf: string): Prom
 
 export async function planSiteEnd(
   store: RegistryStore,
-  { leaf, isReversible }: SiteEnd,
+  { leaf, isReversible, isAwaited }: SiteEnd,
+  identity: string,
   atMs: number,
 ): Promise<TransactionPlan> {
+  const awaited = await store.read(AWAITED_SITES_PREFIX + leaf, String);
+  if (isAwaited === true) return planWrite(awaited, identity);
   const removed = await store.read(removedSiteKey(leaf), String);
   const record = isReversible ? { removal: String(atMs), before: removed.record } : undefined;
   return mergeTransactions(
+    planWrite(awaited, undefined),
     planWrite(removed, String(atMs)),
     planWrite(await store.read(reversibleRemovalKey(leaf), String), record),
   );

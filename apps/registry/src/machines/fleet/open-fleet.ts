@@ -38,6 +38,7 @@ export function openFleet(deps: FleetServicesDeps): FleetServices {
   const onError = (error: unknown): void => telemetry.log.warn(EVENT.fleetSweepFailed, { detail: errorMessage(error) });
   const actor = `registry/${settings.id}`;
   const sweeper = new FleetSweeper({ ...deps, actor, longestTtlMs, onError });
+  caService.enrolments.beforeSiteIsReused = (leaf) => deps.publications.removeForSite(leaf, actor);
   caService.returns.isConnected = (identity) => {
     if (!identity.identity.startsWith('leaf/')) return false;
     const { leaf, agent, absentMs } = describeKnownAgent(store.mirror, identity);

@@ -7,7 +7,7 @@ import { describeKnownAgent } from '../inventory/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../../store/records/label-record.ts';
 import { isLegacyEphemeralRemoval } from '../../store/legacy-reasons.ts';
 import { createPacer } from '../../store/pacer.ts';
-import { revokeOutlivedSiteProxies, withdrawFromSite } from '../site-end.ts';
+import { endAbandonedSites, revokeOutlivedSiteProxies, withdrawFromSite } from '../site-end.ts';
 import type { SiteEndServices } from '../site-end.ts';
 import { Absences } from './absences.ts';
 import {
@@ -90,6 +90,7 @@ export class FleetSweeper {
     const isCurrent = mirror.revision > 0n && mirror.behindMs === 0;
     if (!isCurrent || replica.status().members === 0) this.#reachableSince = performance.now();
     if (!isCurrent) return;
+    await endAbandonedSites(this.#deps, this.#deps.actor);
     await revokeOutlivedSiteProxies(this.#deps, this.#deps.actor);
     for (const token of mirror.under(FLEET_TOKENS_PREFIX).map(decodeFleetToken)) {
       if (token === undefined || token.expiresAtMs > Date.now()) continue;
@@ -161,7 +162,7 @@ export class FleetSweeper {
     // The mirror may lag, so keep a device whose identity has been written since the mirror's revision.
     if (own !== undefined && own.modRevision > checkedRevision) return;
     if (own !== undefined && !device.isShared && active.length === 1) {
-      await withdrawFromSite(this.#deps, device.leaf, actor);
+      await withdrawFromSite(this.#deps, { leaf: device.leaf, isReversible: false }, actor);
       keys.push(labelsKey(device.leaf), labelRemovalsKey(device.leaf));
     }
     const deletion = { ...planDeletion(...keys), compares: [compareUnchanged(read)] };

@@ -30,12 +30,16 @@ const MAX_CLAIMED_GENERATION = 2 ** 40;
  */
 export const WORKLOAD_KEY_PREFIX = 'workload:';
 
-/** Returns the command that creates a join token for an identity such as `proxy/p1`, even a revoked identity. */
-export function formatTokenCommand(identity: string): string {
+/**
+ * Returns the command that creates a join token for an identity such as `proxy/p1`, even a revoked identity.
+ *
+ * @param site The site that a site proxy serves.
+ */
+export function formatTokenCommand(identity: string, site?: string): string {
   const [kind = '', first = '', , last = ''] = identity.split('/');
   return kind === 'leaf'
     ? `xylem tokens add --site ${first} --name ${last}`
-    : `xylem tokens add --role ${kind} --name ${first}`;
+    : `xylem tokens add --role ${kind}${site === undefined ? '' : ` --site ${site}`} --name ${first}`;
 }
 
 /**
@@ -55,7 +59,7 @@ export function decideRenewal(
 ): CertificateGrant | EnrolmentRejection {
   const { record } = identity;
   const { presented } = request;
-  const rejoin = `create a token for this name (${formatTokenCommand(request.identity)}) and join again`;
+  const rejoin = `create a token for this name (${formatTokenCommand(request.identity, record?.site)}) and join again`;
   const isCovered = presented.issuedAtMs < getRevocationCutoff(record, revocation);
   if (record?.revoked !== undefined || (isCovered && revocation?.beforeMs !== record?.lineage?.sinceMs)) {
     return rejectEnrolment('revoked', 'the identity was revoked by an administrator', rejoin);

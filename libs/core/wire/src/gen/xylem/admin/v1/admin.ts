@@ -1318,7 +1318,11 @@ export interface IdentityRecord {
   state: string;
   detail: string;
   /** See UpdateMachineRequest. */
-  unattendedReturn?: boolean | undefined;
+  unattendedReturn?:
+    | boolean
+    | undefined;
+  /** The site that a site proxy serves. */
+  site?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1429,7 +1433,10 @@ export interface RemoveSiteResponse {
     | undefined;
   /** IDs of the access requests that were revoked because they name the site. Empty with `check_only`. */
   revokedRequests: string[];
-  /** Whether the site gets its SSH CA keys back if the next machine to join has the name of one of its machines. */
+  /**
+   * Whether the site gets its SSH CA keys and publications back if the next machine to join has the name of one of its
+   * machines.
+   */
   isReversible?:
     | boolean
     | undefined;
@@ -13100,6 +13107,7 @@ function createBaseIdentityRecord(): IdentityRecord {
     state: "",
     detail: "",
     unattendedReturn: undefined,
+    site: undefined,
     _unknownFields: {},
   };
 }
@@ -13135,6 +13143,9 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
     }
     if (message.unattendedReturn !== undefined) {
       writer.uint32(56).bool(message.unattendedReturn);
+    }
+    if (message.site !== undefined) {
+      writer.uint32(66).string(message.site);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -13216,6 +13227,14 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
             message.unattendedReturn = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.site = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13254,6 +13273,7 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
     message.state = object.state ?? "";
     message.detail = object.detail ?? "";
     message.unattendedReturn = object.unattendedReturn ?? undefined;
+    message.site = object.site ?? undefined;
     return message;
   },
 };
