@@ -59,6 +59,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   const dials = makeRouter(context, { authorizer, sessions, onTraffic, ...routes });
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
+  authorizer.overview.listAgentOffers = (leaf) => tunnelServer.inventory.listOffers(leaf);
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
   tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));

@@ -142,7 +142,7 @@ test('10,000 sites at five root proxies fit in one response and are collected on
     authorizer: {
       isAdmin: () => false,
       mayAudit: () => false,
-      mayDial: () => true,
+      mayList: () => true,
       labels: undefined,
       overview: { allowedNetworks: () => [] },
     },

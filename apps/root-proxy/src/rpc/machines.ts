@@ -37,7 +37,7 @@ export interface MachineDirectoryDeps {
   readonly history: MachineHistory;
   readonly dials: Pick<DialRouter, 'reportTraffic'>;
   readonly peers: Pick<PeerPool, 'names' | 'get'>;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'mayDial' | 'overview' | 'labels'>;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'mayList' | 'overview' | 'labels'>;
 }
 
 /**
@@ -151,7 +151,7 @@ export class MachineDirectory {
     const { authorizer } = this.#deps;
     return nodes.flatMap(({ sshPorts: _sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => {
       const isDatabase = node.databaseProtocol !== undefined;
-      const ports = node.ports.filter((port) => authorizer.mayDial({ user, leaf, node: node.name, port, isDatabase }));
+      const ports = node.ports.filter((port) => authorizer.mayList({ user, leaf, node: node.name, port, isDatabase }));
       return ports.length === 0 ? [] : { ...node, ports };
     });
   }

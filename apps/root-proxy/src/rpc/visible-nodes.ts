@@ -76,6 +76,6 @@ export class VisibleNodes {
 
   #mayDial(leaf: string, { name: node, databaseProtocol }: tunnel.Node, port: number): boolean {
     if (findScopeDenial(this.#delegation, { leaf, node, port }) !== undefined) return false;
-    return this.#authorizer.mayDial({ user: this.#user, leaf, node, port, isDatabase: databaseProtocol !== undefined });
+    return this.#authorizer.mayList({ user: this.#user, leaf, node, port, isDatabase: databaseProtocol !== undefined });
   }
 }

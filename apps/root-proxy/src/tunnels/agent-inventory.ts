@@ -7,6 +7,7 @@ import { now } from '@xylem/proxy/clock';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { AcceptedHello } from './hello.ts';
+import type { AgentOffer } from '@xylem/policy';
 import { InventoryCopy } from './inventory-copy.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 import type { Tunnel } from './tunnel.ts';
@@ -111,6 +112,11 @@ export class AgentInventory {
     const update = this.#copy.update(leaf, deadlineMs).catch(() => undefined);
     const answer = await (waitMs === undefined ? update : withDeadline(update, waitMs));
     return { answer, agents: this.#copy.list(leaf).map((each) => this.#newest(each)) };
+  }
+
+  /** Returns what the agents of a leaf cluster had reported at the last `describe`. */
+  listOffers(leaf: string): readonly AgentOffer[] {
+    return this.#copy.listOffers(leaf);
   }
 
   /**

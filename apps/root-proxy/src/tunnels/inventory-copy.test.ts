@@ -80,3 +80,13 @@ for (const [jumpMs, expected] of [
     assert.deepEqual(seen, expected);
   });
 }
+
+test("an agent's addresses are kept out of the list that users see", async () => {
+  const storedAddresses = { hosts: [], machineAddresses: ['10-0-0-5'] };
+  const agents = [{ leaf: 'a', agent: 'a1', absentMs: 1n, nodes: [], storedAddresses }];
+  const copy = new InventoryCopy({ unary: async () => ({ ...page('', 5n, 1), agents }) });
+  await copy.update('', 1_000);
+  copy.recordDisconnect(agents[0]);
+  assert.deepEqual(copy.listOffers('a'), [{ nodes: [], addresses: storedAddresses }]);
+  assert.deepEqual(Object.keys(copy.list('a')[0]), ['leaf', 'agent', 'absentMs', 'nodes', 'detail']);
+});

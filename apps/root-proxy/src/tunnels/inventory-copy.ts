@@ -1,3 +1,4 @@
+import type { AgentOffer } from '@xylem/policy';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -11,6 +12,8 @@ const MIN_CLOCK_JUMP_MS = 5_000;
 
 interface Entry {
   readonly known: access.KnownAgent;
+  /** Kept apart from `known`, which is shown to users. */
+  readonly addresses: AgentOffer['addresses'];
   /** The time to which `known.absentMs` refers. */
   readonly at: number;
 }
@@ -65,11 +68,16 @@ export class InventoryCopy {
     return agents;
   }
 
+  listOffers(leaf: string): readonly AgentOffer[] {
+    const entries = [...(this.#sites.get(leaf)?.values() ?? [])];
+    return entries.flatMap((entry) => (entry ? { nodes: entry.known.nodes, addresses: entry.addresses } : []));
+  }
+
   /** Adds a disconnect that this root proxy has reported. */
   recordDisconnect({ leaf, agent, absentMs, detail }: access.KnownAgent): void {
     const site = this.#sites.get(leaf);
-    const known = site?.get(agent)?.known;
-    if (known !== undefined) site?.set(agent, { known: { ...known, absentMs, detail }, at: now() });
+    const entry = site?.get(agent);
+    if (entry !== undefined) site?.set(agent, { ...entry, known: { ...entry.known, absentMs, detail }, at: now() });
   }
 
   async #fetch(leaf: string, deadlineMs: number): Promise<wire.DescribeResponse> {
@@ -116,7 +124,7 @@ function addPage(sites: Sites, { agents, page }: wire.DescribeResponse): void {
   const set = (leaf: string, agent: string, entry: Entry | undefined): void =>
     void sites.set(leaf, (sites.get(leaf) ?? new Map<string, Entry | undefined>()).set(agent, entry));
   const at = now();
-  for (const known of agents) set(known.leaf, known.agent, { known, at });
+  for (const { storedAddresses: addresses, ...known } of agents) set(known.leaf, known.agent, { known, addresses, at });
   for (const [, leaf = '', , agent = ''] of page?.revoked.map((name) => name.split('/')) ?? [])
     set(leaf, agent, undefined);
 }

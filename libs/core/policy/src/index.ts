@@ -82,6 +82,8 @@ export {
 } from './rules/grant.ts';
 export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './rules/grant.ts';
 export { listAccountHolders } from './rules/account-holders.ts';
+export { findReservation } from './rules/closed-names.ts';
+export type { AgentOffer } from './rules/closed-names.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport, HostPort } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';

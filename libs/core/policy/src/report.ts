@@ -5,7 +5,7 @@ export { describePorts, describeScope } from './report/describe.ts';
 export { listUserAccounts } from './report/members.ts';
 export { intersectPeriods, joinPeriods, overlaps, splitPeriod } from './report/periods.ts';
 export { mergeReportRows } from './report/rows.ts';
-export { listSelectedHosts, selectsHost } from './report/targets.ts';
+export { closesOtherName, listSelectedHosts, selectsHost } from './report/targets.ts';
 export { listUncertainRules } from './report/uncertain-rules.ts';
 export type {
   ApprovedRule,

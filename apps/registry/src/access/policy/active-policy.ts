@@ -169,7 +169,13 @@ export class ActivePolicy {
   get requestContext(): RequestContext {
     const { groups } = this.#rules;
     const policy = { ...this.#stored.policy, siteLabels: this.#siteLabels };
-    return { policy, groups, findUser: (name) => this.user(name), nowMs: this.#hooks.now() };
+    return {
+      policy,
+      groups,
+      findUser: (name) => this.user(name),
+      findReservation: (query) => this.decisions.findReservation(query),
+      nowMs: this.#hooks.now(),
+    };
   }
 
   /** Waits up to 2 s for a stored access request to take effect, so that callers can read their own writes. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readNewPolicy } from '@xylem/policy';
-import { findOldAppAgents, findReservation, isOfferedByOlderAgent } from './listed-nodes.ts';
+import { findReservation, readNewPolicy } from '@xylem/policy';
+import { findOldAppAgents, isOfferedByOlderAgent, listAgentOffers } from './listed-nodes.ts';
 
 const mirrorOf = (texts) => ({
   range: (prefix) => (prefix.endsWith('/leaf/berlin/') ? texts.map((value) => ({ value })) : assert.fail(prefix)),
@@ -42,7 +42,7 @@ test("another name is closed if every agent leads it to an app's closed upstream
     ['another port of the address', [agent()], undefined, { node: '10-0-0-5', port: 3001 }],
   ])
     assert.equal(
-      findReservation(mirrorOf(entries), policy.rules, {
+      findReservation(() => listAgentOffers(mirrorOf(entries), 'berlin'), policy.rules, {
         leaf: 'berlin',
         node: 'twin',
         port: 80,

@@ -13,7 +13,7 @@ import {
   listClosedUpstreams,
   listRuleApps,
 } from '@xylem/policy';
-import type { Policy, ReportedPorts, Rule, SiteFacts } from '@xylem/policy';
+import type { AgentOffer, Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-reports.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -35,6 +35,7 @@ const inventoryEntry = z.object({
   root: rootReportSchema,
   detail: z.string().default(''),
 });
+const lastOffers = new WeakMap<object, { readonly texts: readonly string[]; readonly offers: readonly AgentOffer[] }>();
 
 function findReportedNodes(
   mirror: Pick<StoreMirror, 'range'>,
@@ -105,36 +106,15 @@ export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): 
   return warnings;
 }
 
-/**
- * Returns a rule that closes an app's upstream, if the target is another name for that server at every agent that may
- * serve it. Agents do not report the paths of Unix sockets, so those are not compared.
- *
- * @param rules The rules in force for a user at the target's site.
- */
-export function findReservation(
-  mirror: Pick<StoreMirror, 'range'>,
-  rules: readonly Rule[],
-  { leaf, node, port }: Target,
-): Rule | undefined {
-  const reservations = rules.filter(({ reservedFor }) => reservedFor !== undefined);
-  if (reservations.length === 0) return undefined;
-  const entries = listEntries(mirror, leaf);
-  const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
-  const serving =
-    listing.length > 0
-      ? listing.filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && ports.includes(port)))
-      : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
-  const found = serving.map(({ addresses }) => {
-    const hosts = new HostIndex(addresses?.enforcesAppRules === true ? [addresses] : []);
-    const isSameServer = (upstream: Target): boolean =>
-      listing.length > 0
-        ? hosts.listPortsClosedWith(node, upstream).includes(port)
-        : hosts
-            .listAliases({ node }, port)
-            .some((alias) => formatTarget({ ...alias, leaf }) === formatTarget(upstream));
-    return reservations.find((rule) => listRuleApps(rule).slice(0, 1).some(isSameServer));
-  });
-  return found.includes(undefined) ? undefined : found[0];
+/** Returns what the agents of a site have reported. Consecutive calls for an unchanged site share one result. */
+export function listAgentOffers(mirror: Pick<StoreMirror, 'range'>, leaf: string): readonly AgentOffer[] {
+  const texts = mirror.range(inventoryKey(`leaf/${leaf}/`)).map(({ value }) => value);
+  const last = lastOffers.get(mirror);
+  if (last?.texts.length === texts.length && texts.every((text, index) => text === last.texts[index]))
+    return last.offers;
+  const offers = listEntries(mirror, leaf);
+  lastOffers.set(mirror, { texts, offers });
+  return offers;
 }
 
 /** Returns the app that a user means by a name. `wiki.home` means a node if there is a site called home. */

@@ -1,17 +1,9 @@
-import {
-  formatTarget,
-  isName,
-  isNetworkHost,
-  isPort,
-  isTargetHost,
-  normalizeGroupName,
-  normalizeUserName,
-} from '@xylem/base';
+import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
-import { formatExpiry, formatReservation, requiresMfaToLogIn } from '@xylem/policy';
+import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
@@ -120,14 +112,8 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   if (record?.disabled === true)
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
   const question = { user, leaf, node, port, app, isListedNode: activePolicy.decisions.isAddressListedAsNode(request) };
-  const { allowed, rule = '', reason, mfa, untilMs } = activePolicy.decisions.decide(question, groups);
-  const closing = allowed && app === undefined ? activePolicy.decisions.findReservation(question, groups) : undefined;
-  const [upstream] = closing?.reservedFor ?? [];
-  if (closing !== undefined && upstream !== undefined) {
-    const cause = formatReservation(formatTarget(upstream), user, closing.name, upstream.host);
-    const closed = `${formatTarget(question)} leads to the same server as ${formatTarget(upstream)}, and ${cause}`;
-    return { allowed: false, rule: closing.name, reason: closed, version, logins: [], loginExpiries: [] };
-  }
+  const { allowed, rule = '', reason, mfa, untilMs, reservedFor } = activePolicy.decisions.decide(question, groups);
+  if (reservedFor !== undefined) return { allowed, rule, reason, version, logins: [], loginExpiries: [] };
   const logins = [...activePolicy.decisions.loginsFor(question, groups)];
   const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
   const allGroups = [...activePolicy.getUserGroups(user), ...groups];

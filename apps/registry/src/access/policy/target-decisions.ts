@@ -1,9 +1,11 @@
-import { parseAddressLabel } from '@xylem/base';
+import { formatTarget, parseAddressLabel } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
 import {
   evaluatePolicy,
   findRequestableLogin,
+  findReservation,
   findSealRule,
+  formatReservation,
   findLoginExpiry,
   allowedDatabaseRoles,
   allowedSshLogins,
@@ -29,12 +31,12 @@ import type {
 import type { StoreMirror } from '../../store/mirror.ts';
 import {
   findDatabasePort,
-  findReservation,
   findIsCluster,
   findReportedPorts,
   findSiteFacts,
   isAddressInGrantedSubnet,
   isAddressListedAsNode,
+  listAgentOffers,
 } from './listed-nodes.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 
@@ -65,18 +67,26 @@ export class TargetDecisions {
   }
 
   /**
-   * Decides whether the policy allows a dial.
+   * Decides whether the policy allows a dial. A closed upstream of an app is denied under its other names too.
    *
    * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
    */
   decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
-    return evaluatePolicy(this.#source.rules.policy, this.#buildQuery(question, extra));
+    const query = this.#buildQuery(question, extra);
+    const decision = evaluatePolicy(this.#source.rules.policy, query);
+    const closing = decision.allowed || decision.requestable ? this.findReservation(query) : undefined;
+    const [upstream] = closing?.reservedFor ?? [];
+    if (closing === undefined || upstream === undefined) return decision;
+    const cause = formatReservation(formatTarget(upstream), query.user, closing.name, upstream.host);
+    const reason = `${formatTarget(query)} leads to the same server as ${formatTarget(upstream)}, and ${cause}`;
+    return { allowed: false, rule: closing.name, reservedFor: upstream.host, recordedBy: undefined, reason };
   }
 
   /** Returns a rule that closes the target to the user, because it is another name for the upstream of an app. */
-  findReservation(question: UserTarget, extra: readonly string[] = []): Rule | undefined {
-    const rules = listRestrictingRules(this.#source.rules.policy, this.#buildQuery(question, extra));
-    return findReservation(this.#mirror, rules, question);
+  findReservation(query: PolicyQuery): Rule | undefined {
+    if (query.app !== undefined) return undefined;
+    const rules = listRestrictingRules(this.#source.rules.policy, query);
+    return findReservation(() => listAgentOffers(this.#mirror, query.leaf), rules, query);
   }
 
   /** Evaluates a browser's request to an app. Rules that name the upstream's host in another way are left to the agent. */

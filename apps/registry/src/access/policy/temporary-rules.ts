@@ -10,7 +10,7 @@ import {
   toLabelFallback,
   withoutExtendedNames,
 } from '@xylem/policy';
-import type { Approval, Policy, Rule } from '@xylem/policy';
+import type { Approval, Policy, PolicyQuery, Rule } from '@xylem/policy';
 import { getOriginalId, getRequestStatus, listRequestParts } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
@@ -19,6 +19,8 @@ export interface RequestContext {
   readonly policy: Policy;
   readonly groups: ReadonlyMap<string, readonly string[]>;
   readonly findUser: (name: string) => UserRecord | undefined;
+  /** Returns a rule that closes a target because it is another name for the upstream of an app. */
+  readonly findReservation?: (query: PolicyQuery) => Rule | undefined;
   readonly nowMs: number;
 }
 

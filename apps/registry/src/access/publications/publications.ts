@@ -105,7 +105,8 @@ export class PublicationService {
     const owner = user === undefined ? undefined : directory.get(user).record;
     const publication = owner?.published.find(({ at }) => at === place);
     if (owner?.disabled !== false || publication === undefined || policy.apps?.has(place) === true) return undefined;
-    return mayPublish(policy, this.#buildQuery(owner.name, publication), parsePort(place) ?? place)
+    const query = { ...this.#buildQuery(owner.name, publication), app: findSharedAppHost(place) };
+    return mayPublish(policy, query, parsePort(place) ?? place) && !activePolicy.decisions.findReservation(query)
       ? { ...publication, user: owner.name, loginAtMs: directory.findUnrevokedTime(owner.name) }
       : undefined;
   }
@@ -293,9 +294,9 @@ export class PublicationService {
 
   #placesFor(question: PolicyQuery): readonly PublishLocation[] {
     const { activePolicy } = this.#deps;
+    const decision = this.#assertAdmitsVisitors(question);
     const places = allowedPublishLocations(activePolicy.rules.policy, question);
     if (places.length > 0) return places;
-    const decision = this.#assertAdmitsVisitors(question);
     const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
     throw new RegistryRequestError(
       'denied',

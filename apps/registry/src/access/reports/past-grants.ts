@@ -1,8 +1,9 @@
 /** Determines when approved requests, publications and OpenID sign-ins were in effect. It reuses the functions that enforce them. */
-import { findSharedAppHost, evaluatePolicy, mayPublish } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import { findSharedAppHost, evaluatePolicy, listRestrictingRules, mayPublish } from '@xylem/policy';
+import type { Policy, Rule } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
 import {
+  closesOtherName,
   intersectPeriods,
   joinPeriods,
   listSelectedHosts,
@@ -119,7 +120,7 @@ export function* listPublications(
         const offered = site.nodes.filter(({ name }) => name === publication.node);
         if (offered.length > 0 && offered.every(({ isDatabase }) => isDatabase)) continue;
         for (const { period, policy } of listPolicies(site, whole))
-          yield void rows.push(...toPublishedRows(policy, user, publication, period));
+          yield void rows.push(...toPublishedRows(policy, site, user, publication, period));
       }
     }
   }
@@ -210,6 +211,7 @@ function selectsPort(
 
 function toPublishedRows(
   policy: Policy,
+  site: ReportSite,
   { name, kind, groups }: ReportUser,
   { at, leaf, node, port, keys, sources }: PublicationRecord,
   period: Period,
@@ -218,6 +220,8 @@ function toPublishedRows(
   const deciding = mayPublish(policy, query, parsePort(at) ?? at) ? evaluatePolicy(policy, query).rule : undefined;
   const rule = policy.rules.find((each) => each.name === deciding);
   if (rule === undefined) return [];
+  const closes = (each: Rule): boolean => closesOtherName(each, site, query);
+  if (query.app === undefined && listRestrictingRules(policy, query).some(closes)) return [];
   const terms = describeSingle({ name, kind }, { leaf, node, port });
   const limit = (networks: readonly string[] | undefined): ReportRow['conditions'] =>
     networks === undefined ? [] : [{ kind: 'source', networks, ports: terms.ports }];

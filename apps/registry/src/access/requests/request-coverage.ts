@@ -89,17 +89,25 @@ export function listNamedQueries(
 }
 
 /** Returns a function that decides a dial as if the approved rules were the only ones that allow anything. */
-export function decideIfApproved(policy: Policy, approved: readonly Rule[]): (query: PolicyQuery) => PolicyDecision {
+export function decideIfApproved(
+  { policy, findReservation }: RequestContext,
+  approved: readonly Rule[],
+): (query: PolicyQuery) => Pick<PolicyDecision, 'allowed' | 'rule'> {
   const ifApproved = { ...policy, rules: [...policy.rules.filter(({ effect }) => effect === 'deny'), ...approved] };
-  return (query) => (query.port === 0 ? evaluatePolicyForAnyPort : evaluatePolicy)(ifApproved, query);
+  return (query) => {
+    if (query.port === 0) return evaluatePolicyForAnyPort(ifApproved, query);
+    const closing = findReservation?.(query);
+    return closing === undefined ? evaluatePolicy(ifApproved, query) : { allowed: false, rule: closing.name };
+  };
 }
 
 export function describeCoverage(
   request: AccessRequestRecord,
   approved: readonly Rule[],
-  { policy, groups, nowMs }: RequestContext,
+  context: RequestContext,
   listAgents: ListAgents,
 ): RequestCoverage {
+  const { policy, groups, nowMs } = context;
   const { user } = request;
   const requester = { user, groups: groups.get(user) ?? [], nowMs };
   const apps = approved
@@ -114,7 +122,7 @@ export function describeCoverage(
           ...target,
           isListedNode: true,
         }));
-  const decide = decideIfApproved(policy, approved);
+  const decide = decideIfApproved(context, approved);
   const covered = queries.filter((query) => decide(query).allowed);
   const names = listDistinct(covered.map(({ node, leaf, app }) => app ?? `${node}.${leaf}`));
   const logins = approved.flatMap((rule) =>

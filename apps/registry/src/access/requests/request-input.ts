@@ -251,7 +251,7 @@ function assignRules(candidates: readonly Candidate[]): ReadonlyMap<string, read
 /** Throws if an approval would not let the requester reach a node that the request names. */
 function checkNotDenied(record: AccessRequestRecord, requester: Requester, context: RequestContext): void {
   const approved = listApprovals(record, context).flatMap(({ rules }) => rules);
-  const decide = decideIfApproved(context.policy, approved);
+  const decide = decideIfApproved(context, approved);
   for (const target of listNamedQueries(context.policy, record, requester)) {
     const { allowed, rule } = decide(target);
     if (allowed) continue;

@@ -172,7 +172,9 @@ export function describeToRootProxy(identity: IdentityRecord, entryText: string 
   const entry = entryText === undefined ? undefined : decodeInventoryEntry(entryText);
   if (entry === undefined) return neverAttached(identity);
   const validity = { notBeforeMs: BigInt(identity.issuedAtMs), notAfterMs: BigInt(identity.notAfterMs) };
-  const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity };
+  const { addresses } = entry;
+  const stored = addresses && { storedAddresses: { ...addresses, failedAppChecks: undefined } };
+  const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity, ...stored };
   // Give an expired agent a `detail`. If `detail` is empty, a root proxy assumes that the agent was connected until
   // that root proxy started.
   return agent.detail === '' && identity.notAfterMs <= Date.now() ? { ...agent, detail: NOT_RENEWED } : agent;

@@ -11,7 +11,7 @@ import { findLeafRules } from '../rules/rule-index.ts';
 import type { NamedApp, Policy, PolicyQuery, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
 import { intersectPeriods, isEmptyPeriod, overlaps } from './periods.ts';
 import type { ApprovedRule, Period, ReportFilter, ReportSite, ReportState, RowTarget } from './types.ts';
-import { listRuleApps, projectOntoApp } from '../rules/apps.ts';
+import { listRuleApps, projectOntoApp, toNamedApp } from '../rules/apps.ts';
 
 /** A rule of the policy or of a request, with the period in which it applies. */
 export interface TimedRule extends Omit<ApprovedRule, 'request'> {
@@ -146,9 +146,11 @@ export class TargetGrouper {
         );
       }
     }
-    for (const app of new Map(
-      rules.flatMap(({ rule }) => listRuleApps(rule)).map((each) => [each.host, each]),
-    ).values()) {
+    const named = rules.flatMap(({ rule }) => listRuleApps(rule));
+    // No rule names an app whose upstream is another name for a closed port.
+    const others = restricting.some(({ rule }) => rule.reservedFor) ? [...(this.#policy.apps ?? [])] : [];
+    const apps = [...named, ...others.flatMap(([host, app]) => (app.leaf === leaf ? toNamedApp(host, app) : []))];
+    for (const app of new Map(apps.map((each) => [each.host, each])).values()) {
       const selected = hasPatterns ? [{ node: app.node, port: this.#filter.port }] : nodes;
       if (app.leaf === leaf && selected.some(({ node, port = app.port }) => node === app.node && port === app.port))
         added += this.#putApp(app, site, allowing, restricting);
@@ -168,7 +170,9 @@ export class TargetGrouper {
     };
     // These match no request to the app. They tell `findTerms` whose port is closed, and when.
     const reserving = restricting
-      .filter(({ rule }) => rule.reservedFor?.some((each) => each.host === host))
+      .filter(
+        ({ rule }) => rule.reservedFor?.some((each) => each.host === host) === true || closesOtherName(rule, site, app),
+      )
       .map(({ rule, source }): HostRule => ({ source, ports: [], key: rule.name }));
     return this.#put(
       { leaf, host: node, period: site.period },
@@ -221,15 +225,30 @@ function listGuardingNodes(
 
 /** Matches a rule that closes an app's upstream with the ports of a host that lead to the same server. */
 function matchOtherName({ rule, source }: SiteRule, site: ReportSite, host: SelectedHost): HostRule | undefined {
+  const ports = listClosedPorts(rule, site, host);
+  return ports.length === 0 ? undefined : { source, ports, key: `${rule.name}=${ports.join()}` };
+}
+
+/** Whether a rule closes a port of the site because that port is another name for the upstream of an app. */
+export function closesOtherName(
+  rule: Rule,
+  site: ReportSite,
+  { node, port }: Pick<NamedApp, 'node' | 'port'>,
+): boolean {
+  if (rule.reservedFor === undefined) return false;
+  const isListedNode = site.nodes.some(({ name }) => name === node);
+  return listClosedPorts(rule, site, { node, port, isListedNode, isCluster: false }).includes(port);
+}
+
+function listClosedPorts(rule: Rule, site: ReportSite, host: SelectedHost): readonly number[] {
   const [upstream] = rule.reservedFor ?? [];
-  if (upstream === undefined || site.hosts === undefined) return undefined;
+  if (upstream === undefined || site.hosts === undefined) return [];
   const isGuarded = listGuardingNodes(site, host).some(({ node }) => node === upstream.node);
-  const ports = isGuarded
+  return isGuarded
     ? site.hosts
         .listHostPorts(host, 0)
         .flatMap(({ node, port, hostPort }) => (node === upstream.node && port === upstream.port ? hostPort : []))
     : site.hosts.listPortsClosedWith(host.node, upstream);
-  return ports.length === 0 ? undefined : { source, ports, key: `${rule.name}=${ports.join()}` };
 }
 
 function listNodes(

@@ -1,6 +1,7 @@
 import {
   evaluatePolicy,
   findNetworkExpiry,
+  findReservation,
   getRequestOfRule,
   isApprover,
   isRequestableRule,
@@ -8,11 +9,20 @@ import {
   listExpiringPrivileges,
   listRequestablePorts,
   listRequestableRules,
+  listRestrictingRules,
   matchesSubject,
   resolvePrincipals,
   findRequestableRules,
 } from '@xylem/policy';
-import type { NetworkPorts, OfferedPorts, PolicyQuery, Policy, RequestablePort, RequestableRule } from '@xylem/policy';
+import type {
+  AgentOffer,
+  NetworkPorts,
+  OfferedPorts,
+  PolicyQuery,
+  Policy,
+  RequestablePort,
+  RequestableRule,
+} from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialAccessRequest } from './dial-access-request.ts';
 
@@ -26,10 +36,18 @@ interface PolicySource {
 /** Describes for listings and the web UI what a user has, what expires, and what the user may request. It permits nothing. */
 export class AccessOverview {
   pendingRequests: readonly wire.PendingRequest[] = [];
+  /** Returns what the registry has stored about a site's agents. It may be out of date. */
+  listAgentOffers: (leaf: string) => readonly AgentOffer[] = () => [];
   readonly #source: PolicySource;
 
   constructor(source: PolicySource) {
     this.#source = source;
+  }
+
+  /** Whether the agent will refuse a dial because its target is another name for the closed upstream of an app. */
+  isClosed(dial: DialAccessRequest): boolean {
+    const rules = listRestrictingRules(this.#source.policy(), this.#source.questionOf(dial));
+    return findReservation(() => this.listAgentOffers(dial.leaf), rules, dial) !== undefined;
   }
 
   /** Whether any rule lets the user request access. */
@@ -87,7 +105,8 @@ export class AccessOverview {
 
   /** Returns the ports of a node on which an approved access request would give the user additional access. */
   requestablePorts(node: Omit<DialAccessRequest, 'port'>, offered: OfferedPorts): readonly RequestablePort[] {
-    return listRequestablePorts(this.#source.policy(), this.#source.questionOf({ ...node, port: 0 }), offered);
+    const found = listRequestablePorts(this.#source.policy(), this.#source.questionOf({ ...node, port: 0 }), offered);
+    return found.filter(({ port }) => !this.isClosed({ ...node, port }));
   }
 
   /** Returns an app rule under which the user may request the app, unless the app is already allowed or is denied. */

@@ -278,6 +278,11 @@ export class DialAuthorizer {
     return this.denial({ ...dial, isDatabase: dial.isDatabase === true, isRecorded: true, seal: {} }) === undefined;
   }
 
+  /** Whether a listing shows a port to the user: `mayDial`, unless the agent is known to refuse it. */
+  mayList(dial: DialAccessRequest): boolean {
+    return this.mayDial(dial) && !this.overview.isClosed(dial);
+  }
+
   /** Returns when the access to a target expires, in Unix milliseconds, or undefined if it does not. */
   findExpiry(dial: DialAccessRequest): number | undefined {
     return evaluatePolicy(this.#policy, this.#questionOf(dial)).untilMs;

@@ -334,7 +334,14 @@ export interface KnownAgent {
     | bigint
     | undefined;
   /** Set only in a root proxy's report to a registry. Root proxies up to 0.6 omit it. */
-  presence?: AgentPresence | undefined;
+  presence?:
+    | AgentPresence
+    | undefined;
+  /**
+   * The stored `addresses`, set only in a registry's answer to a root proxy, which shows them to no user. It is a field
+   * of its own because root proxies up to 0.8 would pass `addresses` on.
+   */
+  storedAddresses?: AddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3557,6 +3564,7 @@ function createBaseKnownAgent(): KnownAgent {
     notBeforeMs: undefined,
     notAfterMs: undefined,
     presence: undefined,
+    storedAddresses: undefined,
     _unknownFields: {},
   };
 }
@@ -3604,6 +3612,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     }
     if (message.presence !== undefined) {
       AgentPresence.encode(message.presence, writer.uint32(90).fork()).join();
+    }
+    if (message.storedAddresses !== undefined) {
+      AddressReport.encode(message.storedAddresses, writer.uint32(98).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3717,6 +3728,14 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.presence = AgentPresence.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.storedAddresses = AddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3762,6 +3781,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
       : undefined;
     message.presence = (object.presence !== undefined && object.presence !== null)
       ? AgentPresence.fromPartial(object.presence)
+      : undefined;
+    message.storedAddresses = (object.storedAddresses !== undefined && object.storedAddresses !== null)
+      ? AddressReport.fromPartial(object.storedAddresses)
       : undefined;
     return message;
   },
