@@ -10,7 +10,7 @@ import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { openConnect } from '@xylem/harness';
 import { freeAddress, guardChild, requirePackages, programPath } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
-import { APP_POLICY, signIn, startAppSite } from './app-site.ts';
+import { APP_POLICY, signIn, startAppSiteAt } from './app-site.ts';
 
 const [PHOTOS, PRIVATE] = ['photos.localhost', 'private.localhost'];
 const VERSIONS = ['--http1.1', '--http2'];
@@ -34,7 +34,8 @@ const runPolicy = (command, text) =>
 before(async () => {
   await requirePackages('php-cli');
   const address = await freeAddress();
-  site = await startAppSite(Number(address.split(':')[1]));
+  const nodes = ['app', 'twin'].map((name) => ({ name, ports: [{ port: 80, address }] }));
+  site = await startAppSiteAt(await freeAddress(), {}, [], { nodes });
   const script = join(site.deployment.directory, 'index.php');
   writeFileSync(script, SCRIPT);
   php = spawn(programPath('php', 'php-cli'), ['-S', address, script], { stdio: 'ignore' });
@@ -134,6 +135,54 @@ test('an app receives plain identity headers only once its port is closed, or on
   await site.xylem(`apps set ${PRIVATE} --exclusive`);
   await assert.rejects(connect(), /403/);
   assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+});
+
+test('a closed port is shown as closed under its second name, and stays closed when its exclusive app goes', async () => {
+  const original = (await site.deployment.administer('policy', 'get')).out.replace(/^#.*\n/gm, '');
+  const rules = [
+    "{ name: team, allow: [bob], sites: ['*'], nodes: ['*'], publish: ['*.test'] }",
+    "{ name: ask, allow: [carol], sites: ['*'], nodes: [twin], requestable: { approvers: [tester], maxDuration: 1h } }",
+  ];
+  const closed = original.replace('rules:\n', `rules:\n${rules.map((rule) => `  - ${rule}\n`).join('')}`);
+  const set = await runPolicy('set', closed);
+  assert.equal(set.status, 0, set.err);
+  const runAs = async (user: string, line: string): Promise<string> => {
+    const login = ['--root', `127.0.0.1:${site.port}`, '--identity-dir', join(site.deployment.directory, user)];
+    const { out, err } = await site.deployment.xylem([...line.split(' '), ...login]);
+    return out + err;
+  };
+  assert.match(await site.xylem('policy check bob twin.berlin:80', 77), /same server as app.berlin:80/);
+  assert.match(await runAs('bob', 'connect twin.berlin:80'), /closed to direct connections/);
+  assert.doesNotMatch(await runAs('bob', 'ls --json'), /twin|127-0-0-1/);
+  assert.doesNotMatch(await runAs('bob', 'status --json'), /twin|127-0-0-1/);
+  assert.doesNotMatch(await runAs('carol', 'ls --requestable --json'), /twin/);
+  assert.match(await runAs('carol', 'access request twin.berlin:80 --for 1h --reason x'), /even with an approval/);
+  assert.match(await runAs('bob', 'publish twin.test:twin.berlin:80'), /closed to direct connections/);
+  assert.match(await site.xylem('apps add twin.localhost twin.berlin:80'), /port directly: nobody/);
+  assert.match(await site.xylem('access report --node twin.localhost'), /bob .*only the app twin.localhost/);
+  const token = (await runAs('bob', 'login --print-token')).trim();
+  assert.equal(readClaims(JSON.parse(await curl('twin.localhost', bearer(token)))).sub, 'bob');
+  await site.xylem('apps rm twin.localhost');
+
+  const refused = await runPolicy('set', APP_POLICY + APPS.replace(/.*private.*\n/, ''));
+  assert.match(refused.err, /the app photos.localhost no longer receives Xylem-User; give .* "exclusive: true"/);
+  assert.notEqual(refused.status, 0);
+  assert.match(await site.xylem(`apps rm ${PRIVATE}`), /photos.localhost is now exclusive/);
+  assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
+  await assert.rejects(connect(), /403/);
+  for (const line of [`apps rm ${PHOTOS}`, `apps set ${PHOTOS} app.berlin:81`])
+    assert.match(
+      await site.deployment.administer(...line.split(' ')).then(({ err }) => err, String),
+      /opens to bob, who could forge/,
+    );
+  await site.xylem(`apps set ${PHOTOS} --unset exclusive`);
+  assert.match(await runAs('bob', 'ls'), /twin/);
+  await runAs('bob', 'publish twin.test:twin.berlin:80');
+  assert.match(await site.xylem('access report --node twin.berlin:80'), /twin.test/);
+  await runPolicy('set', closed);
+  assert.match(await runAs('bob', 'publish ls'), /twin.test:\d+ \(suspended\)/);
+  assert.doesNotMatch(await site.xylem('access report --node twin.berlin:80'), /twin.test/);
+  await runPolicy('set', original);
 });
 
 test('a guest supplies no identity, and a failed pipeline does not revoke her key', async () => {

@@ -143,6 +143,11 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
       'Nobody can open it under this name any more.',
       ...(keys ? [`Its keys are revoked: ${keys}.`] : []),
       ...(app.openidClient ? ['Its OpenID client is removed.'] : []),
+      ...(app.options.some(({ name }) => name === 'exclusive')
+        ? [
+            'Other apps on its port keep that port closed. If there are none, the port opens to administrators whom a rule allows.',
+          ]
+        : []),
     ],
     verb: 'Remove',
   };

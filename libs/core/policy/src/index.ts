@@ -99,7 +99,8 @@ export {
   mergeNetworks,
 } from './rules/network-access.ts';
 export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
-export { indexIdentityHeaders } from './rules/identity-headers.ts';
+export { indexIdentityHeaders, listExposedApps } from './rules/identity-headers.ts';
+export type { ExposedApp } from './rules/identity-headers.ts';
 export { listClosedUpstreams } from './rules/reservations.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';

@@ -52,7 +52,7 @@ export function formatPolicy(
     // An administrator can revoke an approval even after its rule has been removed.
     admins: [...admins, KEEPER],
     apps: (apps ?? secondApp) && {
-      [APP_HOSTS.first]: apps && { upstream, signInTtl, plainIdentityHeaders: plainHeaders },
+      [APP_HOSTS.first]: apps && { upstream, signInTtl, exclusive: false, plainIdentityHeaders: plainHeaders },
       [APP_HOSTS.second]: secondApp && { upstream, exclusive: secondApp === 'exclusive' },
     },
     recordings: recordings && { recipients: [context.recordings.recipient] },

@@ -107,6 +107,11 @@ export function removeApp(policy: YamlText, host: string): YamlText {
   return nameRules(host).reduce((text, name) => putRule(text, name, []), edited);
 }
 
+export function makeExclusive(policy: YamlText, host: string): YamlText {
+  const options = [{ name: 'exclusive', values: ['true'] }];
+  return putApp(policy, { host, upstream: '', options, allow: [], openTo: [], disallow: [], isUpdate: true });
+}
+
 /** Returns the names of an app's own rules. The hash avoids collisions with other apps' rules and hand-written rules. */
 function nameRules(host: string): readonly [portRule: string, appRule: string] {
   const stem = `${host.replace(/\..*/, '').slice(0, 40)}-${hash('sha256', host).slice(0, 6)}`;

@@ -6,9 +6,10 @@ import {
   formatExpiry,
   indexIdentityHeaders,
   listClosedUpstreams,
+  listExposedApps,
   describeLosses,
 } from '@xylem/policy';
-import type { WebApp } from '@xylem/policy';
+import type { ExposedApp, WebApp } from '@xylem/policy';
 import type { YamlText } from '@xylem/service/yaml-text';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -20,7 +21,7 @@ import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { findAppKey, listOwnSubjects, putApp, removeApp } from './app-edits.ts';
+import { findAppKey, listOwnSubjects, makeExclusive, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
 import {
   describePublishedHost,
@@ -33,6 +34,7 @@ import {
 import type { PolicyStore } from '../policy/policies.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publications/publications.ts';
+import { assertStaysClosed } from '../policy/opened-ports.ts';
 import { editPolicyText } from '../policy/policy-editor.ts';
 import { findUpstreamProblem } from './upstream-problem.ts';
 import type { ReportingAgent } from './upstream-problem.ts';
@@ -154,9 +156,19 @@ export class AppService {
       );
   }
 
-  async #edit(host: string, actor: string, change: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
-    const { activePolicy, publications } = this.#deps;
+  async #edit(host: string, actor: string, edit: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
+    const { activePolicy, publications, store } = this.#deps;
     await activePolicy.catchUp();
+    let heirs: readonly ExposedApp[] = [];
+    // The apps that stay on the port of an exclusive app keep it closed, and so keep their identity headers.
+    const change = (policy: YamlText): YamlText => {
+      const edited = edit(policy);
+      if (activePolicy.rules.policy.apps?.get(host)?.options?.exclusive !== 'true') return edited;
+      heirs = listExposedApps(readApps(policy.text), readApps(edited.text)).filter(({ isSideEffect }) => isSideEffect);
+      const closed = heirs.reduce((text, heir) => makeExclusive(text, heir.host), edited);
+      assertStaysClosed(activePolicy, store.mirror, host, closed.text);
+      return closed;
+    };
     const listKeys = (): string[] =>
       publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
     const keys = listKeys();
@@ -171,7 +183,10 @@ export class AppService {
       managedBy,
       lines: [],
       revokedKeys: listKeys().length === 0 ? keys : [],
-      warnings: warnings.filter((each) => !losses.includes(each)),
+      warnings: [
+        ...warnings.filter((each) => !losses.includes(each)),
+        ...heirs.map((heir) => `${heir.host} is now exclusive, so that ${heir.upstream} stays closed`),
+      ],
     };
   }
 

@@ -21,6 +21,7 @@ import {
   findSharedAppHost,
 } from '@xylem/policy';
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
+import { reviewOpenedPorts } from './opened-ports.ts';
 import { listOpenIdClients, removeOpenIdClients } from './app-clients.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
@@ -139,11 +140,17 @@ export class PolicyStore {
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
     const read = await this.#read();
     const change: AppsChange = [readApps(read.record?.yaml), outcome.policy.apps];
-    const problems = [...findRedactedHeaders(outcome.policy), ...(await this.#findHostConflicts(change))];
+    const opened = reviewOpenedPorts(change, yaml);
+    const problems = [
+      ...findRedactedHeaders(outcome.policy),
+      ...opened.problems,
+      ...(await this.#findHostConflicts(change)),
+    ];
     if (problems.length > 0) return { kind: 'invalid', problems };
     const publications = listPublications(users);
     const warnings = [
       ...describeLosses(change, publications),
+      ...opened.warnings,
       ...findOldAppAgents(this.#deps.store.mirror, outcome.policy).values(),
       ...outcome.warnings,
       ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),

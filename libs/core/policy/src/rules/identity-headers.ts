@@ -1,6 +1,6 @@
 /** Decides which apps receive the user's identity in plain headers, which any direct connection to the app can forge. */
 import { formatTarget } from '@xylem/base';
-import { listClosedUpstreams } from './reservations.ts';
+import { isExclusiveApp, listClosedUpstreams } from './reservations.ts';
 import type { Policy } from './types.ts';
 
 /**
@@ -18,4 +18,32 @@ export function indexIdentityHeaders(apps: Policy['apps']): ReadonlyMap<string, 
       return [host, app.plainIdentityHeaders ? 'forgeable' : 'signed'];
     }),
   );
+}
+
+/** An app that stays on a port which a policy change opens. */
+export interface ExposedApp {
+  readonly host: string;
+  readonly upstream: string;
+  /** An exclusive app that closed the port before. */
+  readonly closedBy: string;
+  /** Whether the port opens only because its exclusive apps were removed or moved, and none had the option turned off. */
+  readonly isSideEffect: boolean;
+}
+
+/** Returns the apps whose port only other apps have closed, and which a change opens. */
+export function listExposedApps(before: Policy['apps'], after: Policy['apps']): readonly ExposedApp[] {
+  const closed = listClosedUpstreams(after);
+  const stays = (host: string, upstream: string): boolean => {
+    const app = after?.get(host);
+    return app !== undefined && formatTarget(app) === upstream;
+  };
+  return [...Map.groupBy(before ?? [], ([, app]) => formatTarget(app))].flatMap(([upstream, apps]) => {
+    const closing = apps.flatMap(([host, app]) => (isExclusiveApp(app) ? host : []));
+    const [closedBy] = closing;
+    if (closedBy === undefined || closed.has(upstream)) return [];
+    const isSideEffect = !closing.some((host) => stays(host, upstream));
+    return apps.flatMap(([host]) =>
+      closing.includes(host) || !stays(host, upstream) ? [] : { host, upstream, closedBy, isSideEffect },
+    );
+  });
 }

@@ -40,7 +40,7 @@ export function isExclusiveRule(name: string): boolean {
   return name.startsWith(EXCLUSIVE_PREFIX);
 }
 
-function isExclusiveApp(app: WebApp | undefined): boolean {
+export function isExclusiveApp(app: WebApp | undefined): boolean {
   return app?.options?.exclusive === 'true';
 }
 
