@@ -25,9 +25,10 @@ const schema = z.strictObject({
   trace: z.boolean().default(false).describe('print each step'),
 });
 
-function selectSequences({ seed, steps, opening }: z.output<typeof schema>): readonly Sequence[] {
-  if (seed === undefined && opening === undefined) return [...openings, randomSequence(1, steps)];
-  const scripted = openings.filter(({ name }) => opening === name || opening === 'all');
+function selectSequences({ seed, steps, opening, siteProxy }: z.output<typeof schema>): readonly Sequence[] {
+  const all = openings.filter((each) => siteProxy || !OPENINGS.siteProxy.includes(each));
+  if (seed === undefined && opening === undefined) return [...all, randomSequence(1, steps)];
+  const scripted = opening === 'all' ? all : openings.filter(({ name }) => opening === name);
   return seed === undefined ? scripted : [...scripted, randomSequence(seed, steps)];
 }
 
@@ -35,7 +36,7 @@ async function main(config: z.output<typeof schema>): Promise<boolean> {
   const run = await ModelRun.start({
     patienceMs: config.patienceMs,
     isForwarded: config.forwarded,
-    hasSiteProxy: config.siteProxy,
+    hasSiteProxy: config.siteProxy || OPENINGS.siteProxy.some(({ name }) => name === config.opening),
     ...(config.trace && { trace: console.log }),
   });
   let hasPassed = true;
@@ -58,7 +59,7 @@ async function main(config: z.output<typeof schema>): Promise<boolean> {
 }
 
 const summary =
-  "Compares every access path of a real deployment with the manual's rules. By default, it runs every opening and seed 1.";
+  "Compares every access path of a real deployment with the manual's rules. By default, it runs the openings and seed 1.";
 const input = { argv: process.argv.slice(2), env: {} };
 const outcome = loadConfig({ service: 'npm run model --', version: VERSION, summary, schema }, input);
 if (outcome.kind === 'shown') {

@@ -20,7 +20,8 @@ describe('apps agree with the manual behind a site proxy', { skip }, () => {
   let run: ModelRun;
   before(async () => void (run = await ModelRun.start({ hasSiteProxy: true })));
   after(() => run?.close());
-  for (const sequence of [...openings, randomSequence(2, 240)]) test(sequence.name, () => run.follow(sequence));
+  for (const sequence of [...openings, ...OPENINGS.siteProxy, randomSequence(2, 240)])
+    test(sequence.name, () => run.follow(sequence));
 
   test('the site proxy served the visits itself', () => {
     const audit = readFileSync(join(run.directory, `${SITE_PROXY}.audit`), 'utf8');

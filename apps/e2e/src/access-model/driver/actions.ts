@@ -21,7 +21,7 @@ import { createdLoginOf } from '../oracle/machine.ts';
 import { listGainers, listIntruders } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
-import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
+import { NAMING, UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions, NewUser } from '../oracle/steps.ts';
 import { CERTIFICATE_KEY, HOME_KEY, PATH_KEY, PUBLIC_KEY, keysOf } from '../oracle/world.ts';
 import { applyChange, applyHost } from './apply.ts';
@@ -29,7 +29,7 @@ import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { HOME_ADDRESS, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { delegate, revokeDelegation } from './delegations.ts';
-import { BRIEF_APPROVAL_MS, BRIEF_MS, TOKYO_PROXY, WORKLOAD_RULE } from './deployment.ts';
+import { BRIEF_APPROVAL_MS, BRIEF_MS, SITE_PROXY, TOKYO_PROXY, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { endLogin, removeOwnSshKey, removeTotp } from './own-account.ts';
 import { forgetCertificates } from './paths/cli.ts';
@@ -122,6 +122,7 @@ async function intrude(deployment: ModelDeployment, action: Actions['restore'], 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
   deployment.sessionsSince = new Date();
   deployment.openId.signers.clear();
+  if (state.uplink !== 'up') await deployment.setUplink('up');
   await deployment.browser.reset();
   await deployment.nodes.machine.deleteCreatedAccounts();
   for (const host of state.withdrawn) await deployment.offer(host, true);
@@ -207,7 +208,17 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     administer(deployment, 'users', 'set', user, '--yes', isMember ? '--add-group' : '--remove-group', group),
   setPassword: (deployment, { user, keepPublications }) =>
     deployment.people.choosePassword(user, (password) => changeUser(deployment, user, { password, keepPublications })),
-  disableUser: (deployment, { user }) => changeUser(deployment, user, { disabled: true }),
+  async disableUser(deployment, { user }, { uplink }) {
+    if (uplink === 'up') return changeUser(deployment, user, { disabled: true });
+    const { stdout, stderr } = await deployment.programs.run(
+      'users',
+      'disable',
+      user,
+      ...deployment.registry.adminFlags,
+    );
+    const isNamed = stderr.includes(`may not enforce it yet: ${SITE_PROXY} (`);
+    return isNamed && !/\bclosed\b/.test(stdout) ? UNCONFIRMED : stdout + stderr;
+  },
   enableUser: (deployment, { user }) => administer(deployment, 'users', 'enable', user),
   async resetUser({ registry, people }, { user: name, keepPublications }) {
     const { link } = await registry.call(
@@ -344,6 +355,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     rmSync(join(directory, TOKYO_PROXY), { recursive: true, force: true });
     return registry.enrol({ role: 'proxy', name }, join(directory, TOKYO_PROXY), 'tokyo');
   },
+  setUplink: (deployment, { uplink }) => deployment.setUplink(uplink),
   async renewTokyo(deployment) {
     await deployment.stopAgent('tokyo');
     await deployment.joinTokyo();

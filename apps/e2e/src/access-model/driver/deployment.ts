@@ -1,9 +1,11 @@
 /** The real deployment that a run drives: a registry, root proxies and two agents as processes, and their nodes. */
+import { once } from 'node:events';
 import { appendFileSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 import { DOMAIN } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { LocalOidcProvider, LocalWorkloadIssuer, freeAddress } from '@xylem/testkit';
@@ -16,7 +18,7 @@ import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { parse, stringify } from 'yaml';
-import type { OwnerConditions, Policy } from '../oracle/state.ts';
+import type { OwnerConditions, Policy, Uplink } from '../oracle/state.ts';
 import { HOSTS } from '../oracle/world.ts';
 import type { Host, Place, Service as NodeService, Site } from '../oracle/world.ts';
 import { SharedBrowser } from './browser.ts';
@@ -41,6 +43,8 @@ const ID_TOKEN_REFRESH_MS = 60_000;
 /** Clients cannot bypass their root proxy for this host, because root proxies advertise that of their peer address. */
 const HOLDER_HOST = '127.0.0.2';
 const SITE_PROXY_HOST = '127.0.0.3';
+/** The packaged executable ignores `--import`. */
+const SKIPS_HOURS = ['env', `NODE_OPTIONS=--require="${join(import.meta.dirname, 'skipped-hours.ts')}"`];
 export const SITE_PROXY = 'site-proxy';
 /** The identity directory of a site proxy of tokyo, which never runs. */
 export const TOKYO_PROXY = 'tokyo-proxy';
@@ -104,6 +108,9 @@ export class ModelDeployment {
   readonly #running = new Map<string, Service>();
   /** The socket through which berlin's agent hands over. */
   readonly #handoverSocket: ReturnType<typeof bindWithoutAccepting>;
+  /** Carries everything between the site proxy and the server. */
+  readonly #uplink: LossyRelay;
+  #uplinkAddress: string | undefined;
   #idTokenTimer: NodeJS.Timeout | undefined;
   #changes = 0;
   readonly #withdrawn = new Set<Host>();
@@ -114,6 +121,7 @@ export class ModelDeployment {
     ({ places: this.places, recordings: this.recordings, siteProxy: this.siteProxy } = parts);
     this.directory = parts.home.directory;
     this.#handoverSocket = bindWithoutAccepting(join(this.directory, 'handover'));
+    this.#uplink = new LossyRelay(readHostPort(this.root).port);
     this.people = new People(this.directory, this.root, () => this.registry.trust);
     this.browser = new SharedBrowser(this.root, this.people);
   }
@@ -211,14 +219,42 @@ export class ModelDeployment {
     await Promise.all(this.proxies.map((proxy) => this.#startProxy(proxy)));
     if (this.siteProxy === undefined) return;
     await kill(this.#running, SITE_PROXY);
+    this.#uplinkAddress ??= await this.#uplink.listen();
     const config = {
       id: SITE_PROXY,
-      siteProxy: { root: this.root },
+      siteProxy: { root: this.#uplinkAddress },
       identity: { dir: join(this.directory, SITE_PROXY) },
       listen: this.siteProxy,
       ops: { listen: await freeAddress() },
     };
-    await launch(this.#parts.home, this.#running, { name: SITE_PROXY, app: 'root-proxy', config });
+    await launch(this.#parts.home, this.#running, {
+      name: SITE_PROXY,
+      app: 'root-proxy',
+      config,
+      wrapper: SKIPS_HOURS,
+    });
+  }
+
+  async setUplink(uplink: Uplink): Promise<void> {
+    if (uplink === 'up') await this.#restoreUplink();
+    else if (uplink === 'cut') await this.#cutUplink();
+    else this.#running.get(SITE_PROXY)?.kill('SIGURG');
+  }
+
+  async #cutUplink(): Promise<void> {
+    this.#uplink.cut();
+    this.#uplink.drops = 'both';
+    // The hour counts from when the site proxy notices the loss, and it then tries to reconnect.
+    await once(this.#uplink, 'dropped', { signal: AbortSignal.timeout(WAIT_MS) });
+  }
+
+  async #restoreUplink(): Promise<void> {
+    if (this.#uplink.drops !== undefined) this.#uplink.cut();
+    // Until the agent has a tunnel to it, the site proxy passes visitors to the server.
+    const { flags } = this.people.session(KEEPER);
+    const isUsed = async (): Promise<boolean> =>
+      (await this.programs.run('status', ...flags)).stdout.includes('is used by a1');
+    await eventually("berlin's agent to use the site proxy", isUsed, { retryErrors: true });
   }
 
   async #startProxy({ name, id, address }: ModelProxy): Promise<void> {
@@ -418,6 +454,7 @@ export class ModelDeployment {
     await Promise.all([this.programs.close(), this.browser.close()]);
     await Promise.all([this.registry.stop(), ...[...this.#running.keys()].map((name) => kill(this.#running, name))]);
     this.#handoverSocket.close();
+    this.#uplink.close();
     this.owner.close();
     await this.nodes.close();
     this.#parts.provider.close();

@@ -17,7 +17,7 @@ import {
 } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
-import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
+import { NAMING, UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation, NewUser } from './steps.ts';
 import { hostOf } from './world.ts';
 import { applyForm } from './forms.ts';
@@ -515,6 +515,10 @@ const DEPLOYMENT_EFFECTS = {
     succeeds: ({ isTokyoRevoked, caPhase }) => when(!isTokyoRevoked && caPhase === 'steady'),
     apply: (state) => void (state.hasSiteProxy = true),
   },
+  setUplink: {
+    succeeds: (state, { uplink }) => when(uplink === 'up' || state.uplink === (uplink === 'cut' ? 'up' : 'cut')),
+    apply: (state, { uplink }) => void (state.uplink = uplink),
+  },
   renewTokyo: { succeeds: (state) => !state.isTokyoRevoked, apply: nothing },
   revokeTokyo: withdrawal({
     succeeds: (state) => when(!state.isTokyoRevoked),
@@ -603,7 +607,11 @@ const EFFECTS: Effects = {
   },
 };
 
+/** The actions that the model can judge while the site proxy is cut off. */
+const WHILE_CUT_OFF: ReadonlySet<keyof Actions> = new Set(['reset', 'setUplink', 'disableUser'] as const);
+
 function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
+  if (state.uplink !== 'up' && !WHILE_CUT_OFF.has(action.do)) return undefined;
   const effect = EFFECTS[action.do];
   const fits = state.backup === undefined || action.do === 'reset' || effect.afterBackup?.(action, state) !== undefined;
   return fits ? effect.succeeds(state, action) : undefined;
@@ -612,6 +620,7 @@ function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>
 export function expectAction(state: State, action: Action): Expectation {
   const isAllowed = succeeds(state, action);
   if (action.do === 'restore') return { isAllowed, detail: [NAMING, ...listGainers(state, action)].join(' ') };
+  if (action.do === 'disableUser' && state.uplink !== 'up') return { isAllowed, detail: UNCONFIRMED };
   const user = action.do === 'logIn' ? findAuthenticated(state, action) : undefined;
   return { isAllowed, ...(user && { detail: isAskedForFactor(state, user) ? WITH_FACTOR : WITHOUT_FACTOR }) };
 }

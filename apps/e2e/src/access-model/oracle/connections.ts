@@ -266,6 +266,7 @@ function expectDetail(state: State, user: User, attempt: Attempt): string | unde
 
 export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const { open: path } = attempt;
+  if (state.uplink !== 'up' && usesSiteProxy(path, attempt.as)) return { isAllowed: undefined };
   if (path === 'openid') {
     const user = state.users.get(userNameOf(attempt.as ?? ''));
     const detail = user && `${formatIdentity(state, user)}${isBriefSignIn(state, user) ? BRIEFLY : ''}`;
@@ -333,6 +334,11 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   if (state.logins.get(login ?? '')?.isOrphaned || connection.issuedIn === 'retired') return 'unknown';
   // Connections are judged by the rolled-back state for as long as it is served.
   if (action.do === 'restore' && action.hasIntruders) return 'unknown';
+  // "When something fails" in docs/operate/site-proxy.md. Until the hour is over, withdrawn access may last.
+  if (state.uplink !== 'up' && usesSiteProxy(path, login)) {
+    if (state.uplink === 'cut for an hour') return 'closed';
+    if (findOwner(state, connection) === undefined) return 'unknown';
+  }
   if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
   if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
   const isHandover = action.do === 'handOverAgent' && site === 'berlin';
@@ -398,6 +404,12 @@ export function reviewConnections(before: State, after: State, action: Action): 
 
 export function isWebApp(path: Path): boolean {
   return path === 'web-app' || path === 'web-app-ingress';
+}
+
+/** Whether a visitor connects to the site proxy, if there is one. The browser always uses the server. */
+function usesSiteProxy(path: Path, login = ''): boolean {
+  if (isWebApp(path)) return login !== browserLoginOf(userNameOf(login));
+  return path === 'published-app' || path === 'published-host' || path === 'published-passthrough';
 }
 
 function appOf({ open: path, isSecondApp }: Attempt): App | undefined {

@@ -252,6 +252,9 @@ export interface OwnerConditions {
   readonly revokedInMemory?: readonly SigningKey[];
 }
 
+/** The link between berlin's site proxy and the server. */
+export type Uplink = 'up' | 'cut' | 'cut for an hour';
+
 export interface State {
   owner: OwnerConditions;
   policy: Policy;
@@ -288,6 +291,7 @@ export interface State {
   isTokyoRevoked: boolean;
   /** Whether the latest site proxy of tokyo is valid, if there has been one. */
   hasSiteProxy: boolean | undefined;
+  uplink: Uplink;
   caPhase: CaPhase;
   /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
   isBrief: boolean;
@@ -322,6 +326,7 @@ export function createState(): State {
     provisioned: new Map(),
     isTokyoRevoked: false,
     hasSiteProxy: undefined,
+    uplink: 'up',
     caPhase: 'steady',
     isBrief: false,
     wasBrief: false,

@@ -1,5 +1,15 @@
 /** The steps of a run. They are plain data, so that a failure can print them. */
-import type { Labelled, OwnerConditions, PinnedKey, Policy, Rule, RequestScope, User, Verdict } from './state.ts';
+import type {
+  Labelled,
+  OwnerConditions,
+  PinnedKey,
+  Policy,
+  Rule,
+  RequestScope,
+  Uplink,
+  User,
+  Verdict,
+} from './state.ts';
 import type {
   Account,
   Database,
@@ -162,6 +172,8 @@ export interface Actions {
   apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]>; readonly isComplete?: boolean };
   /** Gives a site proxy of tokyo its identity. */
   addSiteProxy: object;
+  /** Needs `--site-proxy`. With `up`, it also waits until the site proxy serves visitors itself. */
+  setUplink: { readonly uplink: Uplink };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
   renewTokyo: object;
   revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };
@@ -285,5 +297,7 @@ export const IN_PLAIN_HEADERS = ', also in plain headers';
 /** An ID token expires no later than a brief approval does. */
 export const BRIEFLY = ', briefly';
 export const NAMING = 'naming';
+/** A command names the site proxy as unconfirmed, and does not say that connections are closed. */
+export const UNCONFIRMED = 'unconfirmed by the site proxy';
 export const WITH_FACTOR = 'with a second factor';
 export const WITHOUT_FACTOR = 'without a second factor';

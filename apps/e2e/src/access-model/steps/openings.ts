@@ -744,6 +744,30 @@ export const OPENINGS = {
     ...LASTING_OPENINGS,
     ...WAITING_OPENINGS,
   }),
+  /** These need `--site-proxy`. */
+  siteProxy: toSequences({
+    'cut-off-site-proxy': [
+      policy([EVERYTHING], { admins: ['alice'] }),
+      ...join(ALICE, 'dev'),
+      ...join(BOB, 'dev'),
+      ...join(SAM, 'dev'),
+      { do: 'publish', login: ALICE, place: 'published-host', target: 'web:http' },
+      { do: 'publish', login: ALICE, place: 'published-app', target: 'web:http', key: 'link' },
+      { do: 'publish', login: ALICE, place: 'published-passthrough', target: 'web:echo' },
+      { do: 'setUplink', uplink: 'up' },
+      open('web-app', ALICE, 'web:http', { keep: 'app' }),
+      open('published-host', '', 'web:http', { keep: 'host' }),
+      open('published-app', 'link', 'web:http', { keep: 'link' }),
+      open('published-passthrough', '', 'web:echo', { keep: 'passthrough' }),
+      echo(ALICE, 'through-server'),
+      { do: 'setUplink', uplink: 'cut' },
+      { do: 'disableUser', user: 'bob' },
+      { do: 'setUplink', uplink: 'cut for an hour' },
+      { do: 'disableUser', user: 'sam' },
+      { do: 'setUplink', uplink: 'up' },
+      ...[ALICE, BOB, SAM].map((login) => open('web-app', login, 'web:http')),
+    ],
+  }),
   /** The short run leaves these out. */
   long: toSequences({
     'distrusted-root-on-every-path': endRotation('distrustCa', () => true),

@@ -272,6 +272,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   ],
   // The proxy never runs, so it would hold up a CA rotation. It has its own opening.
   addSiteProxy: [0, none],
+  // Only one topology has an uplink. It has its own opening.
+  setUplink: [0, () => ({ uplink: 'up' })],
   renewTokyo: [0.7, none],
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],
