@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { basename } from 'node:path';
 import { test } from 'node:test';
 import { createUnknownIdentity, encodeRecord, identityKey, revocationKey } from '@xylem/pki';
 import { ChangeConfirmations } from './confirmations.ts';
@@ -90,7 +91,7 @@ for (const [issuedAtMs, lost] of [
 }
 
 const HOUR_MS = 3_600_000;
-for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] of [
+for (const [name, { ageMs, site, isRevoked, wasConnected, isReplaced, wasTold }, expected] of [
   ['lost just now', { ageMs: 0 }, /attic \(has no connection to a registry\)$/],
   ['lost for two hours', { ageMs: 2 * HOUR_MS, site: 'home' }, /has no connection.*identities revoke proxy\/attic$/],
   ['lost for two months', { ageMs: 1_440 * HOUR_MS }, /has no connection/],
@@ -98,6 +99,12 @@ for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] o
   ['cut off at its site and revoked', { ageMs: 1_000, site: 'home', isRevoked: true }, /has not learnt/],
   ['the same after its hour', { ageMs: 2 * HOUR_MS, site: 'home', isRevoked: true }, /^confirmed$/],
   ['revoked while connected', { ageMs: 1_000, site: 'home', isRevoked: true, wasConnected: true }, /has not learnt/],
+  ['replaced while cut off', { ageMs: 1_000, site: 'home', isRevoked: true, isReplaced: true }, /replaced\) \(has not/],
+  [
+    'replaced, and refused when it returned',
+    { ageMs: 1_000, site: 'home', isRevoked: true, isReplaced: true, wasTold: true },
+    /^confirmed$/,
+  ],
   [
     'revoked, and refused when it returned',
     { ageMs: 1_000, site: 'home', isRevoked: true, wasTold: true },
@@ -106,7 +113,7 @@ for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] o
 ] as const) {
   test(`a change is reported as enforced only if no root proxy may still serve: ${name}`, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] });
-    let stored = [JSON.stringify({ proxy: 'attic', atMs: Date.now() - ageMs, revision: '1' })];
+    const stored = new Map([['attic', JSON.stringify({ proxy: 'attic', atMs: Date.now() - ageMs, revision: '1' })]]);
     const identity = 'proxy/attic';
     const records = new Map([
       [identityKey(identity), encodeRecord({ ...createUnknownIdentity(identity, 0), site })],
@@ -115,8 +122,8 @@ for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] o
     const mirror = { onKeysChanged: () => undefined, trackOwnWrites: () => () => true, behindMs: 0, revision: 7n };
     const confirmations = new ChangeConfirmations({
       store: {
-        mirror: { ...mirror, get: (key) => records.get(key), under: () => stored },
-        commit: async ({ steps: [{ value }] }) => (stored = value === undefined ? [] : [value]),
+        mirror: { ...mirror, get: (key) => records.get(key), under: () => [...stored.values()] },
+        commit: async ({ steps: [{ key, value }] }) => stored.set(basename(key), value ?? ''),
       },
       replica: { listRunning: () => [], rollbackError: '' },
       metrics: { observe: () => undefined },
@@ -126,8 +133,14 @@ for (const [name, { ageMs, site, isRevoked, wasConnected, wasTold }, expected] o
     const session = { proxy: 'attic', issuedAtMs: 0, ask: () => undefined };
     if (wasConnected) confirmations.attach(session);
     confirmations.detach(session, false);
+    if (isReplaced) {
+      const successor = { ...session, issuedAtMs: Date.now() + 1_000 };
+      confirmations.attach(successor);
+      confirmations.detach(successor, true);
+    }
     if (wasTold) confirmations.refusedRevoked('attic');
     t.mock.timers.tick(10_000);
     assert.match((await confirmations.wait())?.warning ?? 'confirmed', expected);
+    assert.equal(confirmations.listWarnings().length, expected.test('confirmed') ? 0 : 1, 'what doctor shows');
   });
 }

@@ -39,6 +39,8 @@ export interface ConfirmingSession {
 
 const RECORDS_PREFIX = `${AUTHORITY_PREFIX}confirmations/`;
 const REQUEST_KEY = `${AUTHORITY_PREFIX}confirmation-request`;
+/** Follows the name in the record of a revoked site proxy that may still run, once another has joined under its name. */
+const REPLACED = ' (replaced)';
 const CONFIRMATION_DEADLINE_MS = 2_000;
 const CHECK_INTERVAL_MS = 10_000;
 /**
@@ -97,6 +99,7 @@ export class ChangeConfirmations {
 
   attach(session: ConfirmingSession): void {
     this.#sessions.set(session, { asked: 0n });
+    if (!this.#isSessionRevoked(session)) this.#rewriteIfUnaware(session.proxy, { proxy: session.proxy + REPLACED });
     // Store a record now, so that a root proxy that is lost before its first confirmation is still reported.
     if (session.ask !== undefined && !this.#readRecords().has(session.proxy)) this.#save(session.proxy, 0n);
     this.#askAndSave([session]);
@@ -109,9 +112,14 @@ export class ChangeConfirmations {
 
   /** Records that a root proxy is being told of its revocation. A site proxy then closes its connections at once. */
   refusedRevoked(proxy: string): void {
-    const stored = this.#readRecords().get(proxy);
+    for (const name of [proxy, proxy + REPLACED]) this.#rewriteIfUnaware(name, { proxy: name, atMs: 0 });
+  }
+
+  /** Stores a changed copy of the record of a revoked site proxy that may not have learnt of its revocation. */
+  #rewriteIfUnaware(name: string, change: { readonly proxy: string; readonly atMs?: number }): void {
+    const stored = this.#readRecords().get(name);
     if (stored !== undefined && this.#isRevoked(stored) && !this.#isRetired(stored))
-      this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ ...stored, atMs: 0 }));
+      this.#put(RECORDS_PREFIX + change.proxy, JSON.stringify({ ...stored, ...change }));
   }
 
   answered(session: ConfirmingSession, revision: bigint): void {
@@ -122,8 +130,7 @@ export class ChangeConfirmations {
     if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
     state.revisionToSave = undefined;
     // A revoked root proxy may still answer while its connection closes. A newer record would report it as lost.
-    if (this.#isRevoked({ proxy: session.proxy, atMs: (session.issuedAtMs ?? Infinity) + 1 })) return;
-    this.#save(session.proxy, revision);
+    if (!this.#isSessionRevoked(session)) this.#save(session.proxy, revision);
   }
 
   /**
@@ -149,6 +156,7 @@ export class ChangeConfirmations {
   listWarnings(): access.HealthProblem[] {
     const overdue = this.#listOverdue();
     const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string => {
+      if (cause === 'revoked') return 'reconnect it or switch it off';
       // A root proxy that is still a member holds a lease, so it is running.
       if (cause !== 'lost') return 'it is still registered, so check its load and the latency of the store';
       return this.#seemsGone(proxy)
@@ -237,7 +245,7 @@ export class ChangeConfirmations {
   #listOverdue(): readonly UnconfirmedProxy[] {
     const { revision, proxies } = this.#overdue;
     return this.#listUnconfirmed(revision).filter(
-      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported' && cause !== 'revoked',
+      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported',
     );
   }
 
@@ -254,12 +262,17 @@ export class ChangeConfirmations {
   #isRetired(stored: z.output<typeof record>): boolean {
     if (!this.#isRevoked(stored)) return false;
     const site = decodeIdentity(this.#deps.store.mirror.get(identityKey(`proxy/${stored.proxy}`)) ?? '')?.site;
-    return site === undefined || Date.now() - stored.atMs > GONE_AFTER_MS + SITE_PROXY_CUT_OFF_MS;
+    const isSiteProxy = site !== undefined || stored.proxy.endsWith(REPLACED);
+    return !isSiteProxy || Date.now() - stored.atMs > GONE_AFTER_MS + SITE_PROXY_CUT_OFF_MS;
   }
 
   #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
     const text = this.#deps.store.mirror.get(revocationKey(`proxy/${proxy}`));
-    return (decodeRevocation(text ?? '')?.beforeMs ?? 0) >= atMs;
+    return proxy.endsWith(REPLACED) || (decodeRevocation(text ?? '')?.beforeMs ?? 0) >= atMs;
+  }
+
+  #isSessionRevoked({ proxy, issuedAtMs = Infinity }: ConfirmingSession): boolean {
+    return this.#isRevoked({ proxy, atMs: issuedAtMs + 1 });
   }
 
   #findSession(name: string): ConfirmingSession | undefined {
