@@ -5,6 +5,7 @@ import { RenewalService } from '@xylem/wire';
 import { SOFTWARE, listRegistries } from '../config.ts';
 import { DialRouter } from '../routing/router.ts';
 import type { DialRouterDeps } from '../routing/deps.ts';
+import { findCutOff } from '../site-proxy/cut-off.ts';
 import { DialQuotas } from '../routing/quotas.ts';
 import { MachineHistory } from '../tunnels/machine-history.ts';
 import { PeerPool } from '../peers/peers.ts';
@@ -56,7 +57,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   );
   const findOffline = tunnelServer.inventory.findOffline.bind(tunnelServer.inventory);
   const routes = { tunnels: leaves, runner, peers, lanePool, findOffline };
-  const dials = makeRouter(context, { authorizer, sessions, onTraffic, ...routes });
+  const dials = makeRouter(context, link, { authorizer, sessions, onTraffic, ...routes });
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
   authorizer.overview.listAgentOffers = (leaf) => tunnelServer.inventory.listOffers(leaf);
@@ -105,6 +106,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
 
 function makeRouter(
   { proxy, config, tuning, telemetry, audit, recorder }: BuildContext,
+  link: RegistryChannel,
   deps: DialRouterDeps,
 ): DialRouter {
   const { maxOpen, dialTimeoutMs } = tuning;
@@ -114,6 +116,7 @@ function makeRouter(
     quotas,
     maxOpen,
     requiredAudit: config.audit.required ? audit : undefined,
+    findCutOff: link.isSiteProxy ? () => findCutOff(link) : undefined,
   };
   return new DialRouter({ self: proxy, limits, deps, tracing: telemetry.tracing, recorder });
 }

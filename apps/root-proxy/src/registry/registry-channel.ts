@@ -159,6 +159,8 @@ export class RegistryChannel {
   }
 
   markUnreachable(why: string, reason: SilenceReason = 'unreachable'): void {
+    // A refusal stands until a registry accepts this root proxy again.
+    if (this.#silent?.reason === 'denied' && reason === 'unreachable') return;
     this.#silent = { since: this.#silent?.since ?? now(), why, reason };
   }
 }

@@ -15,6 +15,8 @@ export interface DialAdmissionOptions {
   readonly maxOpen: number;
   /** If set, dials are rejected while this audit log cannot be written. */
   readonly requiredAudit: AuditLog | undefined;
+  /** For a site proxy, returns why it must refuse every dial. */
+  readonly findCutOff?: (() => string | undefined) | undefined;
   readonly authorizer: { readonly problem: string | undefined };
   readonly sealed: SealedRoutes;
   /** Closes the oldest matching connection that is idle in a web app's pool, and reports whether there was one. */
@@ -75,10 +77,11 @@ export class DialAdmission {
 
   /** Like `admit`, but never evicts a connection or uses the capacity that is reserved for signed-in users. */
   check(request: RouterDialRequest): QuotaAdmission {
-    const { self, requiredAudit, authorizer, count } = this.#options;
+    const { self, requiredAudit, findCutOff, authorizer, count } = this.#options;
     if (requiredAudit?.healthy === false)
       return { kind: 'refused', detail: `root proxy ${self} cannot write its audit file; try another root proxy` };
-    if (authorizer.problem !== undefined) return { kind: 'refused', detail: authorizer.problem };
+    const problem = authorizer.problem ?? findCutOff?.();
+    if (problem !== undefined) return { kind: 'refused', detail: problem };
     if (request.resume !== undefined) return this.#checkCounts(request, true);
     // Each pending dial may still need a lane.
     const shortage = checkDescriptorReserve('dial', count().pending) ?? checkMemoryBudget();

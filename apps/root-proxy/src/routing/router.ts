@@ -52,7 +52,10 @@ export interface DialHandle {
   abandon(): void;
 }
 
-export interface DialRouterLimits extends Pick<DialAdmissionOptions, 'quotas' | 'maxOpen' | 'requiredAudit'> {
+export interface DialRouterLimits extends Pick<
+  DialAdmissionOptions,
+  'quotas' | 'maxOpen' | 'requiredAudit' | 'findCutOff'
+> {
   /** Timeout for requests that specify none. */
   readonly defaultTimeoutMs: number;
 }

@@ -9,11 +9,12 @@ import { parseFullJoinToken } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { WebSocket, WebSocketServer } from 'ws';
 import { RegistryChannel } from '../registry/registry-channel.ts';
+import { DialAdmission } from '../routing/admission.ts';
 import { Administrator } from '../testing/administrator.ts';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { DOMAIN } from '../testing/credentials.ts';
 import { World, claimedBy } from '../testing/world.ts';
-import { closeWhenCutOff } from './cut-off.ts';
+import { closeWhenCutOff, findCutOff } from './cut-off.ts';
 
 const HOUR_MS = 3_600_000;
 const HOST = 'chat.example';
@@ -34,6 +35,16 @@ test('a site proxy closes its connections after an hour without a registry, or o
     stop();
     assert.equal(events.length, expected, JSON.stringify(silence));
   }
+});
+
+test('a refusal stands through a later outage, until a registry accepts the site proxy', () => {
+  const link = new RegistryChannel(undefined, [], true);
+  link.markUnreachable('revoked', 'denied');
+  link.markUnreachable('timeout');
+  const refusal = new DialAdmission({ authorizer: {}, findCutOff: () => findCutOff(link) }).check({});
+  assert.deepEqual(refusal, { kind: 'refused', detail: 'the site proxy is refused by the server' });
+  link.markReachable();
+  assert.equal(findCutOff(link), undefined);
 });
 
 test('a WebSocket at a site proxy ends after an hour of outage and with the site, and one at the server goes on', async (t) => {
