@@ -5,10 +5,22 @@ import type { YamlValue } from './document.ts';
 import { applyTextEdits } from '../compat/portable-text.ts';
 import type { TextEdit } from '../compat/portable-text.ts';
 
-const PLACEHOLDER = '(hidden from auditors)';
+export const HIDDEN_HEADER_VALUE = '(hidden from auditors)';
+
+/** A non-empty value in an app's `requestHeaders`. The host and the name are in lower case. */
+export interface RequestHeader {
+  readonly host: string;
+  readonly name: string;
+  readonly value: string;
+}
 
 /** Replaces each value with a placeholder. Empty values, which remove a header, and all other text are kept. */
 export function redactPolicyText(text: string): string {
+  return replaceHeaderValues(text, () => HIDDEN_HEADER_VALUE);
+}
+
+/** Replaces each non-empty value for which `replace` returns a text. */
+export function replaceHeaderValues(text: string, replace: (header: RequestHeader) => string | undefined): string {
   // Skip parsing if the key cannot occur. A backslash counts too, because escapes can spell any quoted key.
   if (!/requestHeaders|\\/.test(text)) return text;
   const document = new PolicyDocument(text);
@@ -17,8 +29,10 @@ export function redactPolicyText(text: string): string {
     [...toEntries(toEntries(app).get('requestHeaders')).keys()].flatMap((name): TextEdit[] => {
       const { value } = document.findEntry(['apps', host, 'requestHeaders'], name);
       if (value === undefined || value.text === '') return [];
+      const replacement = replace({ host: host.toLowerCase(), name: name.toLowerCase(), value: value.text });
+      if (replacement === undefined) return [];
       // Trim the source range to preserve the line break that ends a block scalar.
-      return [[value.start, text.slice(value.start, value.end).trimEnd().length, JSON.stringify(PLACEHOLDER)]];
+      return [[value.start, text.slice(value.start, value.end).trimEnd().length, JSON.stringify(replacement)]];
     }),
   );
   return applyTextEdits(
@@ -33,7 +47,7 @@ export function redactPolicyText(text: string): string {
  */
 export function findRedactedHeaders({ apps }: Policy): string[] {
   return [...(apps ?? [])]
-    .filter(([, { options }]) => Object.values(options?.requestHeaders ?? {}).includes(PLACEHOLDER))
+    .filter(([, { options }]) => Object.values(options?.requestHeaders ?? {}).includes(HIDDEN_HEADER_VALUE))
     .map(
       ([host]) =>
         `the requestHeaders of ${host} are hidden in this copy; write the real values, or start from an administrator's copy`,
