@@ -68,7 +68,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     store.mirror.start();
     storeInitialPolicy();
     closers.push(scanClaimsAfterRestore(store));
-    await context.maintenance.start(store);
+    await context.maintenance.start(store, () => services.rollbacks.problems().length > 0);
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     const ports = await listen(services, servers, closers);

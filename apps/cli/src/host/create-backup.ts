@@ -36,7 +36,7 @@ export async function runBackup(target: string | undefined, flags: BackupFlags, 
     Promise.all([download(registry), isWithoutAuditFile(registry)]),
   );
   const backup = await decodeBackup(plain, 'the backup from the registry');
-  const bytes = passphrase === undefined ? plain : await encryptBackup(plain, passphrase);
+  const bytes = passphrase === undefined ? plain : await encryptBackup(plain, { passphrase });
   const name = backupFileName(backup.registry, backup.createdAtMs, passphrase !== undefined);
   const path = isDirectory || target === undefined ? join(target ?? '.', name) : target;
   if (path === '-') {

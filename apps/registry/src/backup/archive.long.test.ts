@@ -55,7 +55,7 @@ test('a backup of a newer store format is refused', async () => {
 test('an encrypted backup needs its passphrase and all of its bytes', async () => {
   const plain = randomBytes(200_000);
   const passphrase = new Secret('grüne Wiese');
-  const sealed = await encryptBackup(plain, passphrase);
+  const sealed = await encryptBackup(plain, { passphrase });
   assert.deepEqual([isEncrypted(sealed), isEncrypted(plain)], [true, false]);
   assert.ok(plain.equals(await decryptBackup(sealed, passphrase, 'f')));
   await assert.rejects(decryptBackup(sealed, new Secret('other'), 'f'), /wrong passphrase/);

@@ -5,7 +5,12 @@ import { errorMessage } from '@xylem/base';
 import type { Secret } from '@xylem/pki';
 import { BackupError, corruptBackupError } from './archive.ts';
 
-/** Encrypted backups are age files (https://age-encryption.org/v1) with a passphrase. */
+/** What a backup is encrypted with: a passphrase, or public age keys. */
+export type Protection = { readonly passphrase: Secret<string> } | { readonly recipients: readonly string[] };
+/** What a backup is decrypted with: a passphrase, or private age keys. */
+export type BackupKey = { readonly passphrase: Secret<string> } | { readonly identities: readonly string[] };
+
+/** Encrypted backups are age files (https://age-encryption.org/v1). */
 const AGE_MAGIC = 'age-encryption.org/v1\n';
 const SCRYPT_LABEL = 'age-encryption.org/v1/scrypt';
 /** The scrypt work factor. This is age's default, which takes 256 MiB of memory and about a second. */
@@ -16,19 +21,29 @@ export function isEncrypted(bytes: Buffer): boolean {
   return bytes.toString('latin1', 0, AGE_MAGIC.length) === AGE_MAGIC;
 }
 
+/** Whether an encrypted backup needs a passphrase, and not a private key. age allows no file to have both. */
+export function needsPassphrase(bytes: Buffer): boolean {
+  const start = `${AGE_MAGIC}-> scrypt `;
+  return bytes.toString('latin1', 0, start.length) === start;
+}
+
 /** Encrypts a backup without blocking the event loop, because `xylem server` forwards traffic in the same process. */
-export async function encryptBackup(plain: Buffer, passphrase: Secret<string>): Promise<Buffer> {
+export async function encryptBackup(plain: Buffer, protection: Protection): Promise<Buffer> {
   const { Encrypter, Stanza } = await import('age-encryption');
   const encrypter = new Encrypter();
-  // The library's own passphrase recipient runs scrypt synchronously in JavaScript.
-  encrypter.addRecipient({
-    async wrapFileKey(fileKey) {
-      const salt = randomBytes(16);
-      const cipher = createCipheriv('chacha20-poly1305', await stretch(passphrase, salt), Buffer.alloc(12));
-      const body = Buffer.concat([cipher.update(fileKey), cipher.final(), cipher.getAuthTag()]);
-      return [new Stanza(['scrypt', salt.toString('base64').replaceAll('=', ''), String(WORK_FACTOR)], body)];
-    },
-  });
+  if ('recipients' in protection) for (const each of protection.recipients) encrypter.addRecipient(each.toLowerCase());
+  else {
+    // The library's own passphrase recipient runs scrypt synchronously in JavaScript.
+    encrypter.addRecipient({
+      async wrapFileKey(fileKey) {
+        const salt = randomBytes(16);
+        const key = await stretch(protection.passphrase, salt);
+        const cipher = createCipheriv('chacha20-poly1305', key, Buffer.alloc(12));
+        const body = Buffer.concat([cipher.update(fileKey), cipher.final(), cipher.getAuthTag()]);
+        return [new Stanza(['scrypt', salt.toString('base64').replaceAll('=', ''), String(WORK_FACTOR)], body)];
+      },
+    });
+  }
   return buffer(await encrypter.encrypt(ReadableStream.from(splitIntoChunks(plain))));
 }
 

@@ -1,4 +1,4 @@
-import { readdir, rm } from 'node:fs/promises';
+import { readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { EVENT, METRIC } from '@xylem/service';
@@ -6,50 +6,71 @@ import type { Telemetry } from '@xylem/service';
 import { readSecret } from '@xylem/pki';
 import type { AuditLog } from '@xylem/audit';
 import { makeDirectoryAsync } from '@xylem/platform';
+import * as z from 'zod';
+import type { BackupSettings } from '../config/backup-settings.ts';
 import { encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
-import type { BackupSettings } from '../config/backup-settings.ts';
+import { assertProtected, encrypts, listDestinations } from './destinations.ts';
+import type { Destination } from './destinations.ts';
 import { encryptBackup } from './encryption.ts';
-import { backupFileName, parseBackupTime, writeBackupFile } from './file.ts';
+import type { Protection } from './encryption.ts';
+import { backupFileName, deleteDrafts, listBackupFiles, writeBackupFile } from './file.ts';
+import type { BackupFile } from './file.ts';
+import { findDueTime, listSurplus } from './retention.ts';
 
 export interface BackupScheduleDeps {
-  readonly settings: BackupSettings;
+  readonly settings: BackupSettings | undefined;
+  readonly dataDir: string;
   readonly registry: string;
   readonly take: () => Promise<Backup>;
+  /** The revision of the CA's record, or undefined while the store may be outdated and must not be backed up. */
+  readonly findCaRevision: () => bigint | undefined;
   readonly audit: AuditLog;
   readonly telemetry: Telemetry;
 }
 
 /** Interval between checks of the newest backup's age, and between retries after a failure. */
 const POLL_MS = 60_000;
-const DRAFT_SUFFIX = /\.[0-9a-f-]{36}\.tmp$/;
+/** A disk that does not answer, such as a lost network share, causes no error. */
+const STUCK_MS = 30 * 60_000;
+const MIB = 1024 * 1024;
+/** What a backup leaves free on the data directory's disk, in addition to room for a second copy of the records. */
+const RESERVE_BYTES = 32 * MIB;
+
+const stateSchema = z.array(z.tuple([z.string(), z.string()]));
 
 /**
- * Writes a backup whenever the newest one in the directory is older than the interval. A restart therefore causes no
- * missed or duplicate backup.
+ * Writes a backup to each destination whose newest backup is too old, or holds an earlier CA. A restart causes no missed
+ * or duplicate backup.
  */
 export class BackupSchedule {
   readonly #deps: BackupScheduleDeps;
+  /** By directory: the CA revision and the encryption of its newest backup. An encrypted file does not tell. */
+  readonly #saved = new Map<string, string>();
+  readonly #stateFile: string;
   #timer: NodeJS.Timeout | undefined;
-  #running: Promise<void> = Promise.resolve();
+  #running: Promise<void>;
+  #failures: readonly string[] = [];
   #newestAtMs = 0;
-  #failure: string | undefined;
   #closed = false;
 
   constructor(deps: BackupScheduleDeps) {
     this.#deps = deps;
+    this.#stateFile = join(deps.dataDir, 'backup-state');
+    this.#running = this.#loadState();
     const { metrics } = deps.telemetry;
-    metrics.observe(METRIC.backupHealthy, () => (this.#failure === undefined ? 1 : 0));
+    metrics.observe(METRIC.backupHealthy, () => (this.failure === undefined ? 1 : 0));
     metrics.observe(METRIC.backupLastSuccess, () => this.#newestAtMs / 1_000);
   }
 
   /** Why the last attempt failed; undefined when it succeeded. */
   get failure(): string | undefined {
-    return this.#failure;
+    return this.#failures.join('; ') || undefined;
   }
 
-  start(): void {
-    this.#running = this.#tick();
+  /** Takes the backups that are due, and schedules the next check. */
+  check(): void {
+    this.#running = this.#running.then(() => this.#tick());
   }
 
   /** Waits for a backup in progress. */
@@ -60,60 +81,104 @@ export class BackupSchedule {
   }
 
   async #tick(): Promise<void> {
-    const { settings, telemetry } = this.#deps;
-    let waitMs = Math.min(POLL_MS, settings.intervalMs);
-    try {
-      await makeDirectoryAsync(settings.dir, 0o700);
-      // Ignore backups dated in the future by an incorrect clock, because they would suspend the schedule.
-      this.#newestAtMs = (await this.#existing()).find(({ atMs }) => atMs <= Date.now())?.atMs ?? 0;
-      if (Date.now() >= this.#newestAtMs + settings.intervalMs) await this.#prune(await this.#write());
-      this.#failure = undefined;
-      waitMs = Math.max(0, Math.min(waitMs, this.#newestAtMs + settings.intervalMs - Date.now()));
-    } catch (error) {
-      const detail = errorMessage(error);
-      if (detail !== this.#failure && !this.#closed) telemetry.log.error(EVENT.backupFailed, { detail });
-      this.#failure = detail;
+    const { dataDir, settings, findCaRevision } = this.#deps;
+    clearTimeout(this.#timer);
+    const stuck = `a backup has not finished in 30 minutes; check the disk that holds ${settings?.dir ?? dataDir}`;
+    const watchdog = setTimeout(() => this.#report([stuck]), STUCK_MS).unref();
+    const failures: string[] = [];
+    let waitMs = Math.min(POLL_MS, settings?.intervalMs ?? POLL_MS);
+    for (const destination of await listDestinations(dataDir, settings)) {
+      const caRevision = findCaRevision();
+      if (caRevision === undefined || this.#closed) break;
+      try {
+        const dueAtMs = await this.#serve(destination, caRevision);
+        waitMs = Math.min(waitMs, dueAtMs - Date.now());
+      } catch (error) {
+        failures.push(errorMessage(error));
+      }
     }
-    if (!this.#closed) this.#timer = setTimeout(() => this.start(), waitMs).unref();
+    clearTimeout(watchdog);
+    this.#report(failures);
+    if (!this.#closed) this.#timer = setTimeout(() => this.check(), Math.max(0, waitMs)).unref();
   }
 
-  async #write(): Promise<string> {
-    const { settings, registry, take, audit, telemetry } = this.#deps;
-    const { passphraseFile, dir } = settings;
-    const passphrase = passphraseFile === undefined ? undefined : await readSecret(passphraseFile, 'passphrase');
+  #report(failures: readonly string[]): void {
+    for (const detail of failures)
+      if (!this.#failures.includes(detail) && !this.#closed)
+        this.#deps.telemetry.log.error(EVENT.backupFailed, { detail });
+    this.#failures = failures;
+  }
+
+  /** Writes a backup if one is due, and returns when the next one is. */
+  async #serve(destination: Destination, caRevision: bigint): Promise<number> {
+    const { dir, recipients, passphraseFile } = destination;
+    assertProtected(destination);
+    await makeDirectoryAsync(dir, 0o700);
+    const state = `${caRevision} ${String(recipients ?? passphraseFile ?? 'unencrypted')}`;
+    const dueAtMs = await this.#findDueTime(destination);
+    if (Date.now() < dueAtMs && this.#saved.get(dir) === state) return dueAtMs;
+    await deleteDrafts(dir, this.#deps.registry);
+    await this.#write(destination);
+    this.#saved.set(dir, state);
+    // Without this file, the next start only takes one more backup.
+    await writeFile(this.#stateFile, JSON.stringify([...this.#saved]), { mode: 0o600 }).catch(() => undefined);
+    for (const { path } of listSurplus(await this.#listPast(dir), destination)) await rm(path, { force: true });
+    return this.#findDueTime(destination);
+  }
+
+  async #findDueTime(destination: Destination): Promise<number> {
+    const times = (await this.#listPast(destination.dir)).map(({ atMs }) => atMs);
+    // The metric follows the configured destination, so that the local backups do not hide its failure.
+    if (destination.isConfigured) this.#newestAtMs = times.at(-1) ?? 0;
+    return findDueTime(times, destination);
+  }
+
+  /** Either the clock or a backup from the future is wrong. Such a backup is neither counted nor deleted. */
+  async #listPast(dir: string): Promise<readonly BackupFile[]> {
+    return (await listBackupFiles(dir, this.#deps.registry)).filter(({ atMs }) => atMs <= Date.now());
+  }
+
+  async #write(destination: Destination): Promise<void> {
+    const { registry, take, audit, telemetry } = this.#deps;
+    const protection = await readProtection(destination);
     const backup = await take();
     const plain = await encodeBackup(backup);
-    const name = backupFileName(registry, backup.createdAtMs, passphrase !== undefined);
-    const file = join(dir, name);
-    await writeBackupFile(file, passphrase === undefined ? plain : await encryptBackup(plain, passphrase));
-    this.#newestAtMs = backup.createdAtMs;
-    const details = { revision: String(backup.revision), records: backup.records.length };
+    await this.#assertSpace(destination.dir, backup, plain.length);
+    const file = join(destination.dir, backupFileName(registry, backup.createdAtMs, protection !== undefined));
+    await writeBackupFile(file, protection === undefined ? plain : await encryptBackup(plain, protection));
+    const details = {
+      revision: String(backup.revision),
+      records: backup.records.length,
+      encrypted: encrypts(destination),
+      inDataDir: destination.isInDataDir,
+    };
     audit.record({ kind: 'backup.created', actor: `registry/${registry}`, subject: file, outcome: 'done', details });
     telemetry.log.info(EVENT.backupCreated, { file, ...details });
-    return name;
   }
 
-  /**
-   * Deletes this registry's oldest backups beyond the retention count, and partial files left by a crash. Other files
-   * are never touched.
-   */
-  async #prune(newest: string): Promise<void> {
-    const { settings, registry } = this.#deps;
-    const older = (await this.#existing()).map(({ name }) => name).filter((name) => name !== newest);
-    const drafts = (await readdir(settings.dir)).filter(
-      (name) => DRAFT_SUFFIX.test(name) && parseBackupTime(name.replace(DRAFT_SUFFIX, ''), registry) !== undefined,
+  /** Logins fail when the store or the audit file cannot grow, which is worse than a missed backup. */
+  async #assertSpace(dir: string, { records }: Backup, fileBytes: number): Promise<void> {
+    const [target, data] = await Promise.all([stat(dir), stat(this.#deps.dataDir)]);
+    if (target.dev !== data.dev) return;
+    const { bavail, blocks, bsize } = await statfs(dir);
+    const neededBytes = records.reduce((sum, { value }) => sum + value.length, RESERVE_BYTES + fileBytes);
+    if (blocks === 0 || bavail * bsize >= neededBytes) return;
+    throw new Error(
+      `cannot write a backup to ${dir}: its disk has less than ${Math.ceil(neededBytes / MIB)} MiB free, which the store needs; free space on that disk`,
     );
-    for (const name of [...older.slice(settings.keep - 1), ...drafts])
-      await rm(join(settings.dir, name), { force: true });
   }
 
-  /** Lists this registry's backups, newest first. */
-  async #existing(): Promise<readonly { readonly name: string; readonly atMs: number }[]> {
-    const { settings, registry } = this.#deps;
-    const found = (await readdir(settings.dir)).flatMap((name) => {
-      const atMs = parseBackupTime(name, registry);
-      return atMs === undefined ? [] : [{ name, atMs }];
-    });
-    return found.toSorted((a, b) => b.atMs - a.atMs);
+  async #loadState(): Promise<void> {
+    try {
+      const entries = stateSchema.parse(JSON.parse(await readFile(this.#stateFile, 'utf8')));
+      for (const [dir, state] of entries) this.#saved.set(dir, state);
+    } catch {
+      // A missing or damaged file makes every backup due.
+    }
   }
+}
+
+async function readProtection({ recipients, passphraseFile }: Destination): Promise<Protection | undefined> {
+  if (recipients !== undefined) return { recipients };
+  return passphraseFile === undefined ? undefined : { passphrase: await readSecret(passphraseFile, 'passphrase') };
 }

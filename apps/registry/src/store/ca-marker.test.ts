@@ -34,3 +34,17 @@ for (const trace of ['p1/identity.json', 'store.db.moved']) {
     await assert.rejects(startRegistryWithCa(t, 'r1', await embedded(t), { dataDir }), /refusing to create a new CA/);
   });
 }
+
+for (const place of ['the data directory', 'backup.dir']) {
+  test(`no CA is created while a backup is in ${place}, and the error names the newest`, async (t) => {
+    const dataDir = await createTempDir(t);
+    const dir = join(place === 'backup.dir' ? await createTempDir(t) : dataDir, 'backups');
+    mkdirSync(dir);
+    for (const day of [1, 2]) writeFileSync(join(dir, `xylem-r1-2020010${day}T000000Z.backup`), '');
+    const backup = place === 'backup.dir' ? { dir, intervalMs: 1_000, keep: 1, unencrypted: true } : undefined;
+    await assert.rejects(
+      startRegistryWithCa(t, 'r1', await embedded(t), { dataDir, backup }),
+      new RegExp(`refusing to create a new CA.*xylem restore ${dir}/xylem-r1-20200102T000000Z\\.backup;`),
+    );
+  });
+}

@@ -10,23 +10,31 @@ const RECORDS_PREFIX = '/xylem/authority/';
 const OLD_STORE = /^store\.db\.(?:moved|before-restore-\d+)$/;
 const MAX_NAMED = 5;
 
+/** Where a registry would find the traces of an earlier CA. */
+export interface CaTraces {
+  readonly dataDir: string;
+  /** Returns the path of the newest backup. The backups of a new CA would replace the earlier ones. */
+  readonly findBackup: () => Promise<string | undefined>;
+}
+
 /**
  * Rejects with an OperatingError if the store has no CA but there is evidence that the deployment had one before.
  * Creating a new CA would lock out every existing agent and user, while the registry would appear healthy.
  */
-export async function assertNoEarlierCa(store: RegistryStore, dataDir: string): Promise<void> {
+export async function assertNoEarlierCa(store: RegistryStore, { dataDir, findBackup }: CaTraces): Promise<void> {
   // Check the files before listing the store. A registry stores a new CA before it writes these files, so if another
   // registry has just written them, the listing includes its CA.
   const files = findCaFiles(dataDir);
+  const backup = await findBackup();
   const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
   // Another registry has just created the CA.
   if (keys.includes(TRUST_KEY)) return;
-  const traces = [...files, ...keys.map((key) => `the record ${key}`)];
+  const traces = [...(backup === undefined ? [] : [backup]), ...files, ...keys.map((key) => `the record ${key}`)];
   if (traces.length === 0) return;
   throw new OperatingError(
     `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${listFirst(traces, MAX_NAMED)}; ` +
-      'check the store settings, or run xylem restore with a backup; to start over, so that every machine must join again, ' +
-      'use an empty data directory and an empty store',
+      `check the store settings, or run xylem restore ${backup ?? 'with a backup'}; to start over, so that every machine must join again, ` +
+      `use an empty data directory and an empty store${backup === undefined ? '' : ', and move the backups away'}`,
   );
 }
 

@@ -25,6 +25,7 @@ export {
   readNewPolicy,
   readPolicy,
 } from './file/read-policy.ts';
+export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.ts';
 export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
 export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';

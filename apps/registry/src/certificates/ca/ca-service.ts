@@ -4,6 +4,7 @@ import type { AuditLog } from '@xylem/audit';
 import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
+import type { CaTraces } from '../../store/ca-marker.ts';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from '../identities/enrolments.ts';
 import type { DuplicateIdentity } from '../identities/enrolments.ts';
@@ -18,6 +19,7 @@ export interface CaServiceOptions {
   readonly domain: string;
   readonly registry: string;
   readonly adminDirectory: string;
+  readonly findBackup: CaTraces['findBackup'];
   /** Host at which this machine reaches the enrolment listener. */
   readonly enrolHost?: string;
   /** Whether certificates come from `tls.*`, in which case this CA issues none. */
@@ -89,8 +91,9 @@ export class CaService {
   /** Loads or creates the CA. Rejects with an OperatingError if the store is unreachable for a minute. */
   static async open(options: CaServiceOptions): Promise<CaService> {
     const { store, domain, onEvent } = options;
-    const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
-    const trust = await awaitTrust(store, domain, dataDir, (detail) => onEvent({ kind: 'store-awaited', detail }));
+    const { hasExternalCa, adminDirectory, findBackup } = options;
+    const traces = hasExternalCa === true ? undefined : { dataDir: dirname(adminDirectory), findBackup };
+    const trust = await awaitTrust(store, domain, traces, (detail) => onEvent({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
     const own = await OwnIdentity.open({ ...options, keyring, now: () => Date.now() });
     const service = new CaService(options, keyring, own);

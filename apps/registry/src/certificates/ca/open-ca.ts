@@ -4,6 +4,7 @@ import { localHostFor, readHostPort } from '@xylem/net';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
+import { findNewestBackup } from '../../backup/destinations.ts';
 import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { migrateStore } from '../../store/migration/migrate.ts';
@@ -33,6 +34,7 @@ export async function openCaService(
   const migration = { store: recordStore, records: store, dataDir, authorityDir, log: telemetry.log };
   await awaitStore(() => migrateStore(migration), onAwaited);
   const caService = await CaService.open({
+    findBackup: () => findNewestBackup(getRegistryDataDir(settings), settings.id, settings.backup),
     domain: settings.domain,
     registry: settings.id,
     adminDirectory: getAdminDirectory(dataDir),

@@ -1,4 +1,5 @@
 import { errorMessage } from '@xylem/base';
+import { TRUST_KEY } from '@xylem/pki';
 import { descriptorProblems, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { describeVulnerableRuntime } from '@xylem/service/runtime';
@@ -13,6 +14,7 @@ import type { RunningOriginal } from '../../backup/original.ts';
 import { auditRestore } from '../../backup/restore-notice.ts';
 import { BackupSchedule } from '../../backup/schedule.ts';
 import { takeBackup } from '../../backup/take.ts';
+import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import type { AuditHealth } from './audit-health.ts';
 import { StoreMonitor } from '../../store/store-monitor.ts';
@@ -38,18 +40,15 @@ const DRILL_WARNING = "this is a restore drill with a CA of its own, so the orig
 export class RegistryMaintenance {
   readonly #deps: RegistryMaintenanceDeps;
   readonly #monitor: StoreMonitor;
-  readonly #schedule: BackupSchedule | undefined;
   readonly #closing = new AbortController();
+  #schedule: BackupSchedule | undefined;
   #findOriginal: () => RunningOriginal | undefined = () => undefined;
 
   constructor(deps: RegistryMaintenanceDeps) {
-    const { settings, telemetry, audit, store } = deps;
+    const { settings, telemetry, store } = deps;
     this.#deps = deps;
     const compacts = settings.store.kind === 'embedded' || settings.store.compact !== false;
     this.#monitor = new StoreMonitor(store.maintain(), telemetry, compacts);
-    this.#schedule =
-      settings.backup &&
-      new BackupSchedule({ settings: settings.backup, registry: settings.id, take: this.take, audit, telemetry });
   }
 
   /** Looks for the original of a restored deployment. See `checkOriginal`. */
@@ -72,14 +71,32 @@ export class RegistryMaintenance {
     return this.#deps.storage?.problems().length === 0;
   }
 
-  async start(records: RegistryStore): Promise<void> {
+  async start(records: RegistryStore, isRolledBack: () => boolean): Promise<void> {
     const { audit, telemetry } = this.#deps;
     await this.#monitor.start();
     // If this fails, the restore notice stays in the store and the next start retries.
     await auditRestore(records, audit).catch((error: unknown) => {
       telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
     });
-    this.#schedule?.start();
+    this.#startBackups(records, isRolledBack);
+  }
+
+  #startBackups({ mirror }: RegistryStore, isRolledBack: () => boolean): void {
+    const { settings, audit, telemetry } = this.#deps;
+    if (settings.drill === true || settings.backup?.enabled === false) return;
+    const schedule = new BackupSchedule({
+      settings: settings.backup,
+      dataDir: getRegistryDataDir(settings),
+      registry: settings.id,
+      take: this.take,
+      // The mirror has no CA until it is loaded, which is also when a rollback is detected.
+      findCaRevision: () => (isRolledBack() ? undefined : mirror.entry(TRUST_KEY)?.modRevision),
+      audit,
+      telemetry,
+    });
+    mirror.onKeysChanged((keys) => (keys?.includes(TRUST_KEY) ?? true) && schedule.check());
+    schedule.check();
+    this.#schedule = schedule;
   }
 
   /** Returns the problems that make logins, renewals and revocations fail even though the store is readable. */
