@@ -6,6 +6,7 @@ export { isolateForDrill } from './drill.ts';
 export { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';
 export { backupFileName, writeBackupFile } from './file.ts';
 export { findOriginal, rememberOriginal } from './original.ts';
+export { savePolicyReview } from './policy-review.ts';
 export { prepareBackup } from './replay/replay.ts';
 export type { PreparedBackup, RestoreReport } from './replay/replay.ts';
 export { xylem as formatXylemCommand } from './replay/restored-store.ts';

@@ -26,7 +26,8 @@ export {
   readPolicy,
 } from './file/read-policy.ts';
 export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.ts';
-export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
+export { HIDDEN_HEADER_VALUE, findRedactedHeaders, redactPolicyText, replaceHeaderValues } from './file/redaction.ts';
+export type { RequestHeader } from './file/redaction.ts';
 export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
 export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';
 export { MAX_CHECKED_UPSTREAMS, findDialledApp, listCheckedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';
