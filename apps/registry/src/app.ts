@@ -19,6 +19,7 @@ import type { RegistryServices } from './api/services.ts';
 import type { CaService } from './certificates/ca/ca-service.ts';
 import type { RegistrySettings } from './config.ts';
 import { AuditHealth } from './cluster/health/audit-health.ts';
+import { withGapMarks } from './cluster/health/default-audit-log.ts';
 import { RegistryMaintenance } from './cluster/health/maintenance.ts';
 import { ReplicaObserver } from './cluster/membership/observer.ts';
 import { scanClaimsAfterRestore } from './machines/inventory/unknown-agents.ts';
@@ -111,18 +112,20 @@ async function openContext({
   readonly sharedStore: RecordStore | undefined;
 }): Promise<Context> {
   const hooks = auditHooks(telemetry);
-  const auditHealth = new AuditHealth(settings.audit.file, hooks.onAlarm);
+  const auditHealth = new AuditHealth(settings.audit.file, hooks.onAlarm, settings.audit.isDefault);
   closers.push(() => auditHealth.close());
   const storage = openBucketStorage('registry', settings, telemetry);
   closers.push(() => storage?.close());
-  const audit = await openAuditLog(settings, {
+  const log = await openAuditLog(settings, {
     ...hooks,
     onAlarm: auditHealth.onAlarm,
     onOpened: storage?.uploadAudit,
   });
-  closers.push(() => audit.close());
+  closers.push(() => log.close());
   const store = sharedStore ?? (await openStore(settings));
   if (sharedStore === undefined) closers.push(() => store.close());
+  const audit = withGapMarks(log, settings, store, auditHealth);
+  if (audit !== log) closers.push(() => audit.close());
   const maintenance = new RegistryMaintenance({ settings, telemetry, audit, auditHealth, storage, store });
   closers.push(() => maintenance.close());
   return { settings, telemetry, audit, backend: store, maintenance, closers };
@@ -170,11 +173,11 @@ function openTelemetry(settings: RegistrySettings): Promise<Telemetry> {
 }
 
 async function openAuditLog(
-  { id, audit: { file, maxBytes } }: RegistrySettings,
+  { id, audit: { file, isDefault, maxBytes } }: RegistrySettings,
   hooks: Omit<AuditSettings, 'file' | 'service' | 'instance'>,
 ): Promise<AuditLog> {
   try {
-    return await openAudit({ file, maxBytes, isIndexed: true, service: 'registry', instance: id, ...hooks });
+    return await openAudit({ file, isDefault, maxBytes, isIndexed: true, service: 'registry', instance: id, ...hooks });
   } catch (error) {
     throw new OperatingError(`audit.file: ${errorMessage(error)}`, { cause: error });
   }

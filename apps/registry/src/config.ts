@@ -10,10 +10,11 @@ import {
   loadConfig,
   name,
   readableFile,
+  resolveAuditFile,
   tlsFileKeys,
 } from '@xylem/service';
 import { storageKeys } from '@xylem/service/storage';
-import type { ConfigInput, ConfigResult } from '@xylem/service';
+import type { ConfigInput, ConfigResult, WithDefaultAudit } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { REGISTRY_LEGACY_KEYS } from './config/legacy-keys.ts';
@@ -142,7 +143,7 @@ const keys = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      "directory for the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd",
+      "directory for the administrator's credentials and the audit log; default: store.dataDir, or /var/lib/xylem/<id> with etcd",
     ),
   maxUnexpiredDelegations: z
     .int()
@@ -249,7 +250,7 @@ const schema = withoutOutwardEffects.refine(
   },
 );
 
-export type RegistrySettings = z.output<typeof schema>;
+export type RegistrySettings = WithDefaultAudit<z.output<typeof schema>>;
 
 /** Returns the web UI's host names, starting with the host in `root`. */
 export function getWebUiHostNames({ root, acme: wanted }: RegistrySettings): readonly string[] {
@@ -281,5 +282,9 @@ export const REGISTRY_CONFIG = {
 
 /** Loads the configuration from the file, environment and flags. Each problem is reported with its key. */
 export function loadRegistryConfig(input: ConfigInput): ConfigResult<RegistrySettings> {
-  return loadConfig(REGISTRY_CONFIG, input);
+  const outcome = loadConfig(REGISTRY_CONFIG, input);
+  if (outcome.kind !== 'loaded') return outcome;
+  const { config } = outcome;
+  const fallback = { directory: getRegistryDataDir(config), service: 'registry', id: config.id };
+  return { ...outcome, config: resolveAuditFile(config, fallback) };
 }

@@ -39,6 +39,19 @@ test('rejects root proxy names that are reserved as TLS server names', () => {
   }
 });
 
+test('keeps an audit file by default, under a name that no other service in the directory has', () => {
+  const argv = ['--id', 'p1', '--site-proxy-root', 'root.example:7200', '--identity-dir', '/state'];
+  const auditOf = (...more: string[]) => {
+    const outcome = readConfig({ argv: [...argv, ...more], env: {} });
+    assert.ok(outcome.kind === 'loaded');
+    return [outcome.config.audit.file, outcome.config.audit.isDefault];
+  };
+  assert.deepEqual(auditOf(), ['/state/root-proxy-p1.audit', true]);
+  assert.deepEqual(auditOf('--audit-file', '/log/audit'), ['/log/audit', undefined]);
+  assert.deepEqual(auditOf('--audit-enabled=false'), [undefined, undefined]);
+  assert.deepEqual(auditOf('--audit-enabled=false', '--audit-file', '/log/audit'), [undefined, undefined]);
+});
+
 test('warns about audit.required without an audit file', () => {
   const argv = ['--id', 'p1', '--registries', '127.0.0.1:7100', '--identity-dir', 'p1', '--peer-advertise', 'p1:7201'];
   const warningsOf = (env: Record<string, string>) => {
@@ -47,9 +60,9 @@ test('warns about audit.required without an audit file', () => {
     return outcome.warnings;
   };
   assert.equal(warningsOf({}), undefined);
-  assert.equal(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true', XYLEM_AUDIT_FILE: 'audit.log' }), undefined);
-  assert.deepEqual(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true' }), [
-    'audit.required has no effect without an audit file; set audit.file',
+  assert.equal(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true' }), undefined);
+  assert.deepEqual(warningsOf({ XYLEM_AUDIT_REQUIRED: 'true', XYLEM_AUDIT_ENABLED: 'false' }), [
+    'audit.required has no effect while audit.enabled is false; remove one of them',
   ]);
 });
 

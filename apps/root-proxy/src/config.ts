@@ -13,10 +13,11 @@ import {
   loadConfig,
   name,
   readableFile,
+  resolveAuditFile,
   tlsFileKeys,
 } from '@xylem/service';
 import { storageKeys } from '@xylem/service/storage';
-import type { ConfigInput, ConfigResult } from '@xylem/service';
+import type { ConfigInput, ConfigResult, WithDefaultAudit } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS, legacyDefaults } from './compat/legacy-keys.ts';
@@ -281,7 +282,7 @@ const schema = keys
     error: DRILL_CONFLICT,
   });
 
-export type ProxyConfig = z.output<typeof schema>;
+export type ProxyConfig = WithDefaultAudit<z.output<typeof schema>>;
 
 /** The root proxy's configuration keys, for `loadConfig` and `listConfigKeys`. */
 export const PROXY_CONFIG = {
@@ -293,13 +294,17 @@ export const PROXY_CONFIG = {
   legacy: LEGACY_KEYS,
   legacyDefaults,
   warnings: ({ audit }: ProxyConfig): readonly string[] =>
-    audit.required && audit.file === undefined
-      ? ['audit.required has no effect without an audit file; set audit.file']
+    audit.required && audit.enabled === false
+      ? ['audit.required has no effect while audit.enabled is false; remove one of them']
       : [],
 };
 
 export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {
-  return loadConfig(PROXY_CONFIG, input);
+  const outcome = loadConfig(PROXY_CONFIG, input);
+  if (outcome.kind !== 'loaded') return outcome;
+  const { config } = outcome;
+  const fallback = { directory: config.identity.dir, service: 'root-proxy', id: config.id };
+  return { ...outcome, config: resolveAuditFile(config, fallback) };
 }
 
 /** Returns the addresses of the registries. A site proxy reaches them through the deployment's public port. */

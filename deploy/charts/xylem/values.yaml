@@ -11,7 +11,8 @@ image:
 # The initial access policy; see docs/operate/policy.md. Change it later with `xylem policy set`.
 policy: {}
 
-# Writes audit logs to the pods' volumes. objectStorage implies it.
+# Every pod keeps an audit log on its volume. This sets audit.file, so that a registry refuses logins and changes while
+# it cannot write its log. objectStorage implies it.
 auditFiles: false
 
 service:

@@ -103,15 +103,20 @@ export function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
 }
 
 async function openOwnAudit(
-  { id, audit: { file, maxBytes } }: ProxyConfig,
+  { id, audit }: ProxyConfig,
   telemetry: Telemetry,
   owner: AuditDirectoryOwner | undefined,
   storage?: BucketStorage,
 ): Promise<AuditLog> {
-  const hooks = { ...auditHooks(telemetry), owner, onOpened: storage?.uploadAudit };
-  return openAudit({ file, maxBytes, isIndexed: true, service: 'root-proxy', instance: id, ...hooks }).catch(
-    rethrowForKey('audit.file'),
-  );
+  const hooks = { ...auditHooks(telemetry), owner, onOpened: storage?.uploadAudit, isOptional: !audit.required };
+  return openAudit({
+    ...audit,
+    file: audit.file,
+    isIndexed: true,
+    service: 'root-proxy',
+    instance: id,
+    ...hooks,
+  }).catch(rethrowForKey('audit.file'));
 }
 
 function rethrowForKey(key: string): (error: unknown) => never {

@@ -8,6 +8,7 @@ import {
   identityKeys,
   loadConfig,
   readableFile,
+  resolveAuditFile,
   tlsFileDefaults,
   tlsFileKeys,
 } from '@xylem/service';
@@ -257,7 +258,7 @@ export const AGENT_CONFIG = {
   service: 'xylem leaf-agent',
   version: VERSION,
   summary: 'Opens tunnels to the root proxies and forwards connections to the nodes at its site (leaf cluster).',
-  schema: checked.overwrite(addImpliedNodes),
+  schema: checked.overwrite((config) => resolveAuditFile(addImpliedNodes(config))),
   legacy: AGENT_LEGACY_KEYS,
   legacyDefaults: tlsFileDefaults,
   warnings: ({ audit }: Pick<AgentConfig, 'audit'>): readonly string[] =>

@@ -1,6 +1,7 @@
 /** The free space that audit events of visitors must leave on a disk, which usually holds the store too. */
 import { statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { errorCode } from '@xylem/base';
 
 export interface DiskSpace {
   readonly freeBytes: number;
@@ -20,6 +21,11 @@ export function measureDisk(file: string): DiskSpace | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Whether a system error means that the disk is full, read-only or broken, as opposed to a mistake in a path. */
+export function isDiskFault(error: unknown): boolean {
+  return ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO'].includes(errorCode(error) ?? '');
 }
 
 export function findReserveBytes({ totalBytes }: DiskSpace): number {

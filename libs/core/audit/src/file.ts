@@ -3,13 +3,15 @@ import { open, readdir, rename, stat, truncate } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { syncDirectoryAsync } from '@xylem/platform';
+import { makeDirectoryAsync, syncDirectoryAsync } from '@xylem/platform';
 import { chainLine, INITIAL_CHAIN_HEAD, readChainTail, readLines, UnchainedRun } from './chain.ts';
 import type { ChainHead, ChainTail } from './chain.ts';
+import { isDiskFault } from './disk.ts';
 import { isVisitorLine } from './line.ts';
 import { AuditError } from './types.ts';
 
 const MODE = 0o600;
+const DIRECTORY_MODE = 0o700;
 /** Suffix of a rotated file: its rotation time in Unix milliseconds. */
 const ROTATED_SUFFIX = /^\d{13}$/;
 /** Release 0.1 named rotated files by their last sequence number, and never deleted them. */
@@ -22,51 +24,57 @@ export interface AuditDirectoryOwner {
   remove(rotatedPath: string): Promise<unknown>;
 }
 
-/** An audit file open for appending. Methods reject with the system error; call `repair` before writing again. */
+/** An audit file for appending. Methods reject with the system error; call `repair` before writing again. */
 export class AuditFile {
   readonly path: string;
-  #handle: FileHandle;
-  #size: number;
+  #opened: FileHandle | undefined;
+  #size = 0;
   #visitorBytes = 0;
   /** Whether `#visitorBytes` includes the lines that the file had when it was opened. */
-  #areVisitorsCounted: boolean;
-  #head: ChainHead;
-  /** The lines without a hash that were at the end of the log when it was opened. */
-  readonly unchained: UnchainedRun;
+  #areVisitorsCounted = false;
+  #head = INITIAL_CHAIN_HEAD;
   /** The text of a failed append, which may be partly on disk. Empty if no append has failed. */
   #attempted = '';
   /** Whether the file's directory entry has been synced to disk. Syncing a new file does not sync its directory. */
   #isNameSynced = false;
 
-  private constructor(path: string, handle: FileHandle, size: number, tail: ChainTail) {
+  constructor(path: string) {
     this.path = path;
-    this.#handle = handle;
-    this.#size = size;
-    this.#areVisitorsCounted = size === 0;
-    this.#head = tail.head;
-    this.unchained = tail.unchained;
   }
 
-  /** Opens or creates the file and terminates a partial last line. Rejects with an AuditError. */
-  static async open(path: string): Promise<AuditFile> {
-    let handle: FileHandle | undefined;
+  /**
+   * Opens or creates the file and terminates a partial last line. Resolves with the lines without a hash at the end of
+   * the log. Rejects with an AuditError, after which it can be called again.
+   */
+  async open(createsDirectory: boolean): Promise<UnchainedRun> {
     try {
-      handle = await openForAppending(path);
-      const { size } = await handle.stat();
-      const file = new AuditFile(path, handle, size, await findChainTail(path, size));
-      const { buffer } = await handle.read(Buffer.alloc(1), 0, 1, Math.max(0, size - 1));
-      if (size > 0 && buffer.toString() !== '\n') await file.#write('\n');
-      return file;
+      if (createsDirectory) await makeDirectoryAsync(dirname(this.path), DIRECTORY_MODE);
+      this.#opened = await openForAppending(this.path);
+      const { size } = await this.#handle.stat();
+      const { head, unchained } = await findChainTail(this.path, size);
+      [this.#size, this.#head, this.#areVisitorsCounted] = [size, head, size === 0];
+      const { buffer } = await this.#handle.read(Buffer.alloc(1), 0, 1, Math.max(0, size - 1));
+      if (size > 0 && buffer.toString() !== '\n') await this.#write('\n');
+      return unchained;
     } catch (error) {
-      await handle?.close();
-      const detail = errorMessage(error);
-      throw new AuditError(
-        `cannot open the audit file ${path}: ${detail}; make its directory writable for this service`,
-        {
-          cause: error,
-        },
-      );
+      await this.close();
+      [this.#opened, this.#attempted] = [undefined, ''];
+      const remedy = isDiskFault(error)
+        ? 'free disk space or repair the disk'
+        : 'make its directory writable for this service';
+      throw new AuditError(`cannot open the audit file ${this.path}: ${errorMessage(error)}; ${remedy}`, {
+        cause: error,
+      });
     }
+  }
+
+  get isOpen(): boolean {
+    return this.#opened !== undefined;
+  }
+
+  get #handle(): FileHandle {
+    if (this.#opened === undefined) throw new AuditError(`the audit file ${this.path} is not open`);
+    return this.#opened;
   }
 
   get size(): number {
@@ -139,7 +147,7 @@ export class AuditFile {
       throw error;
     }
     await this.#handle.close();
-    this.#handle = next;
+    this.#opened = next;
     this.#size = this.#visitorBytes = 0;
     this.#isNameSynced = false;
   }
@@ -150,7 +158,7 @@ export class AuditFile {
   }
 
   async close(): Promise<void> {
-    await this.#handle.close();
+    await this.#opened?.close();
   }
 
   /** Windows does not allow truncation through a handle that was opened for appending. */

@@ -14,6 +14,7 @@ export { findAuditLogs, readAuditLog } from './read-logs.ts';
 export type { AuditLogFiles, AuditLogSummary, LocatedAuditLine } from './read-logs.ts';
 export { describeLowDisk } from './disk.ts';
 export { findAuditIndex } from './file-index.ts';
+export { hasGapMark, putGapMark, removeGapMark } from './gap-mark.ts';
 export { mergeAuditResults, MergedSearch } from './merge.ts';
 export { searchAudit } from './search.ts';
 export { AuditError } from './types.ts';

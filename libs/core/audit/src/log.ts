@@ -2,7 +2,7 @@ import { rm, stat } from 'node:fs/promises';
 import { errorMessage, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './compat/format-1.ts';
 import type { ChainHead } from './chain.ts';
-import { describeLowDisk, findReserveBytes, measureDisk } from './disk.ts';
+import { describeLowDisk, findReserveBytes, isDiskFault, measureDisk } from './disk.ts';
 import type { DiskSpace } from './disk.ts';
 import { indexAuditLog } from './file-index.ts';
 import { AuditFile } from './file.ts';
@@ -20,6 +20,8 @@ export interface AuditCopies {
 
 export interface AuditLogOptions {
   readonly path: string;
+  /** Whether nobody configured the path. Its directory is then created, and no failure to open the file is fatal. */
+  readonly isDefault?: boolean | undefined;
   readonly owner?: AuditDirectoryOwner | undefined;
   /** Name of the writing service, included in every line. */
   readonly service: string;
@@ -87,19 +89,19 @@ interface QueuedEntry {
   readonly committed?: PromiseWithResolvers<void>;
 }
 
-/** Opens or creates an audit file. Rejects with an AuditError when that cannot be done. */
+/**
+ * Opens or creates an audit file. Rejects with an AuditError if a configured path is wrong. Any other failure raises the
+ * alarm and is retried.
+ */
 export async function openAuditLog(options: AuditLogOptions): Promise<AuditLog> {
-  const file = await AuditFile.open(options.path);
-  const log = new FileAuditLog(file, options);
-  await log.closeGap();
-  await log.measureShares();
-  log.copies = options.onOpened?.(() => file.size);
+  const log = new FileAuditLog(options);
+  await log.open();
   return log;
 }
 
 /** Performs one write at a time. Lines that arrive during a write are batched into the next. */
 class FileAuditLog implements AuditLog {
-  copies: AuditCopies | undefined;
+  #copies: AuditCopies | undefined;
   readonly #file: AuditFile;
   readonly #options: AuditLogOptions;
   readonly #now: () => number;
@@ -121,7 +123,7 @@ class FileAuditLog implements AuditLog {
   /** Rotated files whose deletion has been logged but has not succeeded yet. */
   readonly #condemned = new Set<string>();
   #closed = false;
-  readonly #headTimer: NodeJS.Timeout;
+  #headTimer: NodeJS.Timeout | undefined;
   #reportedSequence = -1;
   /** The entry that summarizes the lines without a hash at the end of the file. It is written before any other line. */
   #gapLine: QueuedEntry | undefined;
@@ -136,29 +138,37 @@ class FileAuditLog implements AuditLog {
   #disk: { readonly space: DiskSpace | undefined; readonly until: number } | undefined;
   #indexedBytes = 0;
 
-  constructor(file: AuditFile, options: AuditLogOptions) {
-    this.#file = file;
+  constructor(options: AuditLogOptions) {
+    this.#file = new AuditFile(options.path);
     this.#options = options;
     this.#now = options.now ?? Date.now;
     this.#fileBytes = options.maxFileBytes ?? MAX_FILE_BYTES;
     this.#maxBytes = options.maxBytes ?? RETAINED_FILES * this.#fileBytes;
+  }
+
+  async open(): Promise<void> {
+    try {
+      await this.#openFile();
+    } catch (error) {
+      if (this.#options.isDefault !== true && !(error instanceof AuditError && isDiskFault(error.cause))) throw error;
+      return this.#failed(error);
+    }
+    if (this.#gapLine !== undefined) await this.#append([]).catch((error: unknown) => this.#failed(error));
+  }
+
+  async #openFile(): Promise<void> {
+    const { lines, tornBytes, sha256 } = await this.#file.open(this.#options.isDefault === true);
+    // Resume the hash chain after a partially written line, or after lines that release 0.2 wrote without a hash.
+    if (lines > 0)
+      this.#gapLine =
+        tornBytes === undefined
+          ? this.#createLogEntry('log.chained', { lines, sha256 })
+          : this.#createLogEntry('log.recovered', { tornBytes });
     this.#updateIndex();
     this.#reportHead();
     this.#headTimer = setInterval(() => this.#reportHead(), HEAD_INTERVAL_MS).unref();
-  }
-
-  /**
-   * Resumes the hash chain after a partially written line, or after lines that release 0.2 wrote without a hash. A
-   * failure raises the alarm and is retried.
-   */
-  async closeGap(): Promise<void> {
-    const { lines, tornBytes, sha256 } = this.#file.unchained;
-    if (lines === 0) return;
-    this.#gapLine =
-      tornBytes === undefined
-        ? this.#createLogEntry('log.chained', { lines, sha256 })
-        : this.#createLogEntry('log.recovered', { tornBytes });
-    await this.#append([]).catch((error: unknown) => this.#failed(error));
+    await this.#measureShares();
+    this.#copies = this.#options.onOpened?.(() => this.#file.size);
   }
 
   get healthy(): boolean {
@@ -239,7 +249,7 @@ class FileAuditLog implements AuditLog {
    * Determines how much visitors may write to the current file, and how much they have written. Neither needs stored
    * state: what a rotated file has beyond the size of rotation was written by visitors.
    */
-  async measureShares(): Promise<void> {
+  async #measureShares(): Promise<void> {
     try {
       if (this.#visitorShare === undefined) {
         const files = await Promise.all((await this.#file.listRotated()).map((path) => stat(path)));
@@ -280,14 +290,14 @@ class FileAuditLog implements AuditLog {
     this.#closed = true;
     clearTimeout(this.#batchTimer);
     clearTimeout(this.#retry);
-    clearInterval(this.#headTimer);
     clearTimeout(this.#totalsTimer);
     this.#queueTotals();
     await this.#writing;
     // The disk may have recovered since the last retry.
     await (this.#problem === undefined ? this.#drain() : this.#resume());
     this.#rejectCommits(new AuditError(`the audit file ${this.#file.path} was closed`));
-    this.#reportHead();
+    clearInterval(this.#headTimer);
+    if (this.#file.isOpen) this.#reportHead();
     await this.#file.close();
   }
 
@@ -333,7 +343,7 @@ class FileAuditLog implements AuditLog {
       this.#dropped -= dropped;
       for (const { committed } of batch) committed?.resolve();
       this.#recovered();
-      await this.measureShares();
+      await this.#measureShares();
       await this.#rotateWhenFull();
       if (Math.abs(this.#file.size - this.#indexedBytes) >= INDEX_STEP_BYTES) this.#updateIndex();
     }
@@ -355,7 +365,7 @@ class FileAuditLog implements AuditLog {
       await this.#removeExpired();
       this.#isRemovalDue = false;
       this.#visitorShare = undefined;
-      await this.measureShares();
+      await this.#measureShares();
       if (this.#rotateAgainAt > 0) this.#options.onAlarm(undefined);
       this.#rotateAgainAt = 0;
     } catch (error) {
@@ -369,8 +379,8 @@ class FileAuditLog implements AuditLog {
   async #removeExpired(): Promise<void> {
     const retained = Math.max(1, Math.floor(this.#maxBytes / this.#fileBytes));
     for (const path of (await this.#file.listRotated()).slice(0, -retained)) {
-      if (this.copies?.hasCopyOf(path) === false) continue;
-      const line = this.#createLogEntry('log.removed', { uploaded: this.copies !== undefined }, path);
+      if (this.#copies?.hasCopyOf(path) === false) continue;
+      const line = this.#createLogEntry('log.removed', { uploaded: this.#copies !== undefined }, path);
       try {
         if (!this.#condemned.has(path)) await this.#append([line]);
       } catch (error) {
@@ -411,7 +421,7 @@ class FileAuditLog implements AuditLog {
    */
   async #resume(): Promise<void> {
     try {
-      await this.#file.repair();
+      await (this.#file.isOpen ? this.#file.repair() : this.#openFile());
       const refused = this.#refused;
       await this.#append([this.#createLogEntry('log.recovered', { refused })]);
       this.#refused -= refused;
@@ -448,10 +458,13 @@ function toAuditError(cause: unknown, what: string): AuditError {
 
 export interface AuditSettings {
   /**
-   * Path of the audit file. If it is undefined, entries are passed to `onEntry`, except for those that the service
+   * Path of the audit file. Unless it was configured, entries are passed to `onEntry`, except for those that the service
    * already writes to its regular log.
    */
   readonly file: string | undefined;
+  readonly isDefault?: AuditLogOptions['isDefault'];
+  /** Whether `commit` makes do with the regular log while the default file is unwritable. */
+  readonly isOptional?: boolean;
   readonly maxBytes?: AuditLogOptions['maxBytes'];
   readonly isIndexed?: AuditLogOptions['isIndexed'];
   readonly owner?: AuditLogOptions['owner'];
@@ -472,17 +485,39 @@ const ALREADY_LOGGED_KINDS: ReadonlySet<AuditKind> = new Set([
   'claim.released',
 ]);
 
-/** Opens a service's configured audit log. Rejects with an AuditError if the file cannot be opened. */
+const NO_FILE: AuditLog = {
+  healthy: true,
+  record: () => undefined,
+  commit: () => Promise.resolve(),
+  close: () => Promise.resolve(),
+};
+
+/** Opens a service's audit log. Rejects like `openAuditLog`. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
-  if (file !== undefined) return withFormat1Kinds(await openAuditLog({ path: file, ...settings }));
+  const log = file === undefined ? NO_FILE : await openAuditLog({ path: file, ...settings });
+  if (file !== undefined && settings.isDefault !== true) return withFormat1Kinds(log);
   // Omit `change`: only a restore needs it, and a restore never reads the regular log.
   const write = ({ change: _change, isVisitor: _isVisitor, ...entry }: AuditEntry): void => {
     if (!ALREADY_LOGGED_KINDS.has(entry.kind)) onEntry(entry);
   };
   return withFormat1Kinds({
-    healthy: true,
-    record: write,
-    commit: async (entry) => Promise.resolve(write(entry)),
-    close: async () => Promise.resolve(),
+    get healthy() {
+      return log.healthy;
+    },
+    get warning() {
+      return log.warning;
+    },
+    record(entry) {
+      log.record(entry);
+      write(entry);
+    },
+    async commit(entry) {
+      await log.commit(entry).catch((error: unknown) => {
+        if (log.healthy || settings.isOptional !== true) throw error;
+        log.record(entry);
+      });
+      write(entry);
+    },
+    close: () => log.close(),
   });
 }

@@ -5,6 +5,7 @@ import { errorMessage, parseJson } from '@xylem/base';
 import { parseChainedLine, readLines } from './chain.ts';
 import { listRotatedFiles } from './file.ts';
 import { parseAuditLine } from './filter.ts';
+import { GAP_MARK_SUFFIX, hasGapMark } from './gap-mark.ts';
 import { parseSegmentKey } from './segment.ts';
 import { AuditError } from './types.ts';
 import { listSegmentSources } from './verify-segments.ts';
@@ -78,9 +79,9 @@ export async function findAuditLogs(paths: readonly string[]): Promise<readonly 
   return logs;
 }
 
-/** The index and the upload cursor are named after their audit file, but hold no events. */
+/** The index, the upload cursor and the mark of a gap are named after their audit file, but hold no events. */
 function isAuditFileName(name: string): boolean {
-  return name.includes('audit') && !/^\..*\.(?:index|upload)$/.test(name);
+  return name.includes('audit') && !name.endsWith(GAP_MARK_SUFFIX) && !/^\..*\.(?:index|upload)$/.test(name);
 }
 
 /** Verifies a log and passes on its events in file order. Returns undefined if the log belongs to another service. */
@@ -117,7 +118,9 @@ export async function readAuditLog(
     if (!(error instanceof AuditError)) throw error;
     gaps.push(error.message);
   }
-  return reader.summarize(sources.at(-1)?.path ?? '', gaps);
+  const newest = sources.at(-1)?.path ?? '';
+  if (await hasGapMark(newest)) gaps.push(`${newest}: the service went on while it could not write to this file`);
+  return reader.summarize(newest, gaps);
 }
 
 interface Position {

@@ -253,7 +253,7 @@ test('a log that is missing is reported, but not a rotated file that has just ex
   symlinkSync('expired', `${path}.${START_MS}`);
   assert.match([...(await find([path])).gaps].join('\n'), /^p1: cannot read .*audit: .*$/);
   const { lines, silent } = await searchAudit('p1', undefined, access.SearchAuditRequest.fromPartial({}));
-  assert.deepEqual([lines, silent], [[], ['p1 has no audit file; set audit.file in its configuration']]);
+  assert.deepEqual([lines, silent], [[], ['p1 has no audit file, because its audit.enabled is false']]);
 });
 
 test('a search for sessions skips later blocks, unless they can belong to a session that began earlier', async (t) => {

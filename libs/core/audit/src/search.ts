@@ -32,7 +32,7 @@ export async function searchAudit(
   hasBucket = false,
 ): Promise<access.SearchAuditResponse> {
   if (path === undefined)
-    return { lines: [], sinceMs: 0n, silent: [`${service} has no audit file; set audit.file in its configuration`] };
+    return { lines: [], sinceMs: 0n, silent: [`${service} has no audit file, because its audit.enabled is false`] };
   const scan = new PageScan(request);
   const log = await waitForIndex(path);
   if (log === undefined) return scan.finish('paused');

@@ -4,7 +4,15 @@
  * lifecycle, from startup to graceful shutdown (`run.ts`).
  */
 export { addressLimitKey, httpProxyFor, httpProxyUrlFor, unmapIpv4Address, reachableHost } from './addresses.ts';
-export { DRILL_CONFLICT, commonKeys, drillKey, memoryLimitKey, identityKeys } from './config/common.ts';
+export {
+  DRILL_CONFLICT,
+  commonKeys,
+  drillKey,
+  memoryLimitKey,
+  identityKeys,
+  resolveAuditFile,
+} from './config/common.ts';
+export type { WithDefaultAudit } from './config/common.ts';
 export { listConfigKeys, loadConfig, MAX_CONFIG_BYTES } from './config/config.ts';
 export type { ConfigInput, ConfigResult } from './config/config.ts';
 export type { LegacyKeys } from './compat/legacy-keys.ts';

@@ -1,6 +1,7 @@
 /**
  * The source of events for `xylem audit`: a root proxy, or the local audit files if this server's root proxy is down.
  */
+import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { MergedSearch, searchAudit } from '@xylem/audit';
 import { describeSearchProgress, UNLABELLED_EVENTS } from '@xylem/audit/view';
@@ -94,5 +95,8 @@ export function concludeSearch(
 
 function listAuditFiles(adminDir: string): readonly string[] {
   const configurations = [join(adminDir, '..', 'root-proxy.yaml'), registryConfigFile(adminDir)];
-  return configurations.flatMap((file) => readServiceSetting(file, ['audit', 'file']) ?? []);
+  const configured = configurations.flatMap((file) => readServiceSetting(file, ['audit', 'file']) ?? []);
+  const dataDir = join(adminDir, '..');
+  const defaults = globSync('registry-*.audit', { cwd: dataDir }).map((name) => join(dataDir, name));
+  return [...new Set([...configured, ...defaults])];
 }

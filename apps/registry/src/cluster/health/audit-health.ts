@@ -9,20 +9,27 @@ const INTERVAL_MS = 2_000;
  */
 export class AuditHealth {
   readonly #file: string | undefined;
+  readonly #isRequired: boolean;
   readonly #onChange: (problem: Error | undefined) => void;
   readonly #timer: NodeJS.Timeout;
   #logProblem: string | undefined;
   #problem: string | undefined;
 
-  constructor(file: string | undefined, onChange: (problem: Error | undefined) => void) {
+  constructor(file: string | undefined, onChange: (problem: Error | undefined) => void, isDefault = false) {
     this.#file = file;
+    this.#isRequired = !isDefault;
     this.#onChange = onChange;
     this.#timer = setInterval(() => this.#check(), INTERVAL_MS).unref();
   }
 
-  /** The current problem as one line with its cause and remedy, if there is one. */
+  /** While the log makes the registry refuse logins and changes: one line with the cause and the remedy. */
   get problem(): string | undefined {
-    return this.#problem;
+    return this.#isRequired ? this.#problem : undefined;
+  }
+
+  /** Like `problem`, for the default log, without which the registry goes on. */
+  get warning(): string | undefined {
+    return this.#isRequired ? undefined : this.#problem;
   }
 
   /** Pass this as the audit log's `onAlarm` callback. */

@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import * as z from 'zod';
 import { address, domainName, httpUrl, listenAddress } from './schemas.ts';
 
@@ -52,11 +53,14 @@ export function commonKeys(options: { readonly opsListen: string }) {
       .prefault({}),
     audit: z
       .strictObject({
+        enabled: z.boolean().optional().describe('false writes no audit file (default: true)'),
         file: z
           .string()
           .min(1)
           .optional()
-          .describe('path of the append-only audit log; if unset, no audit file is written'),
+          .describe(
+            'path of the append-only audit log (default: registry-<id>.audit in dataDir, root-proxy-<id>.audit in identity.dir, and none for an agent)',
+          ),
         maxBytes: z
           .int()
           .min(MIN_AUDIT_BYTES)
@@ -81,6 +85,29 @@ export function commonKeys(options: { readonly opsListen: string }) {
       })
       .prefault({}),
   };
+}
+
+interface AuditKeys {
+  readonly enabled?: boolean | undefined;
+  readonly file?: string | undefined;
+}
+
+/** The `audit` keys after loading. `isDefault` is set if nobody configured the path in `file`. */
+export type WithDefaultAudit<Config> = Config & { readonly audit: { readonly isDefault?: boolean } };
+
+/**
+ * Resolves `audit.file`, which is then undefined only if the service writes no file. The default name has the service
+ * and its ID, because services can share a directory.
+ */
+export function resolveAuditFile<Config extends { readonly audit: AuditKeys }>(
+  config: Config,
+  fallback?: { readonly directory: string; readonly service: string; readonly id: string },
+): Config {
+  const { audit } = config;
+  if (audit.enabled === false) return { ...config, audit: { ...audit, file: undefined } };
+  if (audit.file !== undefined || fallback === undefined) return config;
+  const file = join(fallback.directory, `${fallback.service}-${fallback.id}.audit`);
+  return { ...config, audit: { ...audit, file, isDefault: true } };
 }
 
 /** The key `drill` of the registry and the root proxy. */

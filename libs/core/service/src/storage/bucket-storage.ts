@@ -41,7 +41,7 @@ export function openBucketStorage(
   if (storage === undefined) return undefined;
   if (audit.file === undefined)
     throw new OperatingError(
-      'storage.bucket requires audit.file, which holds events until they are uploaded; set audit.file',
+      'storage.bucket requires the audit file, which holds events until they are uploaded; remove audit.enabled',
     );
   try {
     const bucket = new Bucket(resolveBucketOptions(storage));

@@ -48,7 +48,7 @@ test('incomplete or invalid settings are refused', () => {
   assert.throws(() => resolveBucketOptions(SETTINGS, {}), /no credentials for the bucket/);
   assert.throws(() => resolveBucketOptions(SETTINGS, { ...KEYS, AWS_ENDPOINT_URL: 's3' }), /AWS_ENDPOINT_URL: invalid/);
   const config = { id: 'p1', audit: {}, storage: SETTINGS };
-  assert.throws(() => openBucketStorage('root-proxy', config, recordTelemetry()), /requires audit.file/);
+  assert.throws(() => openBucketStorage('root-proxy', config, recordTelemetry()), /requires the audit file/);
   for (const change of [{ bucket: 's3://logs' }, { prefix: '../x' }, { prefix: '/x' }, { region: 'a/b' }])
     assert.equal(storageKeys().safeParse({ ...SETTINGS, ...change }).success, false, JSON.stringify(change));
 });

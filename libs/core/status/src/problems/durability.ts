@@ -32,7 +32,7 @@ function checkRetention({ proxy, retention, problems }: access.ProxyStatus): Fin
     return found('evidence-at-risk', {
       what,
       cause: 'it writes no audit log',
-      remedy: 'set audit.file in root-proxy.yaml, and restart',
+      remedy: 'remove audit.enabled from root-proxy.yaml, or upgrade the root proxy',
     });
   if (!retention.hasBucket) {
     const limit = `recordings beyond ${formatSize(Number(retention.recordingsMaxBytes))} are deleted`;

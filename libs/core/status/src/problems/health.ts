@@ -10,13 +10,13 @@ const REGISTRY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
   ['confirmation', 'change-unconfirmed'],
   ['notifications', 'notification-failed'],
   ['copy', 'registry-warning'],
-  ['audit space', 'registry-warning'],
+  ['audit space', 'evidence-space-low'],
   ['descriptors', 'registry-warning'],
   ['membership', 'registry-warning'],
   ['storage', 'registry-failure'],
   ['rollback', 'registry-failure'],
 ]);
-const ROOT_PROXY_WARNINGS = ['audit space', 'descriptors', 'capacity', 'clock', 'membership'];
+const ROOT_PROXY_WARNINGS = ['descriptors', 'capacity', 'clock', 'membership'];
 const CONSEQUENCE = '; logins, joins, renewals and revocations fail until this is fixed';
 
 function listWarnings(warnings: access.Warnings | undefined): readonly access.HealthProblem[] {
@@ -40,7 +40,8 @@ export function checkRegistryHealth({
 }
 
 function describeRootProxyProblem(name: string, { component, detail }: access.HealthProblem): Finding {
-  return found(ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure', {
+  const other = ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure';
+  return found(component === 'audit space' ? 'evidence-space-low' : other, {
     what: component,
     cause: `root proxy ${name}: ${detail}`,
     remedy: '',
@@ -89,28 +90,4 @@ export function checkRuntimes(
       ? []
       : found('runtime-vulnerable', { what: 'runtime', cause: `${name}: ${detail}`, remedy: '', subjects: [name] }),
   );
-}
-
-/** Returns a finding for each registry and root proxy that has no audit file, with what that will cost. */
-export function checkAuditFiles(
-  { registry, warnings }: Pick<access.ControlPlane, 'registry' | 'warnings'>,
-  status: access.GetStatusResponse | undefined,
-): readonly Finding[] {
-  const report = (name: string, cost: string): Finding =>
-    found('audit-file-missing', {
-      what: 'audit log',
-      cause: `${name} has no audit file, so ${cost}`,
-      subjects: [name],
-    });
-  const restoreCost = 'a restore ends every login, and brings back any access that was revoked after the backup';
-  const registries = new Set(status?.control?.registriesWithoutAuditFile);
-  // A root proxy's list is up to one check old.
-  if (warnings?.lacksAuditFile === true) registries.add(registry);
-  else registries.delete(registry);
-  return [
-    ...[...registries].toSorted().map((name) => report(`registry ${name}`, restoreCost)),
-    ...(status?.proxies ?? [])
-      .filter(({ retention }) => retention?.hasAuditFile === false)
-      .map(({ proxy }) => report(`root proxy ${proxy?.id}`, 'xylem audit cannot show who connected through it')),
-  ];
 }

@@ -5,7 +5,7 @@ import { checkAdministrators, checkApiKeys, checkTokens, checkUsers } from './cr
 import { checkDurability } from './durability.ts';
 import { found } from './finding.ts';
 import type { Finding } from './finding.ts';
-import { checkAuditFiles, checkRegistryHealth, checkRuntimes } from './health.ts';
+import { checkRegistryHealth, checkRuntimes } from './health.ts';
 import { checkMesh, checkUpgrades } from './mesh.ts';
 import { checkApprovers, checkRules } from './policy.ts';
 import { checkApprovals, checkAuthority, checkIdentities } from './registry.ts';
@@ -24,9 +24,7 @@ const CHECKS: Readonly<Record<CheckName, (sources: Sources, surface: Surface) =>
   health: async ({ status, registry }) => {
     const health = status?.control ?? (await registry?.(AdminService.getHealth, {}));
     const proxies = status?.proxies ?? [];
-    return (
-      health && [...checkRegistryHealth(health), ...checkRuntimes(health, proxies), ...checkAuditFiles(health, status)]
-    );
+    return health && [...checkRegistryHealth(health), ...checkRuntimes(health, proxies)];
   },
   authority: checkAuthority,
   identities: ({ registry, isUnsupported }) => registry && checkIdentities(registry, isUnsupported),

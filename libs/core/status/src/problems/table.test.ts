@@ -57,8 +57,7 @@ const DEPLOYMENTS = [
         registry: 'r1',
         storeSilentMs: 1n,
         problems: reports('audit', 'backup', 'confirmation', 'membership', 'notifications'),
-        warnings: { runtime: 'cause; remedy', lacksAuditFile: true },
-        registriesWithoutAuditFile: ['r2', 'r1'],
+        warnings: { runtime: 'cause; remedy', audit: 'cause; remedy' },
         webCertificate: { notAfterMs: inDays(3), failures: [{ name: 'a.example' }] },
       },
       proxies: [
@@ -168,13 +167,5 @@ test('a vulnerable Node.js is a warning that names each service', async () => {
   assert.deepEqual(
     findings.map(({ state, text }) => `${state} ${text}`),
     ['warn registry r1: cause; remedy', 'warn root proxy p2: cause; remedy'],
-  );
-});
-
-test('a missing audit file is a warning that names each service and the cost', async () => {
-  const findings = (await findAll('doctor')).filter(({ problem }) => problem === 'audit-file-missing');
-  assert.match(
-    findings.map(({ state, text }) => `${state} ${text}`).join('\n'),
-    /^warn registry r1 has no audit file, so a restore .*; set audit.file.*\nwarn registry r2 has no audit file, so a restore .*\nwarn root proxy p1 has no audit file, so xylem audit .*$/,
   );
 });

@@ -97,12 +97,14 @@ const TABLE = {
     remedy: 'for the version to install, run: xylem doctor',
     omittedFrom: { notifications: 'the problem begins with an installation, at which the service logs it' },
   },
-  'audit-file-missing': {
+  'evidence-space-low': {
     check: 'health',
     severity: 'warn',
-    title: ['service has no audit file', 'services have no audit file'],
-    remedy: 'set audit.file in its configuration (with Helm, auditFiles), and restart it',
-    omittedFrom: onlyIn('doctor', 'running without a log may be deliberate, and evidence-at-risk covers production'),
+    title: [
+      'service is short of space for audit events or recordings',
+      'services are short of space for audit events or recordings',
+    ],
+    remedy: 'enlarge the disk or free space on it; for the figures, run: xylem doctor',
   },
   'backup-failed': {
     check: 'health',
