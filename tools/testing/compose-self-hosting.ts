@@ -151,7 +151,7 @@ export async function checkSelfHosting(tools: ComposeTools): Promise<void> {
     }
     await checkOfferedNetwork(tools, { compose, inAgent, addApp });
     const inServer = 'docker-compose "$@" exec -T server xylem';
-    assert.match(shell(`${inServer} backup - | ${inServer} restore --check -`), /valid backup/);
+    assert.match(shell(`${inServer} backup --unencrypted - | ${inServer} restore --check -`), /valid backup/);
     const login = `exec -T server xylem login --identity-dir /tmp/login --root ${SERVER} --user admin ${pin}`;
     assert.match(withPassword(login), /logged in as admin/);
   } catch (error) {

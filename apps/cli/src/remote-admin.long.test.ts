@@ -111,7 +111,7 @@ describe('administration with a login', () => {
 
   it('keeps the CA key on the server', async () => {
     for (const command of [
-      ['backup', join(tempDir, 'stolen')],
+      ['backup', '--unencrypted', join(tempDir, 'stolen')],
       ['ca', 'rotate'],
     ]) {
       const { status, err } = await runAs('alice', ...command);

@@ -76,7 +76,9 @@ async function measureSize(run: BenchRun, sshd: SshdProcess, scale: number): Pro
     await measure(scene, 'a later recorded session', () => runXylem(rig, proxy, 'ssh', NODE, 'true'));
   await measurePolicyEdits(scene, registry, proxy, run.options.rounds);
   const admin = ['--admin-dir', join(rig.directory, 'registry', 'admin'), '--registry', rig.registryAddress];
-  await measure(scene, 'backup', () => runXylem(rig, proxy, 'backup', ...admin, join(directory, 'backup')));
+  await measure(scene, 'backup', () =>
+    runXylem(rig, proxy, 'backup', '--unencrypted', ...admin, join(directory, 'backup')),
+  );
   record('resident MiB, registry, peak', readUsage(registry.pid).peakMib);
   await measureSearches(scene, proxy, audit, eventBytes);
   record('resident MiB, root proxy, peak', readUsage(proxy.service.pid).peakMib);

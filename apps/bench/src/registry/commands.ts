@@ -29,7 +29,7 @@ export function listFleetTasks(rig: Rig, proxy: ProxyInstance): Readonly<Record<
         if (error.code !== 1 || error.stdout === '') throw error;
         console.error(error.stdout?.slice(0, 2_000));
       }),
-    '`xylem backup`': () => runXylem(rig, proxy, 'backup', ...admin, join(rig.directory, 'backup')),
+    '`xylem backup`': () => runXylem(rig, proxy, 'backup', '--unencrypted', ...admin, join(rig.directory, 'backup')),
     "the web UI's first list": () => openWebUi(rig, proxy.addresses.public),
   };
 }

@@ -4,18 +4,16 @@ import { escapeUnprintable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { backupFileName, decodeBackup, encryptBackup, writeBackupFile } from '@xylem/registry/backup';
 import type { Backup } from '@xylem/registry/backup';
-import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
-import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { chooseProtection } from './backup-keys.ts';
+import type { ProtectionFlags } from './backup-keys.ts';
 
-export interface BackupFlags extends AdminFlags {
-  readonly encrypt?: boolean;
-  readonly passphraseFile?: string;
+export interface BackupFlags extends AdminFlags, ProtectionFlags {
   readonly force?: boolean;
   readonly json?: boolean;
 }
@@ -31,13 +29,11 @@ const DEADLINE_EXCEEDED = 4;
 /** Downloads a backup, verifies it, and only then writes it. Rejects with a one-line error. */
 export async function runBackup(target: string | undefined, flags: BackupFlags, terminal: Terminal): Promise<void> {
   const isDirectory = checkTarget(target ?? '.', flags);
-  const passphrase = await newPassphrase(flags, terminal);
-  const [plain, lacksAuditFile] = await withRegistry(flags, (registry) =>
-    Promise.all([download(registry), isWithoutAuditFile(registry)]),
-  );
+  const protection = await chooseProtection(flags, (text) => terminal.note(text));
+  const plain = await withRegistry(flags, download);
   const backup = await decodeBackup(plain, 'the backup from the registry');
-  const bytes = passphrase === undefined ? plain : await encryptBackup(plain, { passphrase });
-  const name = backupFileName(backup.registry, backup.createdAtMs, passphrase !== undefined);
+  const bytes = protection === undefined ? plain : await encryptBackup(plain, protection);
+  const name = backupFileName(backup.registry, backup.createdAtMs, protection !== undefined);
   const path = isDirectory || target === undefined ? join(target ?? '.', name) : target;
   if (path === '-') {
     await new Promise<void>((resolve, reject) => {
@@ -48,24 +44,10 @@ export async function runBackup(target: string | undefined, flags: BackupFlags, 
     await writeBackupFile(path, bytes);
     const { domain, createdAtMs, records, storeFormat } = backup;
     const createdAt = new Date(createdAtMs).toISOString();
-    const encrypted = passphrase !== undefined;
+    const encrypted = protection !== undefined;
     const summary = { file: path, domain, createdAt, records: records.length, storeFormat, encrypted };
     terminal.out(flags.json === true ? formatJsonOutput(summary) : `${path}: ${describeBackup(backup)}\n`);
   }
-  if (passphrase === undefined)
-    terminal.note('the backup contains the CA key and is not encrypted; keep it secret, or use --encrypt\n');
-  if (lacksAuditFile)
-    terminal.note(
-      `warning: registry ${escapeUnprintable(backup.registry)} has no audit file, so restoring this backup ends every login, and brings back any access that was revoked after the backup; set audit.file in its configuration\n`,
-    );
-}
-
-/** Never rejects, because the backup matters more than the warning. */
-function isWithoutAuditFile({ channel, deadlineMs }: Registry): Promise<boolean> {
-  return channel.unary(AdminService.getHealth, {}, deadlineMs).then(
-    ({ warnings }) => warnings?.lacksAuditFile === true,
-    () => false,
-  );
 }
 
 export function describeBackup({ domain, createdAtMs, records, storeFormat }: Backup): string {
@@ -101,23 +83,6 @@ function checkTarget(target: string, { force, json }: BackupFlags): boolean {
     throw new CommandError(STATUS.usage, `${target} is not a regular file; use - for standard output`);
   if (force === true) return false;
   throw new CommandError(STATUS.usage, `${target} already exists; choose another name, or add --force to replace it`);
-}
-
-async function newPassphrase(flags: BackupFlags, terminal: Terminal): Promise<Secret<string> | undefined> {
-  if (flags.passphraseFile !== undefined) return readSecretInput(flags.passphraseFile, 'passphrase');
-  if (flags.encrypt !== true) return undefined;
-  if (!canPromptSecret())
-    throw new CommandError(STATUS.usage, 'cannot prompt for a passphrase without a terminal; use --passphrase-file');
-  const note = (text: string): void => terminal.note(text);
-  const passphrase = await promptSecret('passphrase', note);
-  const again = await promptSecret('confirm passphrase', note);
-  const text = passphrase.reveal();
-  if (again.reveal() !== text)
-    throw new CommandError(STATUS.usage, 'the passphrases do not match; no backup was written');
-  // Passphrase files are trimmed, so this passphrase could never be supplied in a file.
-  if (text.trim() !== text)
-    throw new CommandError(STATUS.usage, 'the passphrase starts or ends with a space; choose another');
-  return passphrase;
 }
 
 async function download({ channel, deadlineMs }: Registry): Promise<Buffer> {

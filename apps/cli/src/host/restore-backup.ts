@@ -4,9 +4,7 @@ import { errorMessage } from '@xylem/base';
 import {
   BackupError,
   decodeBackup,
-  decryptBackup,
   findOriginal,
-  isEncrypted,
   isolateForDrill,
   prepareBackup,
   restoreBackup,
@@ -20,18 +18,17 @@ import type { Backup, PreparedBackup } from '@xylem/registry/backup';
 import { getRegistryDataDir, loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
 import { AuditError, findAuditLogs } from '@xylem/audit';
-import type { Secret } from '@xylem/pki';
 import { stateDirectory } from '@xylem/client/profiles/config';
 import { serviceEnvironment } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
-import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import * as z from 'zod';
 import { DEFAULT_DRILL_DIRECTORY, checkDrillDirectory, describeUntested, refuseDrill } from './server/drill.ts';
 import { aimAtDrill } from './server/drill-remedies.ts';
 import { serverFiles, writeDrillFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
+import { unlockBackup } from './backup-keys.ts';
 import { describeBackup } from './create-backup.ts';
 import { formatRepeatedRestore } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
@@ -255,17 +252,10 @@ function registrySettings(file: string, env: Parameters<typeof loadRegistryConfi
 }
 
 async function readBackup(file: string, name: string, flags: RestoreFlags, terminal: Terminal): Promise<Backup> {
+  if (file === '-' && flags.identity?.includes('-') === true)
+    throw new CommandError(STATUS.usage, 'the backup and --identity cannot both be standard input; name a file');
   const bytes = await readBytes(file, name);
-  if (!isEncrypted(bytes)) {
-    // If a passphrase was given, reject an unencrypted file. Otherwise anyone who can write the file could replace the
-    // encrypted backup with their own.
-    if (flags.passphraseFile === undefined) return decodeBackup(bytes, name);
-    throw new CommandError(
-      STATUS.usage,
-      `${name} is not an encrypted backup; check the file, or omit --passphrase-file`,
-    );
-  }
-  return decodeBackup(await decryptBackup(bytes, await passphraseFor(name, flags, terminal), name), name);
+  return decodeBackup(await unlockBackup(bytes, name, flags, (text) => terminal.note(text)), name);
 }
 
 async function readBytes(file: string, name: string): Promise<Buffer> {
@@ -284,10 +274,4 @@ async function readBytes(file: string, name: string): Promise<Buffer> {
     });
   }
   return Buffer.concat(chunks);
-}
-
-function passphraseFor(name: string, { passphraseFile }: RestoreFlags, terminal: Terminal): Promise<Secret<string>> {
-  if (passphraseFile !== undefined) return readSecretInput(passphraseFile, 'passphrase');
-  if (canPromptSecret()) return promptSecret('passphrase', (text) => terminal.note(text));
-  throw new CommandError(STATUS.usage, `${name} is encrypted; provide its passphrase with --passphrase-file`);
 }

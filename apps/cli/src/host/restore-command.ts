@@ -6,6 +6,7 @@ export interface RestoreFlags {
   readonly dir?: string;
   readonly config?: string;
   readonly passphraseFile?: string;
+  readonly identity?: readonly string[];
   readonly force?: boolean;
   readonly check?: boolean;
   readonly auditLog?: readonly string[];
@@ -42,6 +43,7 @@ export function formatRepeatedRestore(file: string | undefined, flags: RestoreFl
     dir: option('--dir', flags.dir),
     config: option('--config', flags.config),
     passphraseFile: option('--passphrase-file', flags.passphraseFile),
+    identity: (flags.identity ?? []).flatMap((path) => option('--identity', path)),
     replay: flags.replay === false && input !== 'audit-log' ? ['--no-replay'] : [],
     auditLog: [
       ...(flags.auditLog ?? []).flatMap((path) => option('--audit-log', path)),

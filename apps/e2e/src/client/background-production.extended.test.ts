@@ -226,7 +226,7 @@ for (const release of [undefined, findRelease('0.3')]) {
     });
 
     test('revoking the request ends open connections and refuses new ones', async () => {
-      await deployment.administer('backup', path('backup'));
+      await deployment.administer('backup', '--unencrypted', path('backup'));
       const [{ reset }, sessions] = [await openForward(), release === undefined ? await openSessions() : []];
       for (const id of requests) await xylem(`access revoke ${id}`, 'lena');
       await Promise.all([reset, assertFail(sessions, /xylem: /)]);
@@ -276,7 +276,7 @@ for (const release of [undefined, findRelease('0.3')]) {
         const session = open();
         t.after(() => session.close());
         assert.equal(await session.query('SELECT 1'), '1');
-        await deployment.administer('backup', path('database-backup'));
+        await deployment.administer('backup', '--unencrypted', path('database-backup'));
         await xylem(`access revoke ${request.id}`, 'lena');
         await eventually(() => postgres.sql(`SELECT rolcanlogin FROM pg_roles WHERE rolname = '${account}'`), /^f$/);
         assert.match(await session.query('SELECT 1'), /connection to server was lost/);

@@ -16,14 +16,14 @@ const POLICY = `rules:
 const DIRECTORY = [1, 2, 3, 4, 5].map((n) => `CN=Engineering ${n},OU=Groups,DC=corp,DC=example,DC=com`);
 
 /** Takes a backup, then suspends bob and takes `ops` from carol. Dave only gets another group. */
-async function changeGroups(t: TestContext, program: CompatibilityDeployment['program']) {
+async function changeGroups(t: TestContext, program: CompatibilityDeployment['program'], ...backupFlags: string[]) {
   const site = await CompatibilityDeployment.create(program, findRelease('0.4').format);
   t.after(() => site.close());
   await site.start('registry');
   await site.administer('policy', 'set', site.write('policy.yaml', POLICY));
   for (const [name, groups] of Object.entries({ bob: DIRECTORY, carol: ['ops', 'readers,ops'], dave: ['ops'] }))
     await site.administer('users', 'add', name, '--no-password', ...groups.flatMap((group) => ['--group', group]));
-  await site.administer('backup', site.path('saved.backup'));
+  await site.administer('backup', ...backupFlags, site.path('saved.backup'));
   await site.administer('users', 'set', 'bob', '--add-group', 'suspended');
   await site.administer('users', 'set', 'carol', '--remove-group', 'ops');
   await site.administer('users', 'set', 'dave', '--add-group', 'team');
@@ -59,7 +59,7 @@ test('a restore names the users whose groups the log of 0.4 does not prove', asy
 });
 
 test('the log of this release proves the groups, and 0.4 verifies and continues it', async (t) => {
-  const { site, restore, readGroups } = await changeGroups(t, xylemCommand());
+  const { site, restore, readGroups } = await changeGroups(t, xylemCommand(), '--unencrypted');
   assert.doesNotMatch(await restore(), /UNDECIDED|ended the logins/);
   await site.stop();
   site.program = await shippedReleaseCommand(findRelease('0.4'));
@@ -85,7 +85,7 @@ test("0.7 restores a backup with an OpenID client, and reports the client's late
     site.write('policy.yaml', `apps: { wiki.localhost: web.berlin:80 }\n${POLICY}`),
   );
   await site.administer('apps', 'openid', 'add', 'wiki.localhost', '--redirect', '/callback');
-  await site.administer('backup', site.path('saved.backup'));
+  await site.administer('backup', '--unencrypted', site.path('saved.backup'));
   await site.administer('apps', 'openid', 'rm', 'wiki.localhost');
   await site.stop();
   site.program = await shippedReleaseCommand(release);

@@ -42,7 +42,7 @@ test('xylem server, its agent and a client go back to 0.3 and forward again', as
   const policy = newPolicy('20000');
   assert.match(await administer('policy', 'set', machine.secret('new.yaml', policy)), /^0 /);
   await machine.waitUntilReachable('web');
-  assert.match(await administer('backup'), /^0 /);
+  assert.match(await administer('backup', '--unencrypted'), /^0 /);
   assert.match(await administer('policy', 'set', machine.secret('old.yaml', toOldPolicy(policy))), /^0 /);
 
   for (const program of [await shippedReleaseCommand(findRelease('0.3')), xylemCommand()]) {

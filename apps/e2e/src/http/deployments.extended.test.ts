@@ -99,7 +99,7 @@ test('a certificate that was trusted on first use is still required after a rest
   assert.match(await machine.run(['policy', 'set', policy, ...admin]), /^0 /);
   const token = (await machine.run(['login', '--print-token'])).slice(2);
   await eventually(() => openApp(root, 'pve', token), /^200 device$/);
-  assert.match(await machine.run(['backup', file, ...admin]), /^0 /);
+  assert.match(await machine.run(['backup', '--unencrypted', file, ...admin]), /^0 /);
   await server.stop('SIGKILL');
   rmSync(lost, { recursive: true });
 

@@ -72,7 +72,7 @@ for (const isRestarted of [false, true]) {
     }
     await server.until(/authority\.expired.*--replace-expired/);
     await agent.until(EXPIRED);
-    for (const command of [['ca', 'rotate'], ['backup', join(machine.home, 'backup')], ['doctor']]) {
+    for (const command of [['ca', 'rotate'], ['backup', '--unencrypted', join(machine.home, 'backup')], ['doctor']]) {
       const output = await admin(...command);
       assert.match(output, /the root CA expired at .*xylem ca rotate --replace-expired/);
     }
@@ -86,7 +86,7 @@ for (const isRestarted of [false, true]) {
     await agent.stop();
     await returnAgentAndUser(machine, dir, replaced);
     assert.equal(await admin('ssh-authority', 'web.berlin'), sshKey);
-    assert.match(await admin('backup', join(machine.home, 'backup')), /^0 /);
+    assert.match(await admin('backup', '--unencrypted', join(machine.home, 'backup')), /^0 /);
   });
 }
 

@@ -388,7 +388,7 @@ test('A283: the store, the audit log and a backup hold no secret, code or token'
   const code = await obtainCode();
   const tokens = await redeem(code);
   const file = join(site.deployment.directory, 'openid.backup');
-  await site.deployment.administer('backup', file);
+  await site.deployment.administer('backup', '--unencrypted', file);
   const backup = String(gunzipSync(readFileSync(file)));
   const all = backup + readAudit() + (await readStore('/xylem/'));
   for (const secret of [client.clientSecret, code, tokens.access_token, tokens.refresh_token, ada])

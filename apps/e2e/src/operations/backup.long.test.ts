@@ -4,6 +4,7 @@ import {
   copyFileSync,
   existsSync,
   mkdirSync,
+  readdirSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -17,6 +18,8 @@ import { startEtcd } from '@xylem/testkit';
 import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { admin, AdminService } from '@xylem/wire/admin';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
+import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
 import { parseDocument } from 'yaml';
 import { etcdStoreConfig, Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
 
@@ -65,6 +68,26 @@ async function waitForRenewal(machine: Machine, name: string): Promise<void> {
   await eventually(() => (readIdentityMetadata(directory)?.generation ?? 0) > before, LONG_WAIT);
 }
 
+/** The server has backed itself up, and no backup leaves its directory unencrypted. */
+async function checkProtection(machine: Machine, dir: string): Promise<void> {
+  const scheduled = join(dir, 'backups', readdirSync(join(dir, 'backups')).toSorted()[0]);
+  const check = ['restore', '--check', '--dir', dir];
+  assert.match(await machine.run([...check, scheduled]), /^0 .*valid backup/);
+  const out = join(machine.home, 'out');
+  mkdirSync(out);
+  const backup = ['backup', '--admin-dir', join(dir, 'admin')];
+  assert.match(await machine.run([...backup, out]), /^2 .*--recipient.*--passphrase-file.*--unencrypted/);
+  assert.deepEqual(readdirSync(out), []);
+  const identity = await generateIdentity();
+  assert.match(await machine.run([...backup, out, '--recipient', await identityToRecipient(identity)]), /^0 /);
+  const key = ['--identity', machine.secret('key.txt', identity)];
+  assert.match(await machine.run([...check, ...key, join(out, readdirSync(out)[0])]), /^0 .*\.age: valid backup/);
+  const typed = () => 'correct horse\r';
+  const words = [...machine.program, ...backup, out];
+  const asked = await onTerminal(words, machine.home, [/passphrase: /, typed], [/confirm passphrase: /, typed]);
+  assert.match(asked, /\.backup\.age: backup of/);
+}
+
 test('xylem server is restored on an empty machine, and no agent has to enrol again', async (t) => {
   const machine = new Machine(t);
   const [lost, fresh, file] = [
@@ -81,6 +104,7 @@ test('xylem server is restored on an empty machine, and no agent has to enrol ag
     assert.match(await machine.run(backup), /^0 .*b\.age: backup of xylem\.internal/),
   );
   assert.equal(statSync(file).mode & 0o777, 0o600);
+  await checkProtection(machine, lost);
   assert.match(await machine.run(backup), /^2 .*already exists/);
   assert.match(readFileSync(join(lost, 'registry.audit'), 'utf8'), /backup\.created.*user\/admin@r1/);
   await machine.agent(lost, 'late');
@@ -129,10 +153,8 @@ test('a registry is restored into an empty etcd while its root proxy and agent k
   machine.start(['root-proxy', '--config', proxyConfig]);
   await machine.agent(lost, 'early');
   await machine.waitUntilReachable('early');
-  const backup = ['backup', file, '--admin-dir', join(lost, 'admin')];
-  const added = await underWriteLoad(lost, async () =>
-    assert.match(await machine.run(backup), /^0 .*is not encrypted/s),
-  );
+  const backup = ['backup', '--unencrypted', file, '--admin-dir', join(lost, 'admin')];
+  const added = await underWriteLoad(lost, async () => assert.match(await machine.run(backup), /^0 .*backup of/s));
   // The restored policy has a lower version than the one that root proxy and agent know.
   const policy = machine.secret('policy.yaml', 'admins: [alice]\nrules: []\n');
   assert.match(await machine.run(['policy', 'set', policy, '--admin-dir', join(lost, 'admin')]), /^0 /);

@@ -23,7 +23,7 @@ async function deploy(t: TestContext) {
   };
   /** Restores a backup, and gives the copy the private ports that another host would have free. */
   const restore = async () => {
-    assert.match(await admin('backup', 'backup'), /^0 /);
+    assert.match(await admin('backup', '--unencrypted', 'backup'), /^0 /);
     const output = await machine.run(['restore', '--dir', copy, 'backup']);
     const free = async () => ({ listen: await freeAddress() });
     const { listen } = await free();
@@ -139,7 +139,7 @@ test("a drill at an announced address does not take the original's agents", asyn
   const address = await freeAddress();
   await admin('addresses', 'add', address);
   await eventually(() => admin('addresses', 'ls'), /every machine has followed/, LONG_WAIT);
-  await admin('backup', 'backup');
+  await admin('backup', '--unencrypted', 'backup');
   const args = ['restore', '--drill', '--address', address, 'backup'];
   const drill = machine.start(args);
   await drill.until(/to end the drill/);
@@ -157,7 +157,7 @@ test("a drill at an announced address does not take the original's agents", asyn
   await start(dir);
   await machine.waitUntilReachable('web');
   assert.doesNotMatch(agent.text(), /root.address_changed/);
-  await onDrill('backup', 'drill.backup');
+  await onDrill('backup', '--unencrypted', 'drill.backup');
   assert.match(await machine.run(['restore', '--dir', 'other', 'drill.backup']), /^2 .*is a backup of a drill/);
   await drill.stop();
   await machine.start([...args, '--force']).until(/to end the drill/);

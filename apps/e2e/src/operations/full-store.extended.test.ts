@@ -41,7 +41,10 @@ test('with the NOSPACE alarm raised, doctor fails and prints the remedy, while c
   assert.doesNotMatch(doctor, /^ok +store/m);
   assert.equal(await fetchOpsEndpoint(join(dir, 'root-proxy.yaml'), '/readyz'), '200 ok\n');
   await machine.waitUntilReachable('web');
-  assert.match(await machine.run(['backup', '--admin-dir', join(dir, 'admin')]), /^0 xylem-r1-\w+\.backup: /);
+  assert.match(
+    await machine.run(['backup', '--unencrypted', '--admin-dir', join(dir, 'admin')]),
+    /^0 xylem-r1-\w+\.backup: /,
+  );
   await etcdctl(etcd.endpoint, ['defrag', '--cluster']);
   await etcdctl(etcd.endpoint, ['alarm', 'disarm']);
   await eventually(() => machine.run(['doctor']), /^0 /, LONG_WAIT);

@@ -199,7 +199,7 @@ describe('labelled sites', () => {
     const check = await deployment.xylem(['policy', 'check', 'tester', 'shell.lima', ...deployment.adminFlags]);
     assert.match(check.out, /only on nodes with env=\*, but shell\.lima has no trusted labels/);
     const file = join(deployment.directory, 'backup');
-    await deployment.administer('backup', file);
+    await deployment.administer('backup', '--unencrypted', file);
     assert.match(gunzipSync(readFileSync(file)).toString(), /labels\/tokyo/);
   });
 

@@ -177,7 +177,7 @@ describe('from trial to production', () => {
     await firstProxy.service.stop(10_000);
     await deployment.startProxy('p1', root);
     await deployment.startProxy('p2');
-    await deployment.administer('backup', path('backup'));
+    await deployment.administer('backup', '--unencrypted', path('backup'));
     assert.equal(
       (
         await eventually(

@@ -57,7 +57,7 @@ test('an encrypted backup needs its passphrase and all of its bytes', async () =
   const passphrase = new Secret('grüne Wiese');
   const sealed = await encryptBackup(plain, { passphrase });
   assert.deepEqual([isEncrypted(sealed), isEncrypted(plain)], [true, false]);
-  assert.ok(plain.equals(await decryptBackup(sealed, passphrase, 'f')));
-  await assert.rejects(decryptBackup(sealed, new Secret('other'), 'f'), /wrong passphrase/);
-  await assert.rejects(decryptBackup(sealed.subarray(0, -1), passphrase, 'f'), /truncated or corrupt/);
+  assert.ok(plain.equals(await decryptBackup(sealed, { passphrase }, 'f')));
+  await assert.rejects(decryptBackup(sealed, { passphrase: new Secret('other') }, 'f'), /wrong passphrase/);
+  await assert.rejects(decryptBackup(sealed.subarray(0, -1), { passphrase }, 'f'), /truncated or corrupt/);
 });

@@ -8,7 +8,7 @@ import { BackupError, corruptBackupError } from './archive.ts';
 /** What a backup is encrypted with: a passphrase, or public age keys. */
 export type Protection = { readonly passphrase: Secret<string> } | { readonly recipients: readonly string[] };
 /** What a backup is decrypted with: a passphrase, or private age keys. */
-export type BackupKey = { readonly passphrase: Secret<string> } | { readonly identities: readonly string[] };
+type BackupKey = { readonly passphrase: Secret<string> } | { readonly identities: readonly string[] };
 
 /** Encrypted backups are age files (https://age-encryption.org/v1). */
 const AGE_MAGIC = 'age-encryption.org/v1\n';
@@ -47,18 +47,21 @@ export async function encryptBackup(plain: Buffer, protection: Protection): Prom
   return buffer(await encrypter.encrypt(ReadableStream.from(splitIntoChunks(plain))));
 }
 
-/** Decrypts a backup. Rejects with a BackupError if the passphrase is wrong or the file is corrupt. */
-export async function decryptBackup(bytes: Buffer, passphrase: Secret<string>, name: string): Promise<Uint8Array> {
+/** Decrypts a backup. Rejects with a BackupError if the key is wrong or the file is corrupt. */
+export async function decryptBackup(bytes: Buffer, key: BackupKey, name: string): Promise<Uint8Array> {
   const { Decrypter } = await import('age-encryption');
   const decrypter = new Decrypter();
-  decrypter.addPassphrase(passphrase.reveal());
+  if ('passphrase' in key) decrypter.addPassphrase(key.passphrase.reveal());
+  else for (const identity of key.identities) decrypter.addIdentity(identity);
   try {
     return await decrypter.decrypt(bytes);
   } catch (error) {
     if (!errorMessage(error).includes('no identity matched')) throw corruptBackupError(name, 'decryption failed');
-    throw new BackupError(
-      `cannot decrypt ${name}: wrong passphrase; use the passphrase that the backup was created with`,
-    );
+    const problem =
+      'passphrase' in key
+        ? 'wrong passphrase; use the passphrase that the backup was created with'
+        : 'wrong identity; use the private key of a recipient that the backup was created for';
+    throw new BackupError(`cannot decrypt ${name}: ${problem}`);
   }
 }
 

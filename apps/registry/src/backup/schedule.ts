@@ -34,7 +34,7 @@ const POLL_MS = 60_000;
 /** A disk that does not answer, such as a lost network share, causes no error. */
 const STUCK_MS = 30 * 60_000;
 const MIB = 1024 * 1024;
-/** What a backup leaves free on the data directory's disk, in addition to room for a second copy of the records. */
+/** A backup leaves this much free on the data directory's disk, or a tenth of a small one, plus the records' size. */
 const RESERVE_BYTES = 32 * MIB;
 
 const stateSchema = z.array(z.tuple([z.string(), z.string()]));
@@ -161,7 +161,8 @@ export class BackupSchedule {
     const [target, data] = await Promise.all([stat(dir), stat(this.#deps.dataDir)]);
     if (target.dev !== data.dev) return;
     const { bavail, blocks, bsize } = await statfs(dir);
-    const neededBytes = records.reduce((sum, { value }) => sum + value.length, RESERVE_BYTES + fileBytes);
+    const reserveBytes = Math.min(RESERVE_BYTES, (blocks * bsize) / 10);
+    const neededBytes = records.reduce((sum, { value }) => sum + value.length, reserveBytes + fileBytes);
     if (blocks === 0 || bavail * bsize >= neededBytes) return;
     throw new Error(
       `cannot write a backup to ${dir}: its disk has less than ${Math.ceil(neededBytes / MIB)} MiB free, which the store needs; free space on that disk`,

@@ -59,6 +59,5 @@ no other machine trusts the new root CA yet, so:
        xylem join --name NAME    # on that machine
   3. have each user and service account log in again:
        xylem login --replace --pin ${pin}
-  4. take a new backup: xylem backup
 `;
 }

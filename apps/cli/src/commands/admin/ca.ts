@@ -206,7 +206,7 @@ async function distrustAuthority(
   const lines = [
     `the root ${escapeUnprintable(fingerprint)} is distrusted: its certificates are refused, and the registry no longer offers its hand-over`,
     `now ${phaseText(phase)}`,
-    'to drop anything that was accepted under that root, restart the registries and root proxies, and stop and start the agents; then take a new backup',
+    'to drop anything that was accepted under that root, restart the registries and root proxies, and stop and start the agents',
     ...newSshKeyLines(newSshKeys),
     ...leftBehindLines(leftBehind),
   ];

@@ -16,6 +16,14 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     )
     .option('--config <file>', 'restore into the store named in this registry configuration file')
     .option('--passphrase-file <file>', 'read the passphrase from a file with mode 0600 (default: prompt for it)')
+    .addOption(
+      new Option(
+        '-i, --identity <file>',
+        'private age key for a backup that was encrypted for a recipient, or - for standard input (repeatable)',
+      )
+        .argParser(append)
+        .conflicts(['passphraseFile', 'acceptRollback', 'snapshotTime']),
+    )
     .option(
       '--audit-log <path>',
       "also replay revocations and other removals of access from this audit file or directory, such as another registry's (repeatable)",

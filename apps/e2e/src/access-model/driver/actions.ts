@@ -380,7 +380,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   async backUp(deployment, { isSnapshot }) {
     rmSync(join(deployment.directory, 'model.backup'), { force: true });
-    if (!isSnapshot) return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
+    if (!isSnapshot)
+      return administer(deployment, 'backup', '--unencrypted', join(deployment.directory, 'model.backup'));
     deployment.people.saveSecrets();
     await deployment.registry.takeSnapshot();
     return deployment.startRegistry(false);

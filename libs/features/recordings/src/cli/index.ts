@@ -2,4 +2,6 @@
 import type { CliFeature } from '@xylem/client/feature';
 import { addRecordingsCommand } from './commands.ts';
 
+export { readIdentityFile } from './keys.ts';
+
 export const FEATURE: CliFeature = { addCommands: addRecordingsCommand, listedAfter: { access: ['recordings'] } };

@@ -31,7 +31,7 @@ export async function readKeys({ identity = [], ca }: KeyOptions): Promise<Recor
 }
 
 /** Reads private age keys from a file. Error messages never quote the file's content, because it is secret. */
-async function readIdentityFile(file: string): Promise<readonly string[]> {
+export async function readIdentityFile(file: string): Promise<readonly string[]> {
   const refuse = (problem: string): CommandError => new CommandError(STATUS.usage, `--identity ${file}: ${problem}`);
   const keys: string[] = [];
   for (const [index, line] of readInputFile(file)
@@ -42,7 +42,7 @@ async function readIdentityFile(file: string): Promise<readonly string[]> {
     if (CODE_FENCE.test(line)) throw refuse(`line ${index + 1}: ${CODE_FENCE_PROBLEM}`);
     if (line.startsWith('age1')) throw refuse('this is a public key; give the file that age-keygen wrote');
     if (/^(?:age-encryption\.org|-----BEGIN AGE)/.test(line))
-      throw refuse('the file is encrypted; run: age --decrypt FILE | xylem recordings ... --identity -');
+      throw refuse('the file is encrypted; run: age --decrypt FILE | xylem ... --identity -');
     if (!(await isAgeIdentity(line)))
       throw refuse(`line ${index + 1} is not a valid private age key; give the file that age-keygen wrote`);
     keys.push(line);
