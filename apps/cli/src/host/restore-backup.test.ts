@@ -1,7 +1,16 @@
 /** Runs `xylem restore` and follows the remedies that it prints. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -57,17 +66,24 @@ const log = await writeLog(
   'full.audit',
   'registry',
   { kind: 'backup.created', details: { revision: '7' } },
-  { kind: 'policy.set', details: { version: 2, sha256: createHash('sha256').update(POLICY).digest('hex') } },
   { kind: 'user.put', details: { disabled: true } },
 );
 
-test('the command that restores again with a policy withdraws what the first restore did', async () => {
+test('stops at an unsigned policy, and prints the command that completes the restore with the saved text', async () => {
   const dir = join(home, 'policy');
-  const first = await runCommand(['restore', '--dir', dir, '--audit-log', log, backup]);
-  assert.match(first.out, /user\/bob: disabled/, first.err);
-  const remedy = readRemedy(first.out, "the backup's policy is older");
-  assert.deepEqual(remedy, ['restore', '--force', '--dir', dir, '--audit-log', log, '--policy', 'FILE', backup]);
-  const second = await runCommand(remedy.with(-2, write('policy.yaml', POLICY)));
+  const details = { version: 1, sha256: createHash('sha256').update(POLICY).digest('hex') };
+  const old = await writeLog('old.audit', 'registry', { kind: 'policy.set', details, change: { yaml: POLICY } });
+  const args = ['--dir', dir, '--audit-log', log, '--audit-log', old, backup];
+  const checked = await runCommand(['restore', '--check', ...args]);
+  assert.match(checked.out, /a restore would stop.*\n.*policy version 1.*has no valid signature/, checked.err);
+  assert.equal(existsSync(dir), false);
+  const first = await runCommand(['restore', ...args]);
+  assert.equal(first.status, 2);
+  assert.match(first.err, /nothing was restored.*has no valid signature/);
+  assert.match(readdirSync(dir).join(), /^policy-review-\w+$/);
+  const remedy = readRemedy(first.err.replace('run: ', 'run:\n'), 'run:');
+  assert.equal(readFileSync(remedy.at(-2), 'utf8'), POLICY);
+  const second = await runCommand(remedy);
   assert.match(second.out, /policy: replaced.*user\/bob: disabled/s, second.err);
   assert.doesNotMatch(second.out, /UNDECIDED/);
 });

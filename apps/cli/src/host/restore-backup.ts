@@ -1,6 +1,7 @@
 import { createReadStream, existsSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
 import {
   BackupError,
   decodeBackup,
@@ -12,6 +13,7 @@ import {
   readRolledBackStore,
   rememberOriginal,
   RestoreRefusedError,
+  savePolicyReview,
   saveRolledBackStore,
 } from '@xylem/registry/backup';
 import type { Backup, PreparedBackup } from '@xylem/registry/backup';
@@ -78,6 +80,7 @@ async function restoreFile(file: string, flags: RestoreFlags, terminal: Terminal
   const backup = await readBackup(file, name, flags, terminal);
   const prepared = await prepare(backup, name, flags);
   if (flags.check === true) return [`${name}: valid ${describeBackup(backup)}`, ...formatReport(prepared, file, flags)];
+  await stopForReview(prepared, file, flags);
   const restored = `restored the ${describeBackup(backup)}`;
   if (flags.drill === true) return [restored, ...(await writeDrill(prepared, file, flags))];
   refuseDrill(backup, name, flags.config === undefined ? serverDirectory(flags) : undefined);
@@ -114,6 +117,7 @@ async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
   const state = `its state of ${new Date(prepared.createdAtMs).toISOString()}`;
   if (flags.check === true)
     return [`the store would be treated as rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
+  await stopForReview(prepared, undefined, flags);
   const file = await saveRolledBackStore(settings, backup);
   const lines = await write(prepared, file, { ...flags, force: true }).catch((error: unknown) => {
     if (error instanceof RestoreRefusedError) rmSync(file);
@@ -142,6 +146,23 @@ async function prepare(backup: Backup, name: string, flags: RestoreFlags): Promi
   readBackupRootCertificate(backup, name);
   const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
   return prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
+}
+
+/** If the logs do not prove the latest policy, saves its text and rejects with the command that completes the restore. */
+async function stopForReview(prepared: PreparedBackup, file: string | undefined, flags: RestoreFlags): Promise<void> {
+  const { unprovenPolicy } = prepared;
+  if (unprovenPolicy === undefined) return;
+  const dataDir =
+    flags.config === undefined
+      ? serverDirectory(flags)
+      : getRegistryDataDir(registrySettings(flags.config, serviceEnvironment()));
+  // A drill needs an empty directory.
+  const review = await (flags.drill === true
+    ? savePolicyReview(tmpdir(), unprovenPolicy)
+    : withDirectoryOwnership(dataDir, async () => savePolicyReview(dataDir, unprovenPolicy)));
+  const command = formatRepeatedRestore(file, { ...flags, policy: review.file });
+  const problem = `nothing was restored, because the latest policy is not known for certain: ${escapeUnprintable(unprovenPolicy.cause)}`;
+  throw new CommandError(STATUS.usage, `${problem}; ${review.advice}; then run: ${command}`);
 }
 
 function formatReport(prepared: PreparedBackup, file: string | undefined, flags: RestoreFlags): readonly string[] {

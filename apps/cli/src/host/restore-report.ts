@@ -11,7 +11,7 @@ const MAX_IGNORED_LOGS = 5;
  * @param repeat Returns the command that repeats this restore with another input.
  */
 export function formatRestoreReport(
-  { report, createdAtMs }: PreparedBackup,
+  { report, createdAtMs, unprovenPolicy }: PreparedBackup,
   isPreview: boolean,
   repeat: (input: RestoreInput) => string,
 ): readonly string[] {
@@ -37,6 +37,7 @@ export function formatRestoreReport(
       ends.length === 0 ? [] : [...ends, ...newerLogs],
     ),
     ...section('UNDECIDED; access may be back until you check these', withCommands(report.undecided)),
+    ...section('a restore would stop, and save the policy for review', unprovenPolicy ? [unprovenPolicy.cause] : []),
   ];
 }
 

@@ -52,6 +52,8 @@ export async function restoreBackup(
 ): Promise<string | undefined> {
   readBackupRootCertificate(given, file);
   const backup = 'report' in given ? given : await prepareBackup(given, []);
+  if (backup.unprovenPolicy !== undefined)
+    throw new BackupError(`${backup.unprovenPolicy.cause}; pass the latest policy with --policy`);
   const seen = readCheckpointFile('directory' in target ? target.directory : getRegistryDataDir(target));
   const request = {
     records: [

@@ -5,6 +5,7 @@
  *     # the name of a case
  *     saved users/bob {groups: [ops]}             a record of the backup, completed by replay-records.ts
  *     110s user.put user/bob {disabled: true}     an event, with its details and any other field of its line
+ *     120s policy.set policy {signed: {version: 2, yaml: {}}}   a policy as the registry logs it; see `sign`
  *     with {policy: {rules: []}}                  the Options of the restore
  *     > ~ users/bob disabled=true -email          a record that is changed (~), added (+) or removed (-)
  *     > withdrawn: user/bob: ...                  a line of the report; three dots match any text
@@ -12,15 +13,17 @@
  * A case lists every effect, so a case without `>` expects that nothing changes.
  */
 import assert from 'node:assert/strict';
-import { hash } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { format, isDeepStrictEqual } from 'node:util';
 import { chainLine } from '@xylem/audit';
 import { isRecord, parseJson } from '@xylem/base';
-import { AUTHORITY_PREFIX } from '@xylem/pki';
+import { AUTHORITY_PREFIX, createInitialTrust } from '@xylem/pki';
+import type { TrustRoot } from '@xylem/pki';
 import { readPolicy } from '@xylem/policy';
 import type { SnapshotRecord } from '@xylem/store';
 import { parse } from 'yaml';
+import { listPolicyKeys, signPolicy } from '../access/policy/signed-policy.ts';
 import { BackupError } from '../backup/archive.ts';
 import type { Backup } from '../backup/archive.ts';
 import { prepareBackup } from '../backup/replay/replay.ts';
@@ -86,8 +89,9 @@ async function restore(text: string): Promise<readonly string[]> {
   const file = options.policy === undefined ? undefined : { path: 'new.yaml', yaml: toYaml(options.policy) };
   try {
     const all = options.logs === 'twice' ? [...logs, ...logs] : logs;
-    const { records: restored, report } = await prepareBackup(backup as unknown as Backup, all, file);
-    const effects = [
+    const { records: restored, report, unprovenPolicy } = await prepareBackup(backup as unknown as Backup, all, file);
+    const stop = unprovenPolicy && [`stopped: ${unprovenPolicy.cause} => ${unprovenPolicy.logged ?? 'no text'}`];
+    const effects = stop ?? [
       ...compareRecords(records, restored),
       ...report.ignoredLogs.map((path) => `ignored: ${path}`),
       ...report.gaps.map((gap) => `gap: ${gap}`),
@@ -142,9 +146,21 @@ function toYaml(policy: unknown): string {
 /** `user` and `workload` stand for a `change` that holds the whole state of a user or a workload rule. */
 function toEvent(atMs: number, kind: string, subject: string, fields: Fields) {
   const { actor = 'user/root', outcome = 'done', service = 'registry', instance = 'r1', ...rest } = fields;
-  const { user, workload, change = user, ...details } = rest;
+  const { user, workload, signed, change = isRecord(signed) ? sign(atMs, kind, signed) : user, ...details } = rest;
+  if (isRecord(signed) && kind === 'policy.set') details['version'] ??= signed['version'];
   const line = { time: new Date(atMs).toISOString(), service, instance, kind, actor, subject, outcome, details };
   return { ...line, change: isRecord(workload) ? { name: subject, ...WORKLOAD_RULE, ...workload } : change };
+}
+
+/** Signs a policy record. `isForeign` uses another deployment's key, and `altered` replaces fields afterwards. */
+function sign(atMs: number, kind: string, { isForeign, altered, restoredAtMs = atMs, ...fields }: Fields): object {
+  const trust = createInitialTrust(PARTS['roots'] as TrustRoot);
+  const keys = isForeign === true ? [randomBytes(32)] : listPolicyKeys({ trust, retired: [] });
+  const record = { version: 1, yaml: '', setBy: 'user/root', setAtMs: atMs, ...fields };
+  const text = hash('md5', JSON.stringify(record));
+  const signed = signPolicy(keys, { ...record, text }, kind === 'policy.set' ? undefined : Number(restoredAtMs));
+  const { yaml = signed.yaml, ...proof } = Object(altered) as Fields;
+  return { yaml, proof: { ...signed.proof, ...proof } };
 }
 
 function writeLogs(events: readonly ReturnType<typeof toEvent>[]) {
@@ -186,6 +202,7 @@ function compareRecords(saved: readonly SnapshotRecord[], restored: readonly Sna
   const index = (records: readonly SnapshotRecord[]) => new Map(records.map((each) => [each.key, readRecord(each)]));
   const [before, after] = [index(saved), index(restored)];
   before.delete(ROLLBACK_KEY);
+  before.delete(RECENT_RESTORE_KEY);
   assert.ok(after.delete(RECENT_RESTORE_KEY));
   return [...new Set([...before.keys(), ...after.keys()])].sort().flatMap((key) => {
     const { name, defaults } = findType(key);

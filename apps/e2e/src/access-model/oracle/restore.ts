@@ -1,9 +1,18 @@
 /** "What is replayed" in docs/reference/restore.md. */
-import { entitlements, isAdministrator, mayAudit, mayDial, mustPresentFactor } from './rules.ts';
+import {
+  entitlements,
+  groupsOf,
+  isAdministrator,
+  matches,
+  mayAudit,
+  mayDial,
+  mustPresentFactor,
+  names,
+} from './rules.ts';
 import { holderOf } from './state.ts';
-import type { Labels, Policy, Rule, SinceBackup, State, User } from './state.ts';
+import type { Labelled, Labels, Policy, Rule, SinceBackup, State, User } from './state.ts';
 import type { Actions } from './steps.ts';
-import { DATABASES, TARGETS, keysOf } from './world.ts';
+import { DATABASES, HOSTS, TARGETS, keysOf } from './world.ts';
 
 export function takeBackup(state: State, { isSnapshot }: Actions['backUp']): void {
   const { policy, users, labels, client } = state;
@@ -34,6 +43,42 @@ function restoreLabels({ rules }: Policy, saved: Labels, latest: Labels): Labels
       return saved[key] === latest[key] || onlyRestrict(selecting);
     });
   return Object.fromEntries(kept);
+}
+
+/** Returns a rule's restriction alone. That of a rule with `mfa` is needed only if another rule allows the targets. */
+function keepRestriction(rule: Rule, hasOtherAccess: boolean): readonly Rule[] {
+  if (rule.effect !== 'allow') return [rule];
+  const { name, subjects, leaves, nodes, networks, apps, labels, until } = rule;
+  const scope = Object.entries({ leaves, nodes, networks, apps, labels, until }).filter(([, value]) => value);
+  return rule.mfa && hasOtherAccess ? [{ name, effect: 'deny', subjects, ...Object.fromEntries(scope) }] : [];
+}
+
+/** Returns the rules that restrict a user in place of the groups that the restore omits. */
+function standInForGroups(state: State, user: User, omitted: readonly string[]): readonly Rule[] {
+  const { rules } = state.policy;
+  const groups = [...groupsOf(state, user), ...(user.signOn?.groups ?? [])];
+  const hasAccess = rules.some(({ effect, subjects }) => effect === 'allow' && names(subjects, user, groups));
+  return rules
+    .filter(({ subjects }) => omitted.some((group) => subjects.includes(`group:${group}`)))
+    .flatMap((rule) => keepRestriction({ ...rule, subjects: [user.name] }, hasAccess));
+}
+
+/** Returns the rules that restrict a site in place of the labels that the restore omits there. */
+function standInForLabels({ rules: all }: Policy, site: string, omitted: readonly [string, string][]): readonly Rule[] {
+  const rules = all.filter(({ leaves = ['*'] }) => leaves.some((pattern) => matches(pattern, site)));
+  return omitted.flatMap(([key, value]) => {
+    const selects = ({ labels = {} }: Rule): boolean => key in labels && matches(labels[key] ?? '', value);
+    const hasAccess = rules.some((rule) => rule.effect === 'allow' && !selects(rule));
+    return rules.filter(selects).flatMap(({ labels = {}, ...rule }) => {
+      const others = Object.entries(labels).filter(([each]) => !omitted.some(([lost]) => lost === each));
+      const kept = others.length > 0 && { labels: Object.fromEntries(others) };
+      return keepRestriction({ ...rule, leaves: [site], ...kept }, hasAccess);
+    });
+  });
+}
+
+function siteOf(on: Labelled): string {
+  return on === 'web' || on === 'db' ? HOSTS[on].site : on;
 }
 
 function restoreClient(saved: State['client'], latest: State['client']): State['client'] {
@@ -74,7 +119,7 @@ export function listIntruders(state: State, { hasIntruders }: Actions['restore']
 }
 
 export function restore(state: State, action: Actions['restore']): void {
-  const [since, { noReplay, withPolicy }] = [state.backup, action];
+  const [since, { noReplay }] = [state.backup, action];
   if (since === undefined) return;
   for (const user of listIntruders(state, action)) {
     const flags = { isVerified: false, isLoggedOut: false, hasOldLink: false };
@@ -86,19 +131,34 @@ export function restore(state: State, action: Actions['restore']): void {
     const user = state.users.get(name);
     if (user !== undefined) user.epoch += 1;
   }
-  if (!withPolicy) state.policy = since.saved.policy;
+  if (noReplay) state.policy = since.saved.policy;
   state.client = restoreClient(since.saved.client, state.client);
-  for (const on of keysOf(state.labels))
+  const omittedLabels = keysOf(state.labels).flatMap((on) => {
+    const latest = Object.entries(state.labels[on]);
     state.labels[on] = restoreLabels(state.policy, since.saved.labels[on], state.labels[on]);
+    return latest.flatMap((label) => (state.labels[on][label[0]] === label[1] ? [] : { site: siteOf(on), label }));
+  });
+  const standIns = [...new Set(omittedLabels.map(({ site }) => site))].flatMap((site) => {
+    const labels = omittedLabels.filter((each) => each.site === site).map(({ label }) => label);
+    return standInForLabels(state.policy, site, labels);
+  });
+  const requireMfa = [...(state.policy.requireMfa ?? [])];
   for (const name of since.addedUsers) state.users.delete(name);
   for (const login of state.logins.values()) {
     login.predatesRestore = true;
     if (noReplay && since.addedUsers.includes(login.user)) login.isOrphaned = true;
   }
   for (const user of state.users.values()) {
+    const latest = user.groups;
     restoreUser(state, since, user);
+    const omitted = latest.filter((group) => !user.groups.includes(group));
+    standIns.push(...standInForGroups(state, user, omitted));
+    if (omitted.some((group) => requireMfa.includes(`group:${group}`))) requireMfa.push(user.name);
     if (noReplay) user.epoch += 1;
   }
+  const { rules } = state.policy;
+  const added = standIns.map((rule, index) => ({ ...rule, name: `stand-in-${rules.length + index}` }));
+  state.policy = { ...state.policy, rules: [...rules, ...added], ...(requireMfa.length > 0 && { requireMfa }) };
   // A restore may lose who has had a name.
   state.removed.clear();
   state.backup = undefined;
@@ -119,7 +179,7 @@ function listPowers(state: State, user: User | undefined): readonly string[] {
   return [...dialled, ...keysOf(all).filter((key) => all[key])];
 }
 
-/** Returns the users who may do something after a restore that they could not before. Its output must name them. */
+/** Returns the users who may do something after a restore that they could not before. There must be none. */
 export function listGainers(before: State, action: Actions['restore']): readonly string[] {
   const after = structuredClone(before);
   restore(after, action);

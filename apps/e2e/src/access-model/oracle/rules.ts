@@ -47,7 +47,7 @@ export function groupsOf({ policy }: State, user: User): readonly string[] {
   return [...user.groups, ...listed.map(([group]) => group), ...signedOn];
 }
 
-function names(subjects: readonly string[], user: User, groups: readonly string[]): boolean {
+export function names(subjects: readonly string[], user: User, groups: readonly string[]): boolean {
   return subjects.some((subject) =>
     subject.startsWith('group:') ? groups.includes(subject.slice(6)) : subject === 'everyone' || subject === user.name,
   );
@@ -64,7 +64,7 @@ function restricts(state: State, subjects: readonly string[], user: User): boole
   return names(subjects, user, [...groupsOf(state, user), ...(user.signOn?.groups ?? [])]);
 }
 
-function matches(pattern: string, name: string): boolean {
+export function matches(pattern: string, name: string): boolean {
   return new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(name);
 }
 

@@ -11,7 +11,6 @@ import {
   formatPolicyProblem,
   readNewPolicy,
   isAdmin,
-  redactPolicyText,
   findApproverWarnings,
   readPolicy,
   describeClientLosses,
@@ -26,6 +25,7 @@ import { listOpenIdClients, removeOpenIdClients } from './app-clients.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { advanceSignInLimits } from './sign-in-limits.ts';
+import { readPolicyKeys, signPolicy } from './signed-policy.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../../store/audited-change.ts';
 import {
@@ -233,7 +233,8 @@ export class PolicyStore {
     const earlier = before === undefined ? [] : [toPolicyVersion(before), ...before.history];
     const history = earlier.slice(0, MAX_HISTORY);
     const signInLimits = advanceSignInLimits(before?.signInLimits, apps, now());
-    const value = encodePolicyRecord({ version, yaml, setBy: actor, setAtMs: now(), text, history, signInLimits });
+    const record = { version, yaml, setBy: actor, setAtMs: now(), text, history, signInLimits };
+    const value = encodePolicyRecord(record);
     if (Buffer.byteLength(value) > MAX_RECORD_BYTES) {
       throw new RegistryRequestError(
         'invalid',
@@ -243,7 +244,7 @@ export class PolicyStore {
     // Write the text first, under a random key, so that the record never refers to a missing text.
     const copy = { type: 'put' as const, key: policyTextKey(text), value: yaml, lease: 0n };
     await store.commit({ compares: [], steps: [copy] });
-    const change = { yaml: redactPolicyText(yaml) };
+    const change = signPolicy(await readPolicyKeys(store), record);
     // A hash of the full text would let auditors test guesses at the hidden values.
     const details = { version, before: version - 1, sha256: createHash('sha256').update(change.yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };

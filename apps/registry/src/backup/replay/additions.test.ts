@@ -46,7 +46,7 @@ test('a user who first signed on after the backup stays disabled or suspended', 
   assert.equal(await mayReach(r3, 'suspended'), false);
 });
 
-test('a changed policy names only those who gain, and its groups restrict once it is set again', async (t) => {
+test('the latest policy is restored with its hidden values, and its groups restrict', async (t) => {
   const { r1, logs, stop, restore } = await openRestoreBench(t, STORES[0]);
   const app = 'apps:\n  wiki.example.com: { upstream: "web.berlin:80", requestHeaders: { X-Key: s3cret } }\n';
   assert.deepEqual((await setPolicy(r1, POLICY + app)).problems, []);
@@ -57,8 +57,8 @@ test('a changed policy names only those who gain, and its groups restrict once i
   await stop();
   assert.doesNotMatch(readFileSync(join(logs, 'r1.audit'), 'utf8'), /s3cret/);
   const r3 = await restore(backup, [logs]);
-  assert.match(r3.report.undecided[0].text, /these users may gain access: user\/bob$/);
-  await setPolicy(r3, POLICY + SUSPENDED, 1n);
+  assert.deepEqual(r3.report.undecided, []);
+  assert.match((await r3.registry.services.policies.get()).yaml, /X-Key: "s3cret"/);
   assert.deepEqual([await mayReach(r3, 'alice'), await mayReach(r3, 'bob')], [true, false]);
 });
 

@@ -164,10 +164,14 @@ export interface History {
   readonly context: readonly LoggedChange[];
   /** Changes that were reported as failed and not repeated. The store may have applied them. */
   readonly failed: readonly LoggedChange[];
+  /** Every attempt to set the policy that was reported as failed, even if it was repeated. */
+  readonly failedPolicies: readonly LoggedChange[];
   /** Events of kinds that this release does not know. */
   readonly unknown: readonly LoggedChange[];
   /** Reasons why events may be missing, one line each. */
   readonly gaps: readonly string[];
+  /** The gaps within the logs, as opposed to a log that is missing as a whole. */
+  readonly damage: readonly string[];
 }
 
 const labelChange = z.object({ labels: z.array(z.string()) });
@@ -194,10 +198,12 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const changes = new ChangeList(findRollback(backup.records) !== undefined);
   const context = new ChangeList(false);
   const unknown: LoggedChange[] = [];
+  const failedPolicies: LoggedChange[] = [];
   const logs: AuditLogSummary[] = [];
   const ignoredLogs: string[] = [];
   const onEvent = (event: LocatedAuditLine): void => {
     const topics = TOPICS_BY_KIND.get(event.kind);
+    if (event.kind === 'policy.set' && event.outcome === 'failed') failedPolicies.push(toLoggedChange(event));
     if (topics === undefined) unknown.push(toLoggedChange(event));
     else if (topics.length > 0) (topics.includes('context') ? context : changes).add(event);
   };
@@ -208,24 +214,24 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
     else logs.push(log);
   }
   const { events, failed } = changes.finish();
-  const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps({ events, logs }, backup)];
-  const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
-  const found = { events, context: context.finish().events, failed: failed.filter(isRecent), unknown };
-  return { logs, ignoredLogs, ...found, gaps: logs.length === 0 ? [] : gaps };
-}
-
-function findLogGaps(
-  history: Pick<History, 'events' | 'logs'>,
-  { registry, revision, records }: Backup,
-): readonly string[] {
-  const events = selectEvents(history, 'log');
   const dropped = events
     .filter(({ kind }) => kind === 'log.dropped')
     .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
+  const damage = [...logs.flatMap((log) => log.gaps), ...dropped];
+  const gaps = logs.length === 0 ? [] : [...damage, ...findMissingLogs({ events, logs }, backup)];
+  const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
+  const found = { events, context: context.finish().events, failed: failed.filter(isRecent), unknown };
+  return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage };
+}
+
+function findMissingLogs(
+  history: Pick<History, 'events' | 'logs'>,
+  { registry, revision, records }: Backup,
+): readonly string[] {
   const rollback = findRollback(records);
-  if (rollback !== undefined) return [...dropped, ...findRollbackGaps(history, rollback)];
-  if (events.some((event) => event.values.revision === String(revision))) return dropped;
-  return [...dropped, `no log records this backup, so the log of registry ${registry} is missing or incomplete`];
+  if (rollback !== undefined) return findRollbackGaps(history, rollback);
+  if (selectEvents(history, 'log').some((event) => event.values.revision === String(revision))) return [];
+  return [`no log records this backup, so the log of registry ${registry} is missing or incomplete`];
 }
 
 /**

@@ -83,6 +83,13 @@ export class GroupReplay {
         `user/${name}: the log does not show the groups of a sign-on, so every restricting group applies until the next sign-on`,
       );
     }
+    const kept = [...groups, ...(external?.groups ?? [])];
+    for (const group of this.#latest.filter((each) => !groups.includes(each))) {
+      if (getGroupEffect(this.#policy, group) !== 'both') continue;
+      const text = `user/${name} joined the group ${group}, which both grants and restricts access`;
+      const command = xylem('users', 'set', name, '--add-group', group);
+      this.#store.standIns.push({ kind: 'group', group, user: name, kept, text, command });
+    }
     const open = [...new Set([...this.#unproven, ...omitted])].filter((group) => !groups.includes(group));
     const restricting = open.filter((group) => getGroupEffect(this.#policy, group) !== 'grants');
     const warning =
@@ -110,10 +117,6 @@ export class GroupReplay {
       if (saved.includes(group) && effect === 'restricts') {
         const text = `user/${name} left the restricting group ${group}`;
         this.#store.lost.push({ text, command: xylem('users', 'set', name, '--remove-group', group) });
-      }
-      if (latest.includes(group) && effect === 'both') {
-        const text = `user/${name} joined the group ${group}, which both grants and restricts access`;
-        this.#store.undecided.push({ text, command: xylem('users', 'set', name, '--add-group', group) });
       }
       return effect === 'restricts';
     };

@@ -32,17 +32,20 @@ saved labels/berlin {labels: [hold=yes], nodes: [{node: web, labels: [env=prod]}
 > lost: berlin lost the label hold => xylem machines label berlin --remove hold
 > lost: web.berlin got the label env=dev => xylem machines label web.berlin env=dev
 
-# a label that both grants and restricts is undecided, and the old value is removed
+# a label that both grants and restricts only restricts, and the old value is removed
 saved labels/berlin {labels: [env=dev], nodes: [{node: web, labels: [team=a, zone=1]}]}
 110s labels.changed berlin {change: {labels: [env=lab]}}
 110s labels.changed web.berlin {change: {labels: [team=b]}}
+> + /xylem/authority/policy-texts/v1/... restore-1{name=restore-1 sites=[berlin] nodes=[*] deny=[group:temp]}}
 > + label-removals/berlin value=[["env",1000000]]
 > - labels/berlin
+> ~ policy version=2 setBy=restore ...
 > withdrawn: berlin: removed the label env=dev
+> withdrawn: policy: added restricting rules, as version 2
 > withdrawn: web.berlin: removed the label team=a
 > withdrawn: web.berlin: removed the label zone=1
 > lost: web.berlin got the label team=b => xylem machines label web.berlin team=b
-> undecided: berlin got the label env=lab, which both grants and restricts access... may gain access: user/bob => xylem machines label berlin env=lab
+> lost: berlin got the label env=lab, which both grants and restricts access... rule restore-1 => xylem machines label berlin env=lab
 
 # a node keeps a label that moved to its site
 saved labels/berlin {nodes: [{node: web, labels: [env=dev, team=a]}]}
@@ -56,13 +59,16 @@ saved labels/berlin {nodes: [{node: web, labels: [team=a]}]}
 > withdrawn: web.berlin: removed the label team=a
 > lost: berlin got the label team=b => xylem machines label berlin team=b
 
-# a node that cannot override the restricting label of its site is reported
+# a node that cannot override the restricting label of its site keeps its restrictions
 saved labels/berlin {labels: [env=prod]}
 110s labels.changed berlin {change: {labels: []}}
 120s labels.changed web.berlin {change: {labels: [env=prod]}}
+> + /xylem/authority/policy-texts/v1/... restore-1{name=restore-1 sites=[berlin] nodes=[*] deny=[group:temp]}}
 > + label-removals/berlin value=[["env",110000]]
+> ~ policy version=2 setBy=restore ...
+> withdrawn: policy: added restricting rules, as version 2
 > lost: berlin lost the label env => xylem machines label berlin --remove env
-> undecided: web.berlin got the label env=prod, but node web.berlin inherits env=prod... may gain access: user/bob => xylem machines label web.berlin env=prod
+> lost: web.berlin got the label env=prod, but node web.berlin inherits env=prod... rule restore-1 => xylem machines label web.berlin env=prod
 
 # a removed site loses the labels of its nodes too, in the log of any release
 saved labels/berlin {labels: [env=dev], nodes: [{node: web, labels: [team=a]}]}
@@ -125,12 +131,15 @@ saved labels/berlin {labels: [env=dev, team=a]}
 saved labels/berlin {labels: [zone=1]}
 saved label-removals/berlin {value: '[["env",1],["hold",1],["team",1]]'}
 110s identity.joined ${A1} {labels: 'cut(env=lab,hold=yes,team=a,zone=2,new=1,)'}
+> + /xylem/authority/policy-texts/v1/... restore-1{name=restore-1 sites=[berlin] nodes=[*] deny=[group:temp]}}
 > ~ identities/${A1} generation=2 key= issuedAtMs=100s notAfterMs=621s lineage{sinceMs=100s isComplete=false key= ...} isKeyUnverified=true
 > ~ labels/berlin labels=[hold=yes, zone=1]
+> ~ policy version=2 setBy=restore ...
 > withdrawn: berlin: set the restricting label hold=yes
+> withdrawn: policy: added restricting rules, as version 2
 > lost: berlin got the label new=1 => xylem machines label berlin new=1
+> lost: berlin got the label env=lab, which both grants and restricts access... rule restore-1 => xylem machines label berlin env=lab
 > undecided: ... identity.joined of ${A1} at 110s lists only some labels... may gain access: user/bob, user/cid...
-> undecided: berlin got the label env=lab, which both grants and restricts access... may gain access: user/bob => xylem machines label berlin env=lab
 
 # a workload of an earlier release brings the labels of its rule, as last logged
 saved workload-rules/saved {labels: [hold=yes]}

@@ -181,13 +181,10 @@ class SiteReplay {
         ? xylem('machines', 'label', target, '--remove', key)
         : xylem('machines', 'label', target, `${key}=${latest}`);
     const item = { text: `${target} ${change}`, command };
-    const leaveUndecided = (problem: string): void => {
-      const users = nameUsersRestrictedBy(
-        this.#store,
-        this.#policy,
-        latest === undefined ? NO_LABELS : { [key]: latest },
-      );
-      this.#store.undecided.push({ text: `${item.text}, ${problem}${users}`, command });
+    const omit = (problem: string): void => {
+      const text = `${item.text}, ${problem}`;
+      if (latest === undefined) this.#store.lost.push({ text, command });
+      else this.#store.standIns.push({ kind: 'label', leaf: this.#site.leaf, key, value: latest, text, command });
     };
     try {
       if (latest !== undefined && is === 'restricts') {
@@ -202,11 +199,11 @@ class SiteReplay {
         // replaced.
         if (node === '' && latest !== undefined) this.#removals.set(key, this.#store.nowMs);
       }
-      if (is === 'both') leaveUndecided('which both grants and restricts access');
+      if (is === 'both') omit('which both grants and restricts access');
       else if (latest !== undefined || was === 'restricts') this.#store.lost.push(item);
     } catch (error) {
       if (!(error instanceof LabelError)) throw error;
-      leaveUndecided(`but ${error.message}`);
+      omit(`but ${error.message}`);
     }
   }
 }

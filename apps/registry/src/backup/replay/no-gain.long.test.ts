@@ -1,4 +1,4 @@
-/** No user gains access through a restore, unless an undecided entry names them. */
+/** No user gains access through a restore. With the log of an earlier release, an undecided entry may name them instead. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -171,7 +171,7 @@ async function openDeployment(t: TestContext) {
   return { run, cutLogs, takeBackup: () => r1.takeBackup() };
 }
 
-test('no user gains access through a restore unless it names them, also with the log of release 0.4', async (t) => {
+test('no user gains access through a restore, unless it has the log of release 0.4 and names them', async (t) => {
   const { run, takeBackup, cutLogs } = await openDeployment(t);
   let id = 0;
   const property = fc.property(scenario, async ({ policy, groups, before, after }) => {
@@ -188,7 +188,13 @@ test('no user gains access through a restore unless it names them, also with the
     const latest = await takeBackup();
     const [log, oldLog] = cutLogs();
     for (const path of [log, oldLog]) {
-      const restored = await prepareBackup(backup, await findAuditLogs([path]));
+      let restored = await prepareBackup(backup, await findAuditLogs([path]));
+      if (path === oldLog && after.some(({ kind }) => kind === 'policy')) {
+        assert.match(restored.unprovenPolicy.cause, /has no valid signature/);
+        const yaml = after.findLast(({ kind }) => kind === 'policy').policy;
+        restored = await prepareBackup(backup, await findAuditLogs([path]), { path: 'latest.yaml', yaml });
+      }
+      assert.equal(restored.unprovenPolicy, undefined);
       const { gaps, undecided } = restored.report;
       assert.deepEqual(gaps, []);
       const named = undecided.flatMap(({ text }) => text.match(/user\/\w+/g) ?? []);
@@ -197,13 +203,7 @@ test('no user gains access through a restore unless it names them, also with the
         const gained = listAccess(restored, name, `site${id}`).filter((each) => !had.includes(each));
         assert.deepEqual(gained, [], `${name} gained ${gained.join()} with ${path}`);
       }
-      // Naming everyone would be safe too. With this release's log, only a conflict in the policy is a reason.
-      const reasons = /policy version|both grants and restricts|, but (?:node|site) /;
-      if (path === log)
-        assert.deepEqual(
-          undecided.filter(({ text }) => !reasons.test(text)),
-          [],
-        );
+      if (path === log) assert.deepEqual(undecided, []);
     }
   });
   await fc.assert(property, { numRuns: 40, examples: EXAMPLES });

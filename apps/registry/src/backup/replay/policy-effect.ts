@@ -29,10 +29,10 @@ export function getLabelEffect(policy: Policy, key: string, value: string): Poli
   );
 }
 
-/** Like `nameUsers`, for the users whom one of `labels` restricts. If `labels` is omitted, any label counts. */
-export function nameUsersRestrictedBy(store: RestoredStore, policy: Policy, labels?: Labels): string {
+/** Like `nameUsers`, for the users whom a label may restrict. */
+export function nameUsersRestrictedBy(store: RestoredStore, policy: Policy): string {
   const subjects = policy.rules
-    .filter((rule) => isRestrictingRule(rule) && (labels === undefined ? rule.labels : selects(rule, labels)))
+    .filter((rule) => isRestrictingRule(rule) && rule.labels)
     .flatMap((rule) => rule.subjects);
   return nameUsers(store, (user) => {
     const principals = resolvePrincipals(policy, user.name, listAllGroups(user));
@@ -55,7 +55,7 @@ export function listNamedGroups({ rules, admins, auditors = [], requireMfa = [] 
 }
 
 /** Returns all of a user's groups. Expired single sign-on groups are included, because they still restrict access. */
-export function listAllGroups({ groups, external }: UserRecord): readonly string[] {
+function listAllGroups({ groups, external }: UserRecord): readonly string[] {
   return [...groups, ...(external?.groups ?? [])];
 }
 

@@ -8,7 +8,6 @@ import type { TestContext } from 'node:test';
 import { LocalWorkloadIssuer } from '@xylem/testkit';
 import { chainLine, findAuditLogs } from '@xylem/audit';
 import {
-  POLICY_KEY,
   createCsr,
   decodeRevocation,
   generatePrivateKey,
@@ -390,20 +389,20 @@ test('changes that the backup already includes are not replayed', async (t) => {
   assert.deepEqual([gaps, withdrawn, undecided, lost], [[], [], [], []]);
 });
 
-test('a changed policy is listed, unless the restore is given the latest one', async (t) => {
-  const { r1, logs, stop } = await openRestoreBench(t, EMBEDDED);
+test('restores the latest policy, however long, also across a CA rotation', async (t) => {
+  const { r1, r2, logs, stop, restore } = await openRestoreBench(t, EMBEDDED);
   await setPolicy(r1);
   const backup = await r1.takeBackup();
-  await setPolicy(r1, 'rules: []', 1n);
+  await setPolicy(r2, 'admins: [eve]\nrules: []', 1n);
+  const step = admin.RotationStep.ROTATION_STEP_FORWARD;
+  for (let phase = 0; phase < 3; phase += 1) await r1.call(AdminService.rotateAuthority, { step, force: true });
+  const latest = `# ${'é'.repeat(400_000)}\nrules: []`;
+  await r1.registry.services.policies.set(latest, 2, 'user/admin@r1');
   await stop();
-  const prepare = async (yaml?: string) =>
-    prepareBackup(backup, await findAuditLogs([logs]), yaml === undefined ? undefined : { path: 'p.yaml', yaml });
-  assert.match((await prepare()).report.undecided[0].text, /older than policy version 2, which user\/admin@r1 set/);
-  assert.match((await prepare(POLICY)).report.undecided[0].text, /^p\.yaml differs from policy version 2/);
-  await assert.rejects(prepare('rules: 5'), /invalid policy p\.yaml/);
-  const { report, records } = await prepare('rules: []');
-  const { version, yaml, history } = JSON.parse(records.find(({ key }) => key === POLICY_KEY).value);
-  assert.deepEqual([report.undecided, version, yaml, history.length], [[], 3, 'rules: []', 1]);
+  const restored = await restore(backup, [logs]);
+  const { version, yaml, setBy } = await restored.registry.services.policies.get();
+  assert.deepEqual([version, yaml === latest, setBy], [3, true, 'user/admin@r1']);
+  await assert.rejects(restore(backup, [join(logs, 'r1.audit')]), /no log has policy version 2.*--policy/);
 });
 
 test('A121: lists every line that it cannot read or verify, and replays the rest', async (t) => {

@@ -2,8 +2,8 @@
  * Edits a backup before it is restored, so that the restore does not reinstate access that was withdrawn since the
  * backup.
  *
- * The audit log is not a source of grants: the result allows only what both the backup and the last logged state allow.
- * See docs/internals/decisions/restore.md.
+ * Apart from a signed policy, the audit log is not a source of grants: a user keeps only the credentials and groups that
+ * both the backup and the last logged state have. See docs/internals/decisions/restore.md.
  */
 import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
 import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
@@ -13,12 +13,14 @@ import { ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
 import type { Checkpoint, RollbackRecord } from '../../store/checkpoints.ts';
 import { BackupError } from '../archive.ts';
 import type { Backup } from '../archive.ts';
+import type { UnprovenPolicy } from '../policy-review.ts';
 import { replayDeployment } from './deployment.ts';
 import { readChangedLabels, readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
 import { listUnverifiedGrants, replayGrants } from './publications-and-requests.ts';
 import { replayLabels } from './labels.ts';
+import { readPolicyHistory } from './latest-policy.ts';
 import type { LoggedChange } from './logged-change.ts';
 import { markKeysUnverified, replayMachines } from './machines.ts';
 import { reverseMisuses } from './misuse-reversal.ts';
@@ -55,6 +57,8 @@ export interface RestoreReport {
 /** A backup with the records to restore. */
 export interface PreparedBackup extends Backup {
   readonly report: RestoreReport;
+  /** If this is set, the records have the backup's outdated policy, and must not be served. */
+  readonly unprovenPolicy: UnprovenPolicy | undefined;
   /** Revisions that the deployment is known to have reached, with their times. */
   readonly reached: readonly Pick<Checkpoint, 'revision' | 'atMs'>[];
 }
@@ -83,13 +87,11 @@ export async function prepareBackup(
   if (trust === undefined) throw new BackupError('the backup contains no valid CA; use another backup');
 
   replayDeployment(store, selectEvents(history, 'deployment'), trust);
-  const policies = new PolicyReplay(store, selectEvents(history, 'policy'), policyFile);
-  const policy = policies.combined;
+  const policies = new PolicyReplay(store, readPolicyHistory(store, logged, misused), policyFile);
+  const { policy } = policies;
   replayGrants(store, selectEvents(history, 'grants'));
   replayWorkloads(store, selectEvents(history, 'workloads'));
   replayUsers(store, selectEvents(history, 'users'), policy);
-  if (policyFile !== undefined) policies.displacePublications();
-  policies.report();
   replayScim(store, selectEvents(history, 'scim'));
   replayFleet(store, selectEvents(history, 'fleet'));
   replaySiteRemovals(store, selectEvents(logged, 'machines'));
@@ -99,6 +101,7 @@ export async function prepareBackup(
   replayReturns(store, selectEvents(history, 'returns'));
   replayLabels(store, selectEvents(history, 'labels'), policy);
   if (misuses !== undefined) reverseMisuses(store, misuses, policy);
+  const unprovenPolicy = policies.finish();
   invalidateSingleUseSecrets(store);
   cancelUnfinishedApply(store);
   reportUncertainty(store, history);
@@ -109,7 +112,7 @@ export async function prepareBackup(
   const { ignoredLogs, gaps } = history;
   const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
   const reached = [{ revision: String(given.revision), atMs: given.createdAtMs }, ...(lostWrite ? [lostWrite] : [])];
-  return { ...backup, records: store.records, report, reached };
+  return { ...backup, records: store.records, report, unprovenPolicy, reached };
 }
 
 /**
@@ -170,9 +173,8 @@ function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, even
     ...unknown.map((event) => ({ event, cause: 'is unknown to this release' })),
     ...cut.map((event) => ({ event, cause: 'has a value that the log shortened' })),
   ];
-  for (const { event, cause } of uncertain) {
-    const concernsAll = event.kind === 'policy.set' || event.kind === 'labels.changed';
-    store.cannotReplay(event, cause, concernsAll ? nameUsers(store, () => true) : '');
+  for (const { event, cause } of uncertain.filter((each) => each.event.kind !== 'policy.set')) {
+    store.cannotReplay(event, cause, event.kind === 'labels.changed' ? nameUsers(store, () => true) : '');
     endLoginsOfSubject(store, event.subject);
   }
   if (logs.length > 0 && gaps.length === 0) return;

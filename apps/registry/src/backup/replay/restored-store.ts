@@ -12,6 +12,15 @@ export interface RestoreItem {
   readonly command: string;
 }
 
+/** A change that the restore omits, although it also restricted access. See stand-ins.ts. */
+export type OmittedChange = RestoreItem &
+  (
+    | { readonly kind: 'app'; readonly host: string }
+    /** `kept` has the user's restored groups. */
+    | { readonly kind: 'group'; readonly group: string; readonly user: string; readonly kept: readonly string[] }
+    | { readonly kind: 'label'; readonly leaf: string; readonly key: string; readonly value: string }
+  );
+
 /** The input that the operator must add or replace when repeating the restore. */
 export type RestoreInput = 'policy' | 'audit-log' | 'backup';
 
@@ -41,6 +50,8 @@ export class RestoredStore {
   readonly undecided: UndecidedItem[] = [];
   /** Access that someone should have, and that an administrator must grant again. */
   readonly lost: RestoreItem[] = [];
+  /** Like `lost`, for changes whose restrictions the policy must impose in the meantime. */
+  readonly standIns: OmittedChange[] = [];
   readonly #saved: ReadonlyMap<string, SnapshotRecord>;
   readonly #records: Map<string, SnapshotRecord>;
 

@@ -126,7 +126,7 @@ saved revocations/login/50-bob {beforeMs: 50.001s}
 110s user.put user/bob {user: {logins: [bob, root]}, endsLogins: true}
 120s user.invited user/bob {user: {logins: [bob]}}
 130s user.credentials user/bob {action: add-ssh-key, user: {groups: [ops], logins: [bob, root]}}
-200s backup.restored backup
+200s backup.restored backup {signed: {version: 0}}
 300s token.added t1
 > + revocations/user/bob ... beforeMs=1000s
 > ~ users/bob groups=[] logins=[bob]
@@ -135,7 +135,7 @@ saved revocations/login/50-bob {beforeMs: 50.001s}
 > withdrawn: user/bob: removed the login root
 
 # a withdrawal after an earlier restore ends only the logins before it
-200s backup.restored backup
+200s backup.restored backup {signed: {version: 0}}
 200s user.credentials user/bob {action: add-ssh-key, user: {groups: [ops], logins: [bob]}, endsLogins: true}
 > + revocations/user/bob ... beforeMs=200s
 > ~ users/bob logins=[bob]

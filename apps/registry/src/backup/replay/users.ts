@@ -69,7 +69,7 @@ function keepRestrictions(store: RestoredStore, name: string, all: readonly User
   const trial = new RestoredStore({ records: [], createdAtMs: store.backupAtMs }, store.nowMs);
   replayChanges(trial, blank, changes, policy);
   const { disabled, groups } = trial.get(userKey(name), decodeUser) ?? blank;
-  if (!disabled && groups.length === 0 && trial.undecided.length === 0) return false;
+  if (!disabled && groups.length === 0 && trial.undecided.length + trial.standIns.length === 0) return false;
   replayChanges(store, blank, changes, policy);
   const text = `user/${name} was added after the backup, and is restored with only the groups that restrict their access`;
   if (!disabled) store.lost.push({ text, command: xylem('users', 'set', name, '--add-group', 'GROUP') });

@@ -45,6 +45,9 @@ export type PolicyVersion = z.output<typeof entry>;
 /** The active policy, with references to earlier versions. */
 export type PolicyRecord = z.output<typeof policyRecord>;
 
+/** Stands for the record of a deployment that has never had a policy. */
+export const NO_POLICY_RECORD: PolicyRecord = { version: 0, yaml: '', setBy: '', setAtMs: 0, text: '', history: [] };
+
 export const MAX_HISTORY = 20;
 
 /** Policy texts total up to 20 MiB and are rarely read, so they are stored outside the mirrored prefix. */
