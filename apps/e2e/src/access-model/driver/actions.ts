@@ -18,10 +18,10 @@ import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { createdLoginOf } from '../oracle/machine.ts';
-import { listGainers, listIntruders } from '../oracle/restore.ts';
+import { listIntruders } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
-import { NAMING, UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
+import { UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions, NewUser } from '../oracle/steps.ts';
 import { CERTIFICATE_KEY, HOME_KEY, PATH_KEY, PUBLIC_KEY, keysOf } from '../oracle/world.ts';
 import { applyChange, applyHost } from './apply.ts';
@@ -399,14 +399,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     const flags = ['--config', registry.configFile, ...(noReplay ? ['--no-replay'] : [])];
     writeFileSync(join(directory, 'policy.yaml'), formatPolicy(state.policy, deployment));
     if (withPolicy) flags.push('--policy', join(directory, 'policy.yaml'));
-    const { stdout, stderr } = await programs.run('restore', ...flags, ...source);
+    await programs.run('restore', ...flags, ...source);
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
     if (noReplay)
       await eventually('the keeper to log in again', () => people.logIn(KEEPER, KEEPER, false), { retryErrors: true });
-    const [undecided = ''] = /^UNDECIDED.*(?:\n .*)*/m.exec(stdout + stderr) ?? [];
-    const isNamed = (name: string): boolean => new RegExp(`user/${name}\\b`).test(undecided);
-    return [NAMING, ...listGainers(state, action).filter(isNamed)].join(' ');
   },
   /** The run closes every connection that the oracle has forgotten. */
   close: () => Promise.resolve(),

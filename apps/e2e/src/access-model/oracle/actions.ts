@@ -17,7 +17,7 @@ import {
 } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict, Scope } from './state.ts';
-import { NAMING, UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
+import { UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation, NewUser } from './steps.ts';
 import { hostOf } from './world.ts';
 import { applyForm } from './forms.ts';
@@ -619,7 +619,8 @@ function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>
 
 export function expectAction(state: State, action: Action): Expectation {
   const isAllowed = succeeds(state, action);
-  if (action.do === 'restore') return { isAllowed, detail: [NAMING, ...listGainers(state, action)].join(' ') };
+  const gainers = action.do === 'restore' && isAllowed === true ? listGainers(state, action) : [];
+  if (gainers.length > 0) throw new Error(`the manual's restore returns access to ${gainers.join(', ')}`);
   if (action.do === 'disableUser' && state.uplink !== 'up') return { isAllowed, detail: UNCONFIRMED };
   const user = action.do === 'logIn' ? findAuthenticated(state, action) : undefined;
   return { isAllowed, ...(user && { detail: isAskedForFactor(state, user) ? WITH_FACTOR : WITHOUT_FACTOR }) };

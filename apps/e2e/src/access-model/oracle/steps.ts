@@ -296,7 +296,6 @@ export const OWN_HOST = 'its own host';
 export const IN_PLAIN_HEADERS = ', also in plain headers';
 /** An ID token expires no later than a brief approval does. */
 export const BRIEFLY = ', briefly';
-export const NAMING = 'naming';
 /** A command names the site proxy as unconfirmed, and does not say that connections are closed. */
 export const UNCONFIRMED = 'unconfirmed by the site proxy';
 export const WITH_FACTOR = 'with a second factor';

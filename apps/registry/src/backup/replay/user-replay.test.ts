@@ -240,13 +240,16 @@ saved users/bob {groups: [banned]}
 110s user.put user/bob {user: {groups: [ops]}}
 > lost: user/bob left the restricting group banned => xylem users set bob --remove-group banned
 
-# a group that both grants and restricts is left, but joining it is the operator's decision
+# a group that both grants and restricts is left, and joining it only restricts
 saved users/cid {groups: [temp]}
 110s user.put user/bob {user: {groups: [ops, team, temp]}}
 110s user.put user/cid {user: {}}
+> + /xylem/authority/policy-texts/v1/... restore-1{name=restore-1 sites=[*] nodes=[*] deny=[bob]}}
+> ~ policy version=2 setBy=restore ...
 > ~ users/cid groups=[]
+> withdrawn: policy: added restricting rules, as version 2
 > withdrawn: user/cid: removed the group temp
-> undecided: user/bob joined the group temp, which both grants and restricts access => xylem users set bob --add-group temp
+> lost: user/bob joined the group temp, which both grants and restricts access... rule restore-1 => xylem users set bob --add-group temp
 
 # an earlier release proves a group that is listed alone, and the loss of one that is not listed
 saved users/bob {logins: [bob, root, www]}
