@@ -10,6 +10,7 @@ import { DOMAIN } from '@xylem/harness';
 import { sshString } from '@xylem/pki';
 import { etcdctl } from '@xylem/testkit';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
+import { eventually } from '@xylem/testkit/eventually';
 import { RegistryService } from '@xylem/wire/registry';
 import * as openid from 'openid-client';
 import { parse, stringify } from 'yaml';
@@ -450,4 +451,24 @@ test('A278: an expired code is refused', async () => {
     [(await redeem(code, fields)).summary, (await redeem(fresh, fields)).summary],
     ['400 invalid_grant', '200 ok'],
   );
+});
+
+test('a sign-in of 30 days leaves the store in time, although everything restarts every 20 days', async () => {
+  await site.xylem(`apps set ${HOST} --sign-in-ttl 30d`);
+  client = await addClient(HOST, '--redirect /callback');
+  assert.equal((await redeem(await obtainCode())).summary, '200 ok');
+  const count = async (prefix) =>
+    (await readStore(prefix)).split('\n').filter((line) => line.startsWith(prefix)).length;
+  const prefixes = ['/xylem/openid/v1/tokens/', '/xylem/authority/v1/logins/ada/'];
+  for (const [offset, expected] of [
+    ['+20d', '1,1'],
+    ['+40d', '0,0'],
+  ]) {
+    await site.deployment.powerOff();
+    await site.deployment.powerOn(offset);
+    await eventually(
+      `${expected} records at ${offset}`,
+      async () => (await Promise.all(prefixes.map(count))).join() === expected,
+    );
+  }
 });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { renewIdentity } from '@xylem/api';
 import { getEnrolmentAddresses, enrol, makeToken } from '../testing/enrolment.ts';
 import { waitForLog, ops } from '../testing/observe.ts';
@@ -46,7 +47,7 @@ test('two registries compact etcd without losing their watches', async (t) => {
     for (let n = 0; n < 200; n += 1) await write(`/xylem/load/${id}`, String(n));
   };
   await Promise.all(Array.from({ length: 32 }, writer));
-  await Promise.all([one, other].map((registry) => waitForLog(registry, /store\.compacted/)));
+  await Promise.all([one, other].map((registry) => waitForLog(registry, /store\.compacted.*"revision":\d{3}/)));
   assert.match((await etcdctl(etcd.endpoint, ['get', '/xylem/load/0', '--rev=100'])).stderr, /has been compacted/);
 
   const { mirror } = other.authority.store;
@@ -55,4 +56,24 @@ test('two registries compact etcd without losing their watches', async (t) => {
   await seen;
   assert.equal(mirror.get('/xylem/authority/v1/after'), 'compaction');
   assert.doesNotMatch([...one.lines, ...other.lines].join(''), /were compacted/);
+});
+
+test('doctor says so while etcd refuses to compact', async (t) => {
+  const etcd = await startEtcd();
+  t.after(() => etcd.dispose());
+  const store = connectToEtcd(etcd.endpoint);
+  let isRefused = true;
+  const maintain = () => {
+    const real = store.maintain();
+    const compact = real.compact.bind(real);
+    // Debian's etcd still lets any user compact.
+    real.compact = () => (isRefused ? Promise.reject(new Error('etcdserver: permission denied')) : compact());
+    return real;
+  };
+  const registry = await startRegistryWithCa(t, 'r1', { ...store, maintain });
+  const warnings = () => registry.services.maintenance.warnings().map(({ detail }) => detail);
+  await eventually(() => warnings().length > 0);
+  assert.match(warnings().join(), /permission denied; .*only the etcd role root may compact.*store\.compact to false$/);
+  isRefused = false;
+  await eventually(() => warnings().length === 0);
 });

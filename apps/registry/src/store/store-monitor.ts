@@ -6,6 +6,10 @@ import type { StoreHealth, StoreMaintenance } from '@xylem/store';
 type Unwritable = Extract<StoreHealth, { readonly kind: 'unwritable' }>;
 
 const INTERVAL_MS = 2_000;
+/** Compaction can fail once because etcd is electing a leader. */
+const REPORTED_FAILURES = 3;
+const COMPACTION_REMEDY =
+  'with access control, only the etcd role root may compact; run etcd with --auto-compaction-retention=5m, and set store.compact to false';
 
 /** Checks that the store accepts writes, compacts it, and reports both in the log and in metrics. */
 export class StoreMonitor {
@@ -14,7 +18,8 @@ export class StoreMonitor {
   readonly #compacts: boolean;
   #problem: Unwritable | undefined;
   #sizeBytes = 0;
-  #maintenanceFailure: string | undefined;
+  #compactionFailures = 0;
+  #compactionWarning: string | undefined;
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -39,6 +44,11 @@ export class StoreMonitor {
    */
   get problem(): Unwritable | undefined {
     return this.#problem;
+  }
+
+  /** Says why the store's history is not being compacted, and what to do. */
+  get compactionWarning(): string | undefined {
+    return this.#compactionWarning;
   }
 
   get failedMembers(): readonly string[] {
@@ -86,15 +96,15 @@ export class StoreMonitor {
     try {
       const revision = this.#compacts ? await this.#maintenance.compact() : undefined;
       if (revision !== undefined) log.debug(EVENT.storeCompacted, { revision: Number(revision) });
-      this.#sizeBytes = await this.#maintenance.sizeBytes();
-      this.#maintenanceFailure = undefined;
+      [this.#compactionFailures, this.#compactionWarning] = [0, undefined];
     } catch (error) {
-      const detail = errorMessage(error);
-      if (this.#maintenanceFailure === undefined && !this.#closed) {
-        const remedy = 'if this persists, run etcd with --auto-compaction-retention=5m and set store.compact to false';
-        log.warn(EVENT.storeMaintenanceFailed, { detail, remedy });
+      this.#compactionFailures += 1;
+      if (this.#compactionFailures === REPORTED_FAILURES && !this.#closed) {
+        const detail = `cannot compact etcd, which will therefore fill up: ${errorMessage(error)}`;
+        this.#compactionWarning = `${detail}; ${COMPACTION_REMEDY}`;
+        log.warn(EVENT.storeMaintenanceFailed, { detail, remedy: COMPACTION_REMEDY });
       }
-      this.#maintenanceFailure = detail;
     }
+    this.#sizeBytes = await this.#maintenance.sizeBytes().catch(() => this.#sizeBytes);
   }
 }

@@ -22,7 +22,8 @@ async function etcdWith(t: TestContext, flags: readonly string[] = []) {
 
 test('compaction keeps five minutes of history, at most 6,000 revisions, and none in a full store', () => {
   const planner = new CompactionPlanner();
-  assert.equal(planner.due(100n, 0, false), undefined);
+  assert.equal(planner.due(100n, 0, false), 1n);
+  planner.compacted(1n);
   assert.equal(planner.due(200n, 4 * MINUTE_MS, false), undefined);
   assert.equal(planner.due(300n, 5 * MINUTE_MS, false), 100n);
   planner.compacted(100n);
@@ -38,6 +39,7 @@ test('compaction keeps five minutes of history, at most 6,000 revisions, and non
 test('a large store keeps one revision per key, but none that is old', () => {
   const planner = new CompactionPlanner();
   planner.counted(400_000n);
+  planner.compacted(1n);
   assert.equal(planner.due(90_000n, 0, false), undefined);
   assert.equal(planner.due(402_000n, MINUTE_MS, false), 2_000n);
   assert.equal(planner.due(402_000n, 5 * MINUTE_MS, false), 90_000n);

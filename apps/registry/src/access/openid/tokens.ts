@@ -29,13 +29,22 @@ const tokenRecord = z.object({
 export type SignIn = z.output<typeof signInSchema>;
 export type TokenRecord = z.output<typeof tokenRecord>;
 
+const decodeToken = jsonDecoder(tokenRecord);
+
+/** Returns when a stored token, or the mark of a revoked sign-in, ends. The marks of release 0.8 do not say. */
+export function findTokenEndMs(text: string): number | undefined {
+  const { signIn, payload } = decodeToken(text) ?? {};
+  if (signIn === undefined) return Number(text) || undefined;
+  return typeof payload?.['exp'] === 'number' ? payload['exp'] * 1_000 : signIn.untilMs;
+}
+
 /** Stores codes, access tokens and refresh tokens by their hashes, until they expire. Methods reject with a StoreDownError. */
 export class OpenIdTokens {
   readonly #tokens: Collection<TokenRecord>;
   readonly #revoked: Collection<string>;
 
   constructor(store: RegistryStore) {
-    this.#tokens = new Collection(store, OPENID_TOKENS_PREFIX, jsonDecoder(tokenRecord));
+    this.#tokens = new Collection(store, OPENID_TOKENS_PREFIX, decodeToken);
     this.#revoked = new Collection(store, `${OPENID_TOKENS_PREFIX}revoked/`, String);
   }
 
@@ -56,6 +65,6 @@ export class OpenIdTokens {
 
   /** Ends all tokens of a sign-in, including those that are being issued right now. */
   revoke({ id, untilMs }: SignIn): Promise<void> {
-    return this.#revoked.put(id, 'revoked', untilMs - Date.now());
+    return this.#revoked.put(id, String(untilMs), untilMs - Date.now());
   }
 }

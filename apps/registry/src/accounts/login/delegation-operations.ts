@@ -62,9 +62,10 @@ const CREATIONS = { perSecond: 5, burst: 100 };
 const NEW_NODE_MS = 3_500;
 
 const SSH_PORT = 22;
-const PREFIX = `${AUTHORITY_PREFIX}delegations/`;
+export const DELEGATIONS_PREFIX = `${AUTHORITY_PREFIX}delegations/`;
 
 const recordSchema = z.object({ parentAtMs: z.int(), delegation: delegationSchema });
+export const decodeDelegationRecord = jsonDecoder(recordSchema);
 interface DelegationRecord {
   /** The issue time of the parent login. The delegated login ends when its parent does. */
   readonly parentAtMs: number;
@@ -132,9 +133,9 @@ export async function listDelegations(
   owner: string | undefined,
   services: Services,
 ): Promise<readonly { user: string; delegation: Delegation }[]> {
-  const prefix = owner === undefined ? PREFIX : `${PREFIX}${owner}/`;
-  return (await services.store.list(prefix, jsonDecoder(recordSchema))).flatMap(({ key, record }) => {
-    const user = key.slice(PREFIX.length, key.lastIndexOf('/'));
+  const prefix = owner === undefined ? DELEGATIONS_PREFIX : `${DELEGATIONS_PREFIX}${owner}/`;
+  return (await services.store.list(prefix, decodeDelegationRecord)).flatMap(({ key, record }) => {
+    const user = key.slice(DELEGATIONS_PREFIX.length, key.lastIndexOf('/'));
     return record !== undefined && isValid(user, record, services) ? { user, delegation: record.delegation } : [];
   });
 }
@@ -234,7 +235,7 @@ export async function revokeDelegation(
 }
 
 function openRecords({ store }: Services): Collection<DelegationRecord> {
-  return new Collection<DelegationRecord>(store, PREFIX, jsonDecoder(recordSchema));
+  return new Collection<DelegationRecord>(store, DELEGATIONS_PREFIX, decodeDelegationRecord);
 }
 
 /** @param mfaRemedy The step that follows `xylem mfa verify`, if the request lacks a recent second factor. */

@@ -33,7 +33,7 @@ const loginRecord = z.object({
 /** An active login, as listed for its user. */
 export type LoginRecord = z.output<typeof loginRecord>;
 
-const decode = jsonDecoder(loginRecord);
+export const decodeLogin = jsonDecoder(loginRecord);
 
 /** Returns when the login and all its sign-ins to apps have ended. */
 export function findLoginEndMs({ notAfterMs, apps = {} }: Pick<LoginRecord, 'notAfterMs' | 'apps'>): number {
@@ -52,7 +52,7 @@ export class LoginStore {
 
   constructor(store: RegistryStore) {
     this.#store = store;
-    this.#logins = new Collection(store, LOGINS_PREFIX, decode);
+    this.#logins = new Collection(store, LOGINS_PREFIX, decodeLogin);
   }
 
   /** Rejects with a StoreDownError if the store is unavailable. */
@@ -94,7 +94,7 @@ export class LoginStore {
 
   /** Returns the unexpired logins of all users. Rejects with a StoreDownError. */
   async all(): Promise<readonly CertificateHolder[]> {
-    const reads = await this.#store.list(LOGINS_PREFIX, decode);
+    const reads = await this.#store.list(LOGINS_PREFIX, decodeLogin);
     return reads.flatMap(({ key, record }) => {
       const [user = ''] = key.slice(LOGINS_PREFIX.length).split('/');
       return record === undefined || record.notAfterMs < Date.now()

@@ -3,6 +3,8 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import { Collection } from '../../store/collection.ts';
 import { hashSecret } from '../../store/hashed-secrets.ts';
 
+export const MFA_SESSIONS_PREFIX = `${AUTHORITY_PREFIX}mfa-sessions/`;
+
 /**
  * Stores when each login last verified a second factor. Records are keyed by a hash of the access token rather than by
  * login ID, because two logins by one user in the same second share a login ID.
@@ -11,7 +13,7 @@ export class MfaSessionStore {
   readonly #times: Collection<number>;
 
   constructor(store: RegistryStore) {
-    this.#times = new Collection(store, `${AUTHORITY_PREFIX}mfa-sessions/`, Number);
+    this.#times = new Collection(store, MFA_SESSIONS_PREFIX, Number);
   }
 
   /** @param notAfterMs When the login expires. */

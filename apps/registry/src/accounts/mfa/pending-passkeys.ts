@@ -24,7 +24,8 @@ export class PendingPasskeys {
   }
 
   async get(user: string): Promise<Passkey | undefined> {
-    return (await this.#records.read(user)).record?.passkey;
+    const pending = (await this.#records.read(user)).record?.passkey;
+    return pending !== undefined && Date.now() < pending.addedAtMs + LIFETIME_MS ? pending : undefined;
   }
 
   async delete(user: string): Promise<void> {

@@ -132,7 +132,7 @@ export class ServiceAccountStore {
       ...read.record,
       expiresAtMs: Math.min(read.record.expiresAtMs, Date.now() + graceSeconds * 1_000),
     };
-    const plan = planWrite(read, previous, retentionMs(previous));
+    const plan = planWrite(read, previous, findRetentionEndMs(previous) - Date.now());
     const details = { replaces: id, replacedExpiresAtMs: previous.expiresAtMs };
     return { ...(await this.#createKey(owner, ttlSeconds, actor, plan, details)), previous };
   }
@@ -194,7 +194,10 @@ export class ServiceAccountStore {
       expiresAtMs: createdAtMs + (ttlSeconds || DEFAULT_KEY_TTL_S) * 1_000,
       lastUsedAtMs: 0,
     };
-    const plan = mergeTransactions(this.#keys.planCreation(id, record, retentionMs(record)), extraPlan);
+    const plan = mergeTransactions(
+      this.#keys.planCreation(id, record, findRetentionEndMs(record) - Date.now()),
+      extraPlan,
+    );
     const details = { key: id, expiresAtMs: record.expiresAtMs, ...extraDetails };
     const entry = { kind: 'api-key.added', actor, subject: `user/${owner.name}`, details } as const;
     if (await commitAudited(this.#deps, plan, entry)) return { record, text: new Secret(`xylem-key.${id}.${secret}`) };
@@ -217,6 +220,6 @@ export class ServiceAccountStore {
 }
 
 /** Returns how long the store keeps a key. */
-function retentionMs({ expiresAtMs }: ApiKeyRecord): number {
-  return expiresAtMs - Date.now() + EXPIRED_RETENTION_MS;
+export function findRetentionEndMs({ expiresAtMs }: ApiKeyRecord): number {
+  return expiresAtMs + EXPIRED_RETENTION_MS;
 }

@@ -20,7 +20,7 @@ const DAY_MS = 24 * 60 * 60_000;
 /** How long after the end of `absenceMs` a machine can still ask for approval. */
 const RETURN_WINDOW_MS = 730 * DAY_MS;
 const BATCH = 64;
-const MAX_SWEEP_STEP_MS = 7 * DAY_MS;
+export const MAX_SWEEP_STEP_MS = 7 * DAY_MS;
 
 /**
  * Returns the pruning cutoff: all certificates of deleted identity records expired before this time. Such certificates

@@ -17,6 +17,7 @@ import { takeBackup } from '../../backup/take.ts';
 import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import type { AuditHealth } from './audit-health.ts';
+import { sweepExpiredRecords } from './expired-records.ts';
 import { StoreMonitor } from '../../store/store-monitor.ts';
 
 export interface RegistryMaintenanceDeps {
@@ -72,8 +73,10 @@ export class RegistryMaintenance {
   }
 
   async start(records: RegistryStore, isRolledBack: () => boolean): Promise<void> {
-    const { audit, telemetry } = this.#deps;
+    const { audit, telemetry, settings, store: backend } = this.#deps;
     await this.#monitor.start();
+    const { absenceMs } = settings.authority;
+    void sweepExpiredRecords({ backend, store: records, absenceMs }, telemetry, this.#closing.signal);
     // If this fails, the restore notice stays in the store and the next start retries.
     await auditRestore(records, audit).catch((error: unknown) => {
       telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
@@ -135,7 +138,11 @@ export class RegistryMaintenance {
       detail: `the etcd member at ${address} does not serve requests; start it or check its log, and replace it only if its data is lost`,
     }));
     const copy = this.#deps.settings.drill === true ? DRILL_WARNING : this.#findOriginal()?.warning;
-    return [...members, ...(copy === undefined ? [] : [{ component: 'copy', detail: copy }])];
+    const others = Object.entries({ copy, compaction: this.#monitor.compactionWarning });
+    return [
+      ...members,
+      ...others.flatMap(([component, detail]) => (detail === undefined ? [] : { component, detail })),
+    ];
   }
 
   async close(): Promise<void> {

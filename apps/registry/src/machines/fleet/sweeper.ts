@@ -17,6 +17,7 @@ import {
   decodeFleetToken,
   fleetDeviceKey,
   fleetOwnerKey,
+  fleetTokenCreationKey,
   fleetTokenKey,
   formatDeviceIdentity,
   isPermanentDevice,
@@ -94,7 +95,7 @@ export class FleetSweeper {
     await revokeOutlivedSiteProxies(this.#deps, this.#deps.actor);
     for (const token of mirror.under(FLEET_TOKENS_PREFIX).map(decodeFleetToken)) {
       if (token === undefined || token.expiresAtMs > Date.now()) continue;
-      await store.commit(planDeletion(fleetTokenKey(token.hash)));
+      await store.commit(planDeletion(fleetTokenKey(token.hash), fleetTokenCreationKey(token.hash)));
     }
     for (const id of this.#onlineAt.keys()) if (mirror.get(fleetDeviceKey(id)) === undefined) this.#onlineAt.delete(id);
     const pace = createPacer();

@@ -11,6 +11,7 @@ const REGISTRY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
   ['notifications', 'notification-failed'],
   ['copy', 'registry-warning'],
   ['audit space', 'evidence-space-low'],
+  ['compaction', 'registry-warning'],
   ['descriptors', 'registry-warning'],
   ['membership', 'registry-warning'],
   ['storage', 'registry-failure'],

@@ -123,7 +123,11 @@ function load(path: string): OpenedStore {
     const revision = metadata.get(REVISION);
     const clusterId = metadata.get(CLUSTER_ID);
     if (revision === undefined || clusterId === undefined) throw corruptFileError(path, 'required metadata is missing');
-    const state = { ...readKeys(path, database, revision), leases: readLeases(database) };
+    const contents = readKeys(path, database, revision);
+    // A lease without keys has no holder after a restart, and restarts would otherwise renew it for ever.
+    const used = new Set(contents.keys.map(({ lease }) => lease));
+    const leases = readLeases(database).map((lease) => (used.has(lease.id) ? lease : { ...lease, ttlSeconds: 1 }));
+    const state = { ...contents, leases };
     checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
     database.exec('CREATE INDEX IF NOT EXISTS writes_by_key ON writes (key)');
     database.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');

@@ -19,7 +19,7 @@ export class CompactionPlanner {
   #sample: { readonly revision: bigint; readonly at: Instant } | undefined;
   /** The newest revision that is older than `KEEP_MS`. */
   #aged = 0n;
-  #compacted = 1n;
+  #compacted = 0n;
   #keptRevisions = KEEP_REVISIONS;
 
   /**
@@ -29,7 +29,8 @@ export class CompactionPlanner {
    */
   due(revision: bigint, now: Instant, isFull: boolean): bigint | undefined {
     if (this.#sample === undefined || now - this.#sample.at >= KEEP_MS) {
-      this.#aged = this.#sample?.revision ?? 0n;
+      // The first compaction discards nothing, but shows at once whether etcd allows compaction.
+      this.#aged = this.#sample?.revision ?? 1n;
       this.#sample = { revision, at: now };
     }
     if (isFull) return revision > this.#compacted ? revision : undefined;
