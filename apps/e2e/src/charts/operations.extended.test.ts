@@ -76,7 +76,9 @@ async function operate(cluster) {
   for (const command of ['machines ls', 'addresses ls', 'recordings ls', 'export', 'ca status'])
     await cluster.run(`${XA} ${command}`);
   assert.match(await cluster.run(`${XA} audit --user bob`), /grafana/);
-  await cluster.run(`${readBlocks('Run commands')[0]}\n${readBlocks('Back up and restore')[0]}`);
+  // The cluster's host has no age.
+  const backUp = readBlocks('Back up and restore')[0].replace('--recipient age1...', '--unencrypted');
+  await cluster.run(`${readBlocks('Run commands')[0]}\n${backUp}`);
   // It fails for lack of a bucket.
   assert.match(await cluster.run(`! ${XA} doctor --production`), /only on its disk.*the latest was taken/s);
 }
@@ -106,7 +108,7 @@ async function upgradeUnderLoad(cluster) {
 }
 
 async function restore(cluster) {
-  const commands = `alias xa='${XA}'\n${readBlocks('Back up and restore')[1]}`;
+  const commands = `alias xa='${XA}'\n${readBlocks('Back up and restore')[1].replace('age --decrypt -i key.txt', 'cat')}`;
   await cluster.run(`${XA} users disable carol; ${XA} users invite dave`);
   assert.match(await cluster.run(commands), /user\/carol: disabled/);
   await cluster.awaitRollout('xylem-registry');

@@ -35,6 +35,7 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/upgrade(?:-agents)?\.md|install xylem-linux|restart xylem-server/, 'a later release'],
   [/xylem-leaf-agent|With systemd/, 'the units and accounts of a package'],
   [/self-hosting\.md|README\.md: xylem apps|production\.md: .*--acme|--passthrough/, 'public DNS and an ACME CA'],
+  [/xylem backup --recipient/, 'age on a second machine; backup.long.test.ts runs that option'],
   [/names\.md/, 'a resolver of its own'],
 ];
 
