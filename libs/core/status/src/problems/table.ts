@@ -387,8 +387,9 @@ const TABLE = {
   'backup-missing': {
     check: 'durability',
     severity: 'advice',
-    title: 'There is no recent backup',
-    remedy: 'set backup.dir in registry.yaml, and restart; see docs/operate/backup-and-restore.md',
+    title: 'No recent backup would survive the disk',
+    remedy:
+      'run xylem backup from another machine every day, or set backup.dir and backup.recipients in registry.yaml; see docs/operate/backup-and-restore.md',
     failsProduction: true,
     omittedFrom: PRODUCTION_ONLY,
   },
