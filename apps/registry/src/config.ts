@@ -158,7 +158,7 @@ const keys = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      'refuse logins and changes after any rollback of the store until you run xylem restore --accept-rollback; by default, logins and changes are refused only if the rollback makes etcd reuse revision numbers',
+      'stop serving after any rollback of the store until you run xylem restore --accept-rollback on the host; by default, a lone registry replays its audit log, and a cluster serves only machines and administrators',
     ),
   authority: z
     .strictObject({

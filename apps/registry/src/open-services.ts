@@ -19,6 +19,7 @@ import { openUsersAndPolicy } from './open-users-and-policy.ts';
 import type { UsersAndPolicy } from './open-users-and-policy.ts';
 import type { RegistryServices } from './api/services.ts';
 import { HOLD_KEY } from './backup/original.ts';
+import { OwnLog } from './backup/own-log.ts';
 import { AcmeRenewer } from './certificates/web/acme/renewer.ts';
 import { SUPPLIED_CERTIFICATES_PREFIX, SuppliedCertificates } from './certificates/web/supplied.ts';
 import { encodeAcmeStatus, observeAcme } from './certificates/web/acme/status.ts';
@@ -53,6 +54,7 @@ import type { ReplicaObserver } from './cluster/membership/observer.ts';
 import { PublicAddresses } from './cluster/addresses/public-addresses.ts';
 import { startReplica } from './cluster/membership/replica.ts';
 import { RollbackDetector } from './cluster/health/rollback-detector.ts';
+import { RollbackResolver } from './cluster/health/rollback-resolver.ts';
 import { ServiceRoster } from './cluster/membership/roster.ts';
 import { SecurityBroadcaster } from './cluster/updates/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './cluster/updates/security-broadcaster.ts';
@@ -115,13 +117,16 @@ type CoreServices = Pick<
   RegistryServices,
   'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'revoked' | 'callers' | 'inventory'
 > &
+  Pick<RegistryServices, 'rollbacks' | 'rollbackResolver'> &
   UsersAndPolicy;
 
 export async function openServices(
-  context: Context,
+  given: Context,
   observer: ReplicaObserver,
   overrides: ServiceOverrides,
 ): Promise<OpenedServices> {
+  const ownLog = new OwnLog(given.settings, given.audit);
+  const context = { ...given, audit: ownLog.audit };
   const { settings, telemetry, audit, backend, closers } = context;
   const { domain } = settings;
   const store = openRegistryStore(
@@ -130,6 +135,7 @@ export async function openServices(
     settings.id,
   );
   closers.push(() => store.close());
+  const logged = await ownLog.findRollback(store);
   const external = openExternalCa(settings, telemetry);
   closers.push(() => external?.tls.close());
   // With an external CA the built-in one issues nothing; its key only seeds derived secrets.
@@ -152,15 +158,22 @@ export async function openServices(
   const inventory = new RegistryInventory(store);
   const { passwordCost } = overrides;
   const listAgents: ListAgents = (isWanted) => scanOfferedNodes(store.mirror, isWanted);
-  const access = openUsersAndPolicy({ settings, records: store, audit, telemetry, listAgents, passwordCost });
-  closers.push(() => access.close());
+  const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring, replica, ownLog, logged });
+  const rollbackResolver = new RollbackResolver({ ...context, store, ownLog, detector: rollbacks });
+  const findHold = () => rollbacks.hold;
+  const access = openUsersAndPolicy({ ...context, records: store, listAgents, findHold, passwordCost });
+  closers.push(
+    () => access.close(),
+    () => rollbackResolver.close(),
+  );
   await access.check();
   const revoked = new RegistryRevocationChecker({ mirror: store.mirror, domain, registry: settings.id, audit });
   const { directory } = access.services;
   const hasExternalCa = external !== undefined;
-  const callers = new CallerChecker({ mirror: store.mirror, revoked, directory, hasExternalCa });
+  const callers = new CallerChecker({ mirror: store.mirror, revoked, directory, hasExternalCa, findHold });
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
-  const core = { store, caService, signer, verifier, replica, revoked, callers, inventory, ...access.services };
+  const own = { store, caService, signer, verifier, replica, revoked, callers, inventory };
+  const core = { ...own, rollbacks, rollbackResolver, ...access.services };
   const areas = await openAreas(context, core);
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
   const supplied = new SuppliedCertificates(store, () => areas.roster.list({ sinceMs: Date.now() }));
@@ -304,14 +317,13 @@ async function openAreas(context: Context, core: CoreServices): Promise<Omit<Reg
 
 type AppStores = Pick<RegistryServices, 'appPins' | 'http2'>;
 
-/** Creates the services that send changes to root proxies, collect their confirmations and detect store rollbacks. */
+/** Creates the services that send changes to root proxies and collect their confirmations. */
 function openUpdates(
   { settings, telemetry, audit, closers }: Context,
-  { store, caService, replica, activePolicy, callers }: CoreServices,
+  { store, caService, replica, activePolicy, callers, rollbacks }: CoreServices,
   apps: AppStores,
   browserKeys: BrowserKeys,
-): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'roster' | 'rollbacks'> {
-  const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring: caService.keyring, replica });
+): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'roster'> {
   const broadcaster = new SecurityBroadcaster({
     mirror: store.mirror,
     policy: () => ({
@@ -324,7 +336,9 @@ function openUpdates(
     browserKeys,
     flushPolicy: () => activePolicy.flush(),
     signCheckpoint: () => rollbacks.signCheckpoint(),
+    findHold: () => rollbacks.hold,
   });
+  rollbacks.onChange(() => queueMicrotask(() => activePolicy.refresh()));
   activePolicy.onChange(() => broadcaster.refresh());
   caService.onChange(() => broadcaster.refresh());
   const flush = (): bigint => broadcaster.flush();
@@ -334,7 +348,7 @@ function openUpdates(
     () => confirmations.close(),
     () => roster.close(),
   );
-  return { broadcaster, confirmations, roster, rollbacks };
+  return { broadcaster, confirmations, roster };
 }
 
 /** Returns the host names of the policy's apps, followed by the published ones whose TLS ends at a root proxy. */

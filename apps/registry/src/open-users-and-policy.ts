@@ -6,6 +6,7 @@ import { formatPolicyProblem, readPolicy } from '@xylem/policy';
 import { OperatingError, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RegistryStore } from './store/registry-store.ts';
+import type { RollbackHold } from './store/rollback-hold.ts';
 import type { RegistrySettings } from './config.ts';
 import { ActivePolicy } from './access/policy/active-policy.ts';
 import { checkNoInheritance } from './access/policy/name-reuse.ts';
@@ -68,6 +69,7 @@ export interface UsersAndPolicyOptions {
   readonly audit: AuditLog;
   readonly telemetry: Telemetry;
   readonly listAgents: ListAgents;
+  readonly findHold: () => RollbackHold | undefined;
   /** Overrides the scrypt cost, to speed up tests. */
   readonly passwordCost?: PasswordCost | undefined;
 }
@@ -84,6 +86,7 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
   const activePolicy = new ActivePolicy(records.mirror, {
     serverNames,
     now,
+    findHold: options.findHold,
     onNotice: (detail) => telemetry.log.warn(EVENT.policyWarning, { detail }),
     hasLapsed: (user) => now() >= findLapseMs(records.mirror, user),
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),

@@ -8,10 +8,11 @@ import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity, formatAc
 import type { Identity } from '@xylem/pki';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
-import { NOT_LOADED } from '../accounts/users/callers.ts';
+import { NOT_LOADED, ROLLED_BACK } from '../accounts/users/callers.ts';
 import type { CallerChecker } from '../accounts/users/callers.ts';
 import { SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { ChangeConfirmations } from '../cluster/updates/confirmations.ts';
+import { rolledBackError } from '../store/rollback-hold.ts';
 import type { SiteProxies } from '../cluster/site-proxies.ts';
 
 export interface AuthorizerDeps {
@@ -87,6 +88,7 @@ export class RegistryAuthorizer {
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;
     const refusal = callers.refusal(actor, issuedAtMs);
     if (refusal === NOT_LOADED) throw new RegistryRequestError('unavailable', refusal);
+    if (refusal === ROLLED_BACK) throw rolledBackError();
     if (refusal !== undefined && identity.kind === 'proxy') this.#deps.confirmations.refusedRevoked(identity.proxy);
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
     const callerName = this.#findName(identity, role);

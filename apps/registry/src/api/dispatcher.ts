@@ -21,9 +21,11 @@ import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
+import { rolledBackError } from '../store/rollback-hold.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type { CallTracer } from './call-tracer.ts';
+import { isServedDuringHold } from './held-operations.ts';
 import { LargeBodyQuota } from './large-body-quota.ts';
 import type { CallContext, Operation, RegistryServices } from './services.ts';
 
@@ -233,13 +235,7 @@ export class Dispatcher implements Relay {
       throw new RegistryRequestError('unknown', 'method not allowed', `use ${alternatives}`, { status: 405 });
     }
     const input = method === 'POST' ? await body(operation.maxBodyBytes) : undefined;
-    // Anyone can call these routes, so the details are only in the registry's log and in `xylem doctor`.
-    if (this.#services.rollbacks.refusal !== undefined)
-      throw new RegistryRequestError(
-        'unavailable',
-        'the store was rolled back',
-        'ask an administrator to run xylem doctor',
-      );
+    if (this.#services.rollbacks.refusal !== undefined || this.#isHeld(operation)) throw rolledBackError();
     const work = async (): Promise<{ response: object; mustConfirm: boolean }> => {
       const { viaRootProxy, mustConfirm, login, run } = await operation.prepare(input, { ...this.#services, ...from });
       // Apply the root proxy restrictions to every request with an access token, even a direct request, because a root
@@ -286,14 +282,24 @@ export class Dispatcher implements Relay {
   #authorize(operation: Exclude<Operation, { kind: 'enrolment' }>, peer: StreamPeer): CallContext {
     const address = readIpAddress(peer.address);
     const caller = this.#authorizer.authorize(operation, peer);
-    const { refusal } = this.#services.rollbacks;
+    const { rollbacks } = this.#services;
+    const { refusal } = rollbacks;
     if (refusal !== undefined && !this.#isAllowedAfterRollback(operation, peer))
       throw new RegistryRequestError('unavailable', refusal);
+    if (this.#isHeld(operation))
+      throw operation.caller === 'root-proxy'
+        ? rolledBackError()
+        : new RegistryRequestError('unavailable', rollbacks.problems()[0]?.detail ?? '');
     return { ...this.#services, ...caller, peer, address, relay: this };
   }
 
+  #isHeld(operation: Operation): boolean {
+    const { rollbacks, rollbackResolver } = this.#services;
+    return rollbacks.hold !== undefined && !isServedDuringHold(operation, rollbackResolver.isAccepting);
+  }
+
   /**
-   * After a store rollback, the local administrator may still call read-only methods. Streams also pass this check:
+   * After a rollback has stopped the registry, the local administrator may still call read-only methods. Streams also pass this check:
    * backups must work, and the replica itself refuses root proxy sessions.
    */
   #isAllowedAfterRollback({ kind, caller }: Operation, peer: StreamPeer): boolean {

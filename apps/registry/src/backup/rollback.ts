@@ -8,6 +8,7 @@ import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { ROLLBACK_KEY, findLastWrite, findRollback, readCheckpointFile } from '../store/checkpoints.ts';
 import type { RollbackRecord } from '../store/checkpoints.ts';
+import { VERDICTS_PREFIX } from '../store/rollback-hold.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
@@ -51,8 +52,13 @@ export async function readRolledBackStore(
       'the snapshot is from a release that did not record the time of its writes; give the time of the snapshot with --snapshot-time',
     );
   const declared = { lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
-  const value = JSON.stringify({ ...(recorded ?? declared), sinceMs } satisfies RollbackRecord);
-  const records = [...backup.records.filter(({ key }) => key !== ROLLBACK_KEY), { key: ROLLBACK_KEY, value }];
+  return withRollback(backup, { ...(recorded ?? declared), sinceMs });
+}
+
+/** Returns the backup whose restore accepts the rollback. */
+export function withRollback(backup: Backup, rollback: RollbackRecord): Backup {
+  const kept = backup.records.filter(({ key }) => key !== ROLLBACK_KEY && !key.startsWith(VERDICTS_PREFIX));
+  const records = [...kept, { key: ROLLBACK_KEY, value: JSON.stringify(rollback) }];
   // Omit `server`, so that the restore leaves the configuration files unchanged.
   return { ...backup, records, server: undefined };
 }

@@ -14,6 +14,7 @@ import type { SecurityBroadcaster } from './updates/security-broadcaster.ts';
 import type { ChangeConfirmations } from './updates/confirmations.ts';
 import type { ServiceRoster } from './membership/roster.ts';
 import type { RollbackDetector } from './health/rollback-detector.ts';
+import type { RollbackResolver } from './health/rollback-resolver.ts';
 import type { UserDirectory } from '../accounts/users/user-directory.ts';
 import type { Receivers } from './notifications/receivers.ts';
 import type { SiteProxies } from './site-proxies.ts';
@@ -42,6 +43,7 @@ export interface ClusterServices {
   readonly confirmations: ChangeConfirmations;
   readonly roster: ServiceRoster;
   readonly rollbacks: RollbackDetector;
+  readonly rollbackResolver: RollbackResolver;
   readonly directory: UserDirectory;
   readonly receivers: Receivers;
 }

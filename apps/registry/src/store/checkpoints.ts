@@ -13,7 +13,9 @@ import type { KeyValue } from '@xylem/store/types';
 import * as z from 'zod';
 
 export const STAMPS_PREFIX = `${AUTHORITY_PREFIX}stamps/`;
-/** Exists from the detection of a rollback until an administrator accepts it. */
+/** The stamp of the write that accepted a rollback in a running registry. Older checkpoints no longer count. */
+export const ACCEPTED_STAMP_KEY = `${STAMPS_PREFIX}accepted`;
+/** Exists from the detection of a rollback until it is accepted. */
 export const ROLLBACK_KEY = `${AUTHORITY_PREFIX}rollback`;
 /** The file, in the data directory, that holds the latest checkpoint seen by this registry. */
 export const CHECKPOINT_FILE = 'store-checkpoint';
@@ -23,6 +25,11 @@ export const KEPT_STAMPS = 32;
 const revision = z.string().regex(/^\d+$/);
 const stamp = z.object({ registry: z.string(), atMs: z.int() });
 const checkpoint = stamp.extend({ key: z.string(), revision });
+const timeRange = z.tuple([z.int(), z.int()]);
+const savedCheckpoint = checkpoint.extend({
+  /** The time of the last change in this registry's audit log, as a range. Releases before 0.9 omit it. */
+  logged: timeRange.optional(),
+});
 const rollback = z.object({
   /**
    * The time of the last write that the store still has. Absent if that write was by an earlier release, which wrote no
@@ -42,6 +49,8 @@ const rollback = z.object({
 
 /** A stamp as of one revision. */
 export type Checkpoint = z.output<typeof checkpoint>;
+export type SavedCheckpoint = z.output<typeof savedCheckpoint>;
+export type TimeRange = z.output<typeof timeRange>;
 export type RollbackRecord = z.output<typeof rollback>;
 
 export function decodeCheckpoint(text: string): Checkpoint | undefined {
@@ -49,9 +58,9 @@ export function decodeCheckpoint(text: string): Checkpoint | undefined {
 }
 
 /** Returns undefined if the data directory has no readable checkpoint, as for a new registry. */
-export function readCheckpointFile(dataDir: string): Checkpoint | undefined {
+export function readCheckpointFile(dataDir: string): SavedCheckpoint | undefined {
   try {
-    return decodeCheckpoint(readFileSync(join(dataDir, CHECKPOINT_FILE), 'utf8'));
+    return savedCheckpoint.safeParse(parseJson(readFileSync(join(dataDir, CHECKPOINT_FILE), 'utf8'))).data;
   } catch {
     return undefined;
   }
@@ -73,7 +82,8 @@ export function toCheckpoint({ key, value, modRevision }: KeyValue): Checkpoint 
  */
 export function isLost(seen: Checkpoint, stamps: readonly KeyValue[], epoch: bigint): boolean {
   const seenAt = BigInt(seen.revision);
-  if (seenAt < epoch) return false;
+  if (seenAt < epoch || stamps.some(({ key, modRevision }) => key === ACCEPTED_STAMP_KEY && seenAt < modRevision))
+    return false;
   const stored = stamps.find(({ key }) => key === seen.key);
   if (stored !== undefined) return stored.modRevision < seenAt;
   const wasDeleted = stamps.filter(({ modRevision }) => modRevision > seenAt).length >= KEPT_STAMPS;

@@ -1,5 +1,5 @@
 /** Two registries with audit files, whose store a test backs up, changes and restores. */
-import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
@@ -14,8 +14,9 @@ import type { Backup } from '../backup/archive.ts';
 import { prepareBackup } from '../backup/replay/replay.ts';
 import type { RestoreReport } from '../backup/replay/replay.ts';
 import { restoreBackup } from '../backup/restore.ts';
-import { readRolledBackStore } from '../backup/rollback.ts';
-import { CHECKPOINT_FILE } from '../store/checkpoints.ts';
+import { readRolledBackStore, withRollback } from '../backup/rollback.ts';
+import { CHECKPOINT_FILE, readCheckpointFile } from '../store/checkpoints.ts';
+import type { Checkpoint } from '../store/checkpoints.ts';
 import { adminChannel } from './enrolment.ts';
 import { post, sendRaw } from './raw-enrolment.ts';
 import { createTempDir, createTestSettings, startRegistryWithCa } from './world.ts';
@@ -71,7 +72,10 @@ export async function openRestoreBench(t: TestContext, kind: StoreKind, keys: ob
   };
 }
 
-/** One registry with the embedded store. Each method stops the registry, and returns the restarted one. */
+/**
+ * One registry with the embedded store, which serves a rolled-back store because it finds neither its checkpoint nor
+ * its log. Each method stops the registry, and returns the restarted one.
+ */
 export async function openRollbackBench(t: TestContext) {
   const [dataDir, logs] = [await createTempDir(t), await createTempDir(t)];
   const [live, snapshot] = [await createTempDir(t), await createTempDir(t)];
@@ -82,7 +86,8 @@ export async function openRollbackBench(t: TestContext) {
     await whileStopped();
     return (current = await startBenchRegistry(t, 'r1', { kind: 'embedded', dataDir: directory }, logs, {}, dataDir));
   };
-  let snapshotAtMs = 0;
+  let [snapshotAtMs, rolledBackAtMs] = [0, 0];
+  let checkpoint: Checkpoint | undefined;
   return {
     first: current,
     takeSnapshot: () =>
@@ -90,11 +95,19 @@ export async function openRollbackBench(t: TestContext) {
         cpSync(live, snapshot, { recursive: true });
         snapshotAtMs = Date.now();
       }),
-    rollBack: (isDetected: boolean) => restart(snapshot, () => isDetected || rmSync(join(dataDir, CHECKPOINT_FILE))),
-    async accept(): Promise<BenchRegistry & { readonly report: RestoreReport }> {
+    rollBack: () =>
+      restart(snapshot, () => {
+        [checkpoint, rolledBackAtMs] = [readCheckpointFile(dataDir), Date.now()];
+        rmSync(join(dataDir, CHECKPOINT_FILE));
+        renameSync(join(logs, 'r1.audit'), join(logs, 'earlier.audit'));
+      }),
+    /** @param isDetected Adds the record of release 0.8, which detected a rollback and served the store anyway. */
+    async accept(isDetected: boolean): Promise<BenchRegistry & { readonly report: RestoreReport }> {
       await current.registry.kill();
       const target = { ...createTestSettings('r1', rolledBack), dataDir };
-      const backup = await readRolledBackStore(target, { force: false, snapshotAtMs });
+      const read = await readRolledBackStore(target, { force: false, snapshotAtMs });
+      const record = { sinceMs: snapshotAtMs, lost: checkpoint, isFromRootProxy: false, repeatsRevisions: false };
+      const backup = isDetected ? withRollback(read, { ...record, detectedAtMs: rolledBackAtMs }) : read;
       const prepared = await prepareBackup(backup, await findAuditLogs([logs]));
       const restore = () => restoreBackup(prepared, { target, force: true, file: 'store', actor: 'tester' });
       return { ...(await restart(snapshot, restore)), report: prepared.report };
@@ -118,14 +131,14 @@ export function downgradeAuditLog(from: string, to: string): void {
   writeFileSync(to, text);
 }
 
-async function createEmptyStore(t: TestContext, { name }: StoreKind): Promise<StoreSettings> {
+export async function createEmptyStore(t: TestContext, { name }: Pick<StoreKind, 'name'>): Promise<StoreSettings> {
   if (name !== 'etcd') return { kind: 'embedded', dataDir: await createTempDir(t) };
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
   return { kind: 'etcd', endpoints: [etcd.endpoint], anyEtcdClientBecomesAdministrator: true };
 }
 
-async function startBenchRegistry(
+export async function startBenchRegistry(
   t: TestContext,
   id: string,
   store: Parameters<typeof startRegistryWithCa>[2],

@@ -10,6 +10,9 @@ import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-addre
 import { APPLY_PROGRESS_KEY } from '../../store/records/apply-records.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { decodePolicyRecord } from '../../store/records/policy-record.ts';
+import { rolledBackError } from '../../store/rollback-hold.ts';
+import type { RollbackHold } from '../../store/rollback-hold.ts';
+import { restrictToHold } from './held-policy.ts';
 import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { ServerNameSettings } from './server-names.ts';
 import { SiteLabelReader } from './site-labels.ts';
@@ -49,7 +52,8 @@ export interface AccessSnapshot {
   readonly published: ReadonlyMap<string, UserPublication>;
   /**
    * The publications of which root proxies are not told, so that none serves them whatever its release: those whose
-   * owner's sign-on has lapsed, and those of a user who is no administrator under a name of the server.
+   * owner's sign-on has lapsed, those of a user who is no administrator under a name of the server, and all while a
+   * rollback has not been accepted.
    */
   readonly withheld: ReadonlySet<string>;
 }
@@ -66,6 +70,8 @@ export interface ActivePolicyHooks {
   readonly onNotice?: (detail: string) => void;
   /** Whether a user's last single sign-on is too old for their publications to be served. */
   readonly hasLapsed?: (user: UserRecord | undefined) => boolean;
+  /** Returns the same object until the hold changes. */
+  readonly findHold?: () => RollbackHold | undefined;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -103,6 +109,7 @@ export class ActivePolicy {
   /** The stored policy and the approved requests from which `#rules` was built. */
   #combined = UNSET_POLICY;
   #approvedRules: readonly Rule[] = [];
+  #hold: RollbackHold | undefined;
   #nameNotices: ReadonlySet<string> = new Set();
   #requests: readonly AccessRequestRecord[] = [];
   #pendingRequests: readonly AccessRequestRecord[] = [];
@@ -203,9 +210,10 @@ export class ActivePolicy {
   /**
    * Throws a RegistryRequestError if the user has changed during a large `xylem apply` that is still running. Access
    * decisions use the old groups until the run ends, so a new login would escape the rules that restrict the new
-   * groups.
+   * groups. Also throws if a rollback has not been accepted, unless the user is an administrator of the hold.
    */
   checkNotHeldBack(record: UserRecord): void {
+    if (this.#hooks.findHold?.()?.admins.includes(record.name) === false) throw rolledBackError();
     if (this.#mirror.get(APPLY_PROGRESS_KEY) === undefined) return;
     const describe = (each: UserRecord | undefined): unknown =>
       each && [each.disabled, each.createdAtMs, getUserGroups(each, this.#hooks.now())];
@@ -359,7 +367,8 @@ export class ActivePolicy {
   #findWithheld(published: AccessSnapshot['published'], groups: AccessSnapshot['groups']): AccessSnapshot['withheld'] {
     const [{ policy }, before] = [this.#stored, this.#rules.withheld];
     const addresses = this.#mirror.decode(ADDRESSES_KEY, decodeAddresses);
-    const [withheld, notices] = [new Set<string>(), new Set<string>()];
+    const withheld = new Set(this.#hooks.findHold?.() === undefined ? [] : published.keys());
+    const notices = new Set<string>();
     for (const [host, name] of indexServerNames(this.#hooks.serverNames ?? {}, addresses, this.#mirror)) {
       const [isApp, user] = [policy.apps?.has(host) === true, published.get(host)?.user];
       const publisher = isApp || user === undefined ? undefined : { policy, user, groups: groups.get(user) ?? [] };
@@ -392,17 +401,23 @@ export class ActivePolicy {
     const context = { ...this.requestContext, groups };
     const { nowMs } = context;
     const stored = this.#stored;
-    const approved = listApprovedRules(this.#requests, context);
+    const hold = this.#hooks.findHold?.();
+    const approved = hold === undefined ? listApprovedRules(this.#requests, context) : [];
     const rules = [...withoutExpiredRestrictions(stored.policy.rules, nowMs), ...approved];
     const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
     clearTimeout(this.#expiry);
     if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.refresh(), untilNextMs);
-    const isSame = stored === this.#combined && countInForce(rules) === countInForce(this.#rules.policy.rules);
+    const policy = hold ? restrictToHold({ ...stored.policy, rules }, groups, hold) : { ...stored.policy, rules };
+    const isSame =
+      stored === this.#combined &&
+      hold === this.#hold &&
+      (hold === undefined || sameGroups(groups, this.#rules.groups)) &&
+      countInForce(policy.rules) === countInForce(this.#rules.policy.rules);
     if (isSame && withheld === this.#rules.withheld && isDeepStrictEqual(approved, this.#approvedRules))
       return undefined;
     this.#combined = stored;
     this.#approvedRules = approved;
-    const policy = { ...stored.policy, rules };
+    this.#hold = hold;
     return { ...stored, policy, withheld, ...encodePolicyParts(policy, approved) };
   }
 

@@ -6,6 +6,8 @@ import type { RegistryRevocationChecker } from '../../certificates/identities/re
 import { MAX_BACKDATING_MS } from './issue-times.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
+import { rolledBackError } from '../../store/rollback-hold.ts';
+import type { RollbackHold } from '../../store/rollback-hold.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import type { UserDirectory } from './user-directory.ts';
 import type { UserView } from './user-transaction.ts';
@@ -19,6 +21,7 @@ export interface CallerCheckerDeps {
    * record.
    */
   readonly hasExternalCa: boolean;
+  readonly findHold?: () => RollbackHold | undefined;
 }
 
 /** Why a login is invalid, and what its holder can do. */
@@ -27,8 +30,9 @@ export interface LoginRefusal {
   readonly remedy: string;
 }
 
-/** A temporary refusal. Unlike all others, it does not mean that the credential is invalid. */
+/** Temporary refusals. Unlike all others, they do not mean that the credential is invalid. */
 export const NOT_LOADED = 'the registry has not loaded its users yet; try again';
+export const ROLLED_BACK = 'the store was rolled back';
 const LOG_IN = 'run: xylem login';
 const ASK_ADMINISTRATOR = 'your account is disabled or was removed, so ask an administrator';
 const USER = 'user/';
@@ -49,12 +53,14 @@ export class CallerChecker {
    * is valid.
    */
   refusal(identity: string, issuedAtMs: number): string | undefined {
-    const { mirror, revoked, directory, hasExternalCa } = this.#deps;
+    const { mirror, revoked, directory, hasExternalCa, findHold } = this.#deps;
     const revocation = revoked.checkCredential(identity, issuedAtMs);
     if (revocation !== undefined || !identity.startsWith(USER) || identity.startsWith(`${USER}${ADMIN_PREFIX}`))
       return revocation;
     if (mirror.revision === 0n) return NOT_LOADED;
-    const user = directory.get(identity.slice(USER.length));
+    const name = identity.slice(USER.length);
+    if (findHold?.()?.admins.includes(name) === false) return ROLLED_BACK;
+    const user = directory.get(name);
     if (!hasExternalCa || user.record?.disabled === true) return findUserRefusal(user, issuedAtMs);
     return issuedAtMs < (user.state?.revokedBeforeMs ?? 0) ? REVOKED : undefined;
   }
@@ -64,10 +70,11 @@ export class CallerChecker {
     return this.#deps.revoked.checkIssuer(peer);
   }
 
-  /** Like `refusal`, for clients that discard a refused login. Throws a StoreDownError until the users are loaded. */
+  /** Like `refusal`, for clients that discard a refused login. Throws instead of a temporary refusal. */
   finalRefusal(identity: string, issuedAtMs: number): LoginRefusal | undefined {
     if (this.#deps.mirror.revision === 0n) throw new StoreDownError('the users are not loaded');
     const detail = this.refusal(identity, issuedAtMs);
+    if (detail === ROLLED_BACK) throw rolledBackError();
     return detail === undefined
       ? undefined
       : { detail, remedy: this.isDeactivated(identity) ? ASK_ADMINISTRATOR : LOG_IN };

@@ -119,14 +119,13 @@ saved users/bob {password: {}}
 > lost: user/bob got a new password or link => xylem users reset bob
 > undecided: user/eve ... not fully undone: user.put of user/bob...
 
-# the backup and the policy of an intruder are reported
+# the backup of an intruder is reported, and the policy is left to its own replay
 510s backup.created backup {actor: user/eve}
 520s policy.set policy {actor: user/eve, version: 2}
 > + revocations/user/eve reason=the user was removed beforeMs=1000s
 > - users/eve
 > withdrawn: user/eve: removed
 > undecided: user/eve may have used a withdrawn credential to take a backup at 510s... => xylem ca rotate
-> undecided: user/eve may have used a withdrawn credential to set policy version 2 at 520s... => xylem policy set FILE
 
 # a long list of changes that cannot be undone is shortened
 ${MANY_CHANGES.join('\n')}

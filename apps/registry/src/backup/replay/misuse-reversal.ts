@@ -25,7 +25,7 @@ import { UserReplay } from './user-replay.ts';
 export const MISUSE_CAUSE = 'because it may have been obtained with a withdrawn credential';
 const MAX_LISTED_CHANGES = 20;
 
-/** Call this after the replay, which deals with the certificates of machines, OpenID clients and join tokens. */
+/** Call this after the replay, which deals with the policy, the certificates of machines, OpenID clients and join tokens. */
 export function reverseMisuses(store: RestoredStore, misuses: Misuses, policy: Policy): void {
   const { events, users, doubtfulMachines } = misuses;
   const bySubject = Map.groupBy(events, ({ subject }) => subject);
@@ -89,15 +89,9 @@ function reverse(store: RestoredStore, event: LoggedChange): boolean {
         command: xylem('ca', 'rotate'),
       });
       return true;
-    case 'policy.set':
-      store.undecided.push({
-        text: `${actor} may have used a withdrawn credential to set policy version ${values.version} at ${event.time}; check the policy, unless you have replaced it`,
-        repeatWith: 'policy',
-        command: xylem('policy', 'set', 'FILE'),
-      });
-      return true;
     case 'user.credentials':
       return values.action !== 'remove-totp';
+    case 'policy.set':
     case 'user.invitation':
     case 'openid-client.put':
       return true;

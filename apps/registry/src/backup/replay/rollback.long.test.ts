@@ -14,10 +14,13 @@ import {
   revocationKey,
   signRequest,
 } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
+import { ROLLBACK_KEY, readCheckpointFile } from '../../store/checkpoints.ts';
 import { DOMAIN, enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
-import { PASSWORD, openRollbackBench } from '../../testing/restore-bench.ts';
+import { PASSWORD, createEmptyStore, openRollbackBench, startBenchRegistry } from '../../testing/restore-bench.ts';
 import type { BenchRegistry } from '../../testing/restore-bench.ts';
+import { createTempDir } from '../../testing/world.ts';
 
 const POLICY = `admins: [group:admins]
 rules:
@@ -62,7 +65,7 @@ for (const isDetected of [true, false]) {
     const replacement = await joinAs('berlin');
     const honest = await enrol(t, at.registry, spare, { role: 'agent', name: 'a2' });
 
-    at = await bench.rollBack(isDetected);
+    at = await bench.rollBack();
     const [bob, dave, carol, boss] = await Promise.all(['bob', 'dave', 'carol', 'boss'].map((name) => at.logIn(name)));
     const job = await useKey(at, leaked);
     for (const login of [bob, dave, job]) assert.equal(await isLoggedIn(at, login), true);
@@ -89,7 +92,7 @@ for (const isDetected of [true, false]) {
     const intruders = { lima: await joinAs('lima', fleetToken), oslo: await joinAs('oslo', spare), berlin: old };
     for (const directory of [old, untouched]) await renew(at, directory);
 
-    const accepted = await bench.accept();
+    const accepted = await bench.accept(isDetected);
     at = accepted;
     for (const login of [bob, dave, job]) assert.equal(await isLoggedIn(at, login), false);
     assert.equal((await at.send(ACCOUNT_PATH, { accessToken: bob.accessToken, ...change })).status, 401);
@@ -125,3 +128,49 @@ for (const isDetected of [true, false]) {
     assert.match(JSON.stringify(lost), /leaf\/berlin\/agent\/a1 is offline until/);
   });
 }
+
+test('a change on the rolled-back store hides no withdrawal', async (t) => {
+  const bench = await openRollbackBench(t);
+  await bench.first.putUser('ada', { groups: ['ops'] });
+  await (await bench.takeSnapshot()).putUser('ada', { groups: [] });
+  await (await bench.rollBack()).putUser('ada', { groups: ['ops', 'dev'] });
+  const { report } = await bench.accept(true);
+  assert.ok(report.withdrawn.includes('user/ada: removed the group ops'), JSON.stringify(report));
+  assert.match(report.undecided[0].text, /granted after the rollback .*user\/admin@r1/);
+});
+
+test("a cluster admits only the administrators whom no registry's log shows as withdrawn", async (t) => {
+  const [etcd, logs] = [await createEmptyStore(t, { name: 'etcd' }), await createTempDir(t)];
+  const [r1, r2] = [await startBenchRegistry(t, 'r1', etcd, logs), await startBenchRegistry(t, 'r2', etcd, logs)];
+  const { store, settings } = r1.registry.services;
+  await r1.call(AdminService.setPolicy, { yaml: POLICY, expectedVersion: 0n, checkOnly: false });
+  for (const name of ['ada', 'eve', 'joe']) await r1.putUser(name, { password: PASSWORD, groups: ['admins'] });
+  await r1.putUser('bob');
+  const snapshot = await r1.takeBackup();
+  await r1.putUser('joe', { groups: [] });
+  await r2.putUser('eve', { disabled: true });
+
+  // Debian's etcd cannot restore a snapshot with a higher revision, so write the old records back.
+  const lost = await eventually(() => {
+    const checkpoint = readCheckpointFile(settings.dataDir);
+    return checkpoint?.registry === 'r2' && checkpoint;
+  });
+  const rollback = { sinceMs: snapshot.createdAtMs, lost, isFromRootProxy: false, repeatsRevisions: false };
+  const records = [
+    ...snapshot.records.filter(({ key }) => /\/(?:eve|joe)$/.test(key)),
+    { key: ROLLBACK_KEY, value: JSON.stringify({ ...rollback, detectedAtMs: Date.now() }) },
+  ];
+  const puts = records.map(({ key, value }) => ({ type: 'put', key, value, lease: 0n }));
+  await store.commit({ compares: [], steps: [...puts, { type: 'delete', key: revocationKey('user/eve') }] });
+  for (const at of [r1, r2]) {
+    const { rollbacks } = at.registry.services;
+    await eventually(() => rollbacks.problems()[0]?.detail ?? '', /rolled back(?!.*has not checked)/);
+    const { admins, revoked, doubts } = rollbacks.hold;
+    assert.deepEqual([admins, revoked, doubts], [['ada'], ['eve'], []]);
+    const logins = await Promise.all(['ada', 'eve', 'joe', 'bob'].map((name) => at.logIn(name)));
+    assert.deepEqual(
+      logins.map(({ status }) => status),
+      [200, 503, 503, 503],
+    );
+  }
+});

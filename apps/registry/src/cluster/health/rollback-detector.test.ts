@@ -7,7 +7,9 @@ import type { TestContext } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
 import { TRUST_KEY } from '@xylem/pki';
 import { KEPT_STAMPS, ROLLBACK_KEY, STAMPS_PREFIX, findRollback, readCheckpointFile } from '../../store/checkpoints.ts';
+import { REGISTRIES_PREFIX } from '../../store/records/roster-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
+import { VERDICTS_PREFIX } from '../../store/rollback-hold.ts';
 import { RollbackDetector } from './rollback-detector.ts';
 
 const [SECRET, OTHER_SECRET] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
@@ -30,8 +32,9 @@ async function load(t: TestContext, records: object[], options = {}) {
   const [writes, onKeysChanged, observe, error] = [[], t.mock.fn(), t.mock.fn(), t.mock.fn()];
   const entry = (key: string) => records.findLast((each) => each.key === key);
   const get = (key: string) => entry(key)?.value;
+  const range = (prefix: string) => records.filter(({ key }) => key.startsWith(prefix));
   const store = {
-    mirror: { revision, entry, get, keys: () => records.map(({ key }) => key), onKeysChanged },
+    mirror: { revision, entry, get, keys: () => records.map(({ key }) => key), range, onKeysChanged },
     scan: () => stored,
     read: async (key, decode) => ({ key, record: decode(get(key) ?? '') }),
     commit: async ({ steps }) => (isDown ? Promise.reject(new StoreDownError('down')) : writes.push(steps) > 0),
@@ -43,14 +46,15 @@ async function load(t: TestContext, records: object[], options = {}) {
     replica,
     telemetry,
     keyring: { secrets },
-    settings: { ...settings, dataDir, store: { kind } },
+    ownLog: { lastChange: [0, 0] },
+    settings: { ...settings, id: 'r1', dataDir, store: { kind } },
   });
   const [notify] = onKeysChanged.mock.calls[0].arguments;
   notify(undefined);
   await settle();
   return {
     ...{ detector, dataDir, writes, error, notify },
-    state: () => (observe.mock.calls[0].arguments[1]() === 0 ? 'healthy' : detector.refusal ? 'stopped' : 'alarm'),
+    state: () => (observe.mock.calls[0].arguments[1]() === 0 ? 'healthy' : detector.hold ? 'held' : 'stopped'),
     checkpoint: () => readCheckpointFile(dataDir)?.atMs,
     change: (record: object) => {
       records.push(record);
@@ -59,13 +63,15 @@ async function load(t: TestContext, records: object[], options = {}) {
   };
 }
 
-test('a lost write raises an alarm, and stops the registry if revisions can repeat', async (t) => {
+test('a lost write holds the store, and stops the registry if revisions can repeat', async (t) => {
   for (const [name, records, options, expected] of [
     ['nothing lost', [stamp(20)], {}, 'healthy'],
     ['restored from a backup', [{ key: TRUST_KEY, createRevision: 21n }], {}, 'healthy'],
-    ['revision advanced', [stamp(10)], { revision: 21n }, 'alarm'],
+    ['accepted while running', [stamp(10), stamp(21, 'accepted')], {}, 'healthy'],
+    ['accepted before the write', [stamp(10), stamp(19, 'accepted')], {}, 'held'],
+    ['revision advanced', [stamp(10)], { revision: 21n }, 'held'],
     ['revision repeats', [stamp(10)], { revision: 20n }, 'stopped'],
-    ['etcd with a bump', [stamp(10)], { kind: 'etcd', revision: 1_000_021n }, 'alarm'],
+    ['etcd with a bump', [stamp(10)], { kind: 'etcd', revision: 1_000_021n }, 'held'],
     ['etcd without a bump', [stamp(10)], { kind: 'etcd', revision: 1_000_020n }, 'stopped'],
     ['configured to stop', [stamp(10)], { stopAfterRollback: true }, 'stopped'],
   ] as const) {
@@ -90,9 +96,9 @@ test('the stored rollback starts at the earliest loss that has not been accepted
   }
 });
 
-test('the checkpoint is kept as evidence until the rollback is stored, and while the registry is stopped', async (t) => {
+test('the checkpoint is kept as evidence until the rollback is accepted', async (t) => {
   for (const [options, expected] of [
-    [{}, 30],
+    [{}, 20],
     [{ isDown: true }, 20],
     [{ stopAfterRollback: true }, 20],
   ]) {
@@ -110,7 +116,7 @@ test('a running registry follows new stamps, and adopts the rollback that anothe
     [stamp(20, 'b'), ['healthy', 20]],
     [{ ...stamp(21), key: 'users/ada' }, ['healthy', 20]],
     [{ ...stamp(22), value: 'damaged' }, ['healthy', 20]],
-    [rollback(), ['alarm', 20]],
+    [rollback(), ['held', 20]],
     [rollback({ repeatsRevisions: true }), ['stopped', 20]],
   ]) {
     change(record);
@@ -122,6 +128,26 @@ test('a running registry follows new stamps, and adopts the rollback that anothe
   await settle();
   assert.deepEqual(writes, [], 'a stopped registry does not write while the store is being restored');
   assert.equal((await load(t, [stamp(10), rollback({ repeatsRevisions: true })])).checkpoint(), undefined);
+});
+
+test('the hold admits the administrators for whom every registry vouches, and ends with the record', async (t) => {
+  const lost = { registry: 'r3', atMs: 1, key: '', revision: '1' };
+  const records = [stamp(10), rollback({ lost }), { key: `${REGISTRIES_PREFIX}r2`, value: '' }];
+  const { change, detector, state, checkpoint } = await load(t, records);
+  for (const [registry, verdict, admins, problem] of [
+    ['r1', { admins: ['ada', 'eve'] }, [], /r3 has not checked.*r2 has not checked/],
+    ['r2', { admins: ['ada', 'bob'] }, [], /r3 has not checked/],
+    ['r3', { admins: ['ada'], detectedAtMs: 1 }, [], /r3 has not checked/],
+    ['r3', { admins: [], gap: 'a line is damaged' }, [], /refused; a line is damaged; stop/],
+    ['r3', { admins: ['ada', 'bob', 'eve'] }, ['ada'], /refused, except for the logins of ada; stop/],
+  ]) {
+    change({ key: VERDICTS_PREFIX + registry, value: JSON.stringify({ detectedAtMs: 2, revoked: [], ...verdict }) });
+    assert.deepEqual(detector.hold.admins, admins);
+    assert.match(detector.problems()[0].detail, problem);
+  }
+  change({ key: ROLLBACK_KEY, value: undefined });
+  change(stamp(30));
+  assert.deepEqual([state(), checkpoint()], ['healthy', 30]);
 });
 
 test("a root proxy's checkpoint counts if it is authentic and the store itself lacks the write", async (t) => {

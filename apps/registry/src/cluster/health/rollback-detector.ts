@@ -1,6 +1,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { ROLLBACK_REMEDY } from '@xylem/discovery';
 import type { RegistryRunner } from '@xylem/discovery';
 import { TRUST_KEY, deriveSecret } from '@xylem/pki';
@@ -8,10 +9,12 @@ import { EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { KeyValue } from '@xylem/store/types';
 import type { access } from '@xylem/wire/access';
+import type { OwnLog } from '../../backup/own-log.ts';
 import type { Keyring } from '../../certificates/ca/keyring.ts';
 import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import {
+  ACCEPTED_STAMP_KEY,
   CHECKPOINT_FILE,
   KEPT_STAMPS,
   ROLLBACK_KEY,
@@ -26,6 +29,8 @@ import {
 import type { Checkpoint, RollbackRecord } from '../../store/checkpoints.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { readHold } from '../../store/rollback-hold.ts';
+import type { RollbackHold } from '../../store/rollback-hold.ts';
 import { planWrite, retryOnConflict } from '../../store/transaction.ts';
 
 export interface RollbackDetectorDeps {
@@ -34,6 +39,9 @@ export interface RollbackDetectorDeps {
   readonly store: RegistryStore;
   readonly keyring: Pick<Keyring, 'secrets'>;
   readonly replica: Pick<RegistryRunner, 'feed' | 'rollbackError'>;
+  readonly ownLog: Pick<OwnLog, 'lastChange'>;
+  /** The result of `OwnLog.findRollback`. */
+  readonly logged?: RollbackRecord | undefined;
 }
 
 /**
@@ -53,23 +61,27 @@ const FILE_BYTES = 512;
  * restore`.
  *
  * If revisions can repeat, root proxies and agents would ignore new changes, so the registry stops serving. Otherwise,
- * by default, the registry only raises an alarm that withdrawn access may be back.
+ * by default, it holds the store until the rollback is accepted. See store/rollback-hold.ts.
  */
 export class RollbackDetector {
   readonly #deps: RollbackDetectorDeps;
   readonly #file: string;
   #latest: Checkpoint | undefined;
   #rollback: RollbackRecord | undefined;
-  /**
-   * True until a detected rollback is stored. Until then, `#latest` is the only evidence and must not be overwritten.
-   */
-  #isUnsaved = false;
+  /** A detected rollback that has not been stored yet. */
+  #unsaved: RollbackRecord | undefined;
+  #saving: Promise<void> | undefined;
+  #hold: RollbackHold | undefined;
+  /** Why this registry did not accept the rollback itself. */
+  #explanation: string | undefined;
+  readonly #listeners = new Set<() => void>();
 
   constructor(deps: RollbackDetectorDeps) {
     this.#deps = deps;
     const dataDir = getRegistryDataDir(deps.settings);
     this.#file = join(dataDir, CHECKPOINT_FILE);
     this.#latest = readCheckpointFile(dataDir);
+    this.#unsaved = deps.logged;
     deps.store.mirror.onKeysChanged((keys) => this.#changed(keys));
     deps.telemetry.metrics.observe(METRIC.storeRolledBack, () => this.problems().length);
   }
@@ -77,6 +89,23 @@ export class RollbackDetector {
   /** Why this registry refuses requests, with the remedy, or undefined if it serves them. */
   get refusal(): string | undefined {
     return this.#deps.replica.rollbackError || undefined;
+  }
+
+  /** Set from the detection of a rollback until it is accepted, unless the registry has stopped. */
+  get hold(): RollbackHold | undefined {
+    return this.refusal === undefined ? this.#hold : undefined;
+  }
+
+  /** Calls the listener whenever `hold` has changed. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
+  }
+
+  /** Adds a clause to the problem that is reported. */
+  explain(clause: string): void {
+    if (clause === this.#explanation || this.#rollback === undefined) return;
+    this.#explanation = clause;
+    this.#deps.telemetry.log.error(EVENT.storeWentBack, { detail: this.#describe(this.#rollback) });
   }
 
   problems(): access.HealthProblem[] {
@@ -104,7 +133,7 @@ export class RollbackDetector {
     const seen = isAuthentic ? decodeCheckpoint(text) : undefined;
     if (seen === undefined || this.refusal !== undefined) return;
     if (store.mirror.revision === 0n) throw new StoreDownError('its records have not been loaded yet');
-    if (!isLost(seen, this.#listStamps([seen.key]), this.#epoch)) return;
+    if (!isLost(seen, this.#listStamps([seen.key, ACCEPTED_STAMP_KEY]), this.#epoch)) return;
     // Confirm against the store, because this mirror may lag behind the registry that issued the checkpoint.
     const stamps: KeyValue[] = [];
     for await (const stamp of store.scan(STAMPS_PREFIX, '')) stamps.push(stamp);
@@ -131,12 +160,14 @@ export class RollbackDetector {
     // Ignore all changes once stopped by a rollback. `xylem restore` may be rewriting the store, and this registry must
     // be restarted afterwards.
     if (this.#rollback !== undefined && this.#mustStop(this.#rollback)) return;
-    const stored = (keys?.includes(ROLLBACK_KEY) ?? true) ? decodeRollback(mirror.get(ROLLBACK_KEY) ?? '') : undefined;
-    if (stored !== undefined) this.#adopt(stored);
+    if (keys?.includes(ROLLBACK_KEY) ?? true)
+      this.#adopt(decodeRollback(mirror.get(ROLLBACK_KEY) ?? '') ?? this.#unsaved);
     const stamps = this.#listStamps(keys ?? mirror.keys());
     if (keys === undefined && this.#latest !== undefined && isLost(this.#latest, stamps, this.#epoch))
       this.#detected(this.#latest, stamps, false);
-    if (this.#isUnsaved || this.refusal !== undefined) return;
+    this.#updateHold();
+    // Keep the checkpoint as evidence: it shows the rollback until that is stored, and how far the audit log must reach.
+    if (this.#rollback !== undefined || this.refusal !== undefined) return;
     if (keys === undefined) this.#deleteStamps(stamps.slice(KEPT_STAMPS).slice(-KEPT_STAMPS));
     if (stamps[0] !== undefined) this.#remember(toCheckpoint(stamps[0]));
   }
@@ -144,9 +175,10 @@ export class RollbackDetector {
   #remember(latest: Checkpoint | undefined): void {
     if (latest === undefined) return;
     this.#latest = latest;
+    const logged = this.#deps.ownLog.lastChange;
     const flag = existsSync(this.#file) ? 'r+' : 'w';
     try {
-      writeFileSync(this.#file, JSON.stringify(latest).padEnd(FILE_BYTES), { flag, mode: 0o600 });
+      writeFileSync(this.#file, JSON.stringify({ ...latest, logged }).padEnd(FILE_BYTES), { flag, mode: 0o600 });
     } catch {
       // Safe to ignore: the older checkpoint in the file stays valid, and root proxies hold checkpoints too.
     }
@@ -166,18 +198,24 @@ export class RollbackDetector {
     const repeatsRevisions = store.mirror.revision <= BigInt(lost.revision) + margin;
     const sinceMs = findLastWrite(stamps, lost.atMs);
     const rollback = { sinceMs, lost, isFromRootProxy, repeatsRevisions, detectedAtMs: Date.now() };
-    this.#isUnsaved = true;
-    this.#adopt(rollback);
-    // If saving fails, the registry detects the rollback again the next time it starts.
-    void this.#save(rollback).catch(() => undefined);
+    this.#unsaved = rollback;
+    if (this.#rollback === undefined || this.#mustStop(rollback)) this.#adopt(rollback);
+    // If saving fails, the resolver retries it, and the registry detects the rollback again the next time it starts.
+    void this.save().catch(() => undefined);
+    this.#updateHold();
   }
 
   /**
-   * Stores the rollback. If an earlier rollback is stored, keeps the earlier `sinceMs`, because the withdrawals lost in
+   * Stores a detected rollback. If an earlier rollback is stored, keeps the earlier `sinceMs`, because the withdrawals lost in
    * that rollback have not been replayed either.
    */
-  async #save(rollback: RollbackRecord): Promise<void> {
-    const { store } = this.#deps;
+  save(): Promise<void> {
+    return (this.#saving ??= this.#save().finally(() => (this.#saving = undefined)));
+  }
+
+  async #save(): Promise<void> {
+    const [{ store }, rollback] = [this.#deps, this.#unsaved];
+    if (rollback === undefined) return;
     await retryOnConflict(async () => {
       const read = await store.read(ROLLBACK_KEY, decodeRollback);
       const earlier = read.record ?? rollback;
@@ -185,15 +223,26 @@ export class RollbackDetector {
       const record = isAnother ? { ...rollback, sinceMs: earlier.sinceMs } : earlier;
       return (await store.commit(planWrite(read, record))) || undefined;
     });
-    this.#isUnsaved = false;
+    if (this.#unsaved !== rollback) return this.#save();
+    this.#unsaved = undefined;
   }
 
-  #adopt(rollback: RollbackRecord): void {
+  /** @param rollback Undefined if there is none, or if it has been accepted. */
+  #adopt(rollback: RollbackRecord | undefined): void {
     const { replica, telemetry } = this.#deps;
-    const detail = this.#describe(rollback);
-    if (this.#mustStop(rollback)) replica.feed({ type: 'storeRolledBack', detail });
-    else if (this.#rollback === undefined) telemetry.log.error(EVENT.storeWentBack, { detail });
-    if (this.#rollback === undefined || this.#mustStop(rollback)) this.#rollback = rollback;
+    const isNew = this.#rollback === undefined;
+    this.#rollback = rollback;
+    if (rollback === undefined) this.#explanation = undefined;
+    else if (this.#mustStop(rollback)) replica.feed({ type: 'storeRolledBack', detail: this.#describe(rollback) });
+    else if (isNew) telemetry.log.error(EVENT.storeWentBack, { detail: this.#describe(rollback) });
+  }
+
+  #updateHold(): void {
+    const { settings, store } = this.#deps;
+    const hold = this.#rollback && readHold(store.mirror, this.#rollback, settings.id);
+    if (isDeepStrictEqual(hold, this.#hold)) return;
+    this.#hold = hold;
+    for (const listener of this.#listeners) listener();
   }
 
   #mustStop({ repeatsRevisions }: RollbackRecord): boolean {
@@ -203,10 +252,11 @@ export class RollbackDetector {
   #describe(rollback: RollbackRecord): string {
     const { sinceMs } = rollback;
     const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
-    const effect = this.#mustStop(rollback)
-      ? 'logins and changes are refused'
-      : 'access that was withdrawn since then may be back';
-    return `the store was rolled back to ${state}, so ${effect}; ${ROLLBACK_REMEDY}`;
+    const problem = `the store was rolled back to ${state}, so logins and changes are refused`;
+    if (this.#mustStop(rollback)) return `${problem}; ${ROLLBACK_REMEDY}`;
+    const { admins = [], doubts = [] } = this.#hold ?? {};
+    const exception = admins.length === 0 ? '' : `, except for the logins of ${admins.join(', ')}`;
+    return [problem + exception, ...doubts, this.#explanation ?? [], ROLLBACK_REMEDY].flat().join('; ');
   }
 }
 

@@ -1,34 +1,180 @@
 import assert from 'node:assert/strict';
-import { cpSync } from 'node:fs';
+import { copyFileSync, cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LOGINS_PATH, LOGOUT_PATH, PUBLISH_PATH, renewIdentity } from '@xylem/api';
+import { API_KEY_LOGIN_PATH } from '@xylem/api/workloads';
+import { createCsr, generatePrivateKey, signRequest } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
-import { AdminService, admin } from '@xylem/wire/admin';
-import { STAMPS_PREFIX } from '../../store/checkpoints.ts';
+import { AdminService, WorkloadService } from '@xylem/wire/admin';
+import { readRolledBackStore, restoreBackup } from '../../backup/index.ts';
+import { CHECKPOINT_FILE, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
 import { openRegistryStore } from '../../store/registry-store.ts';
-import { adminChannel } from '../../testing/enrolment.ts';
-import { STORES, createTempDir, createTestSettings, startRegistryWithCa } from '../../testing/world.ts';
+import { enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
+import { PASSWORD, startBenchRegistry } from '../../testing/restore-bench.ts';
+import type { BenchRegistry } from '../../testing/restore-bench.ts';
+import { STORES, createTempDir, createTestSettings } from '../../testing/world.ts';
 import { RollbackDetector } from './rollback-detector.ts';
-import { findAuditLogs } from '@xylem/audit';
-import { prepareBackup, readRolledBackStore } from '../../backup/index.ts';
 
-test('an old copy of the embedded store keeps serving, with an alarm that outlasts restarts', async (t) => {
-  const [dataDir, current, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
-  const addUser = async (storeDir: string, name: string) => {
-    const registry = await startRegistryWithCa(t, 'r1', { kind: 'embedded', dataDir: storeDir }, { dataDir });
-    const channel = adminChannel(t, registry, dataDir);
-    await channel.unary(AdminService.putUser, admin.PutUserRequest.fromPartial({ name }), 20_000);
-    const { problems } = await channel.unary(AdminService.getHealth, {}, 20_000);
-    await registry.kill();
-    return problems.filter(({ component }) => component === 'rollback').map(({ detail }) => detail);
+const POLICY = `admins: [group:admins]
+rules:
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: [web], publish: [20000-20009] }
+`;
+
+const setPolicy = (at: BenchRegistry, yaml: string, expectedVersion = 0n) =>
+  at.call(AdminService.setPolicy, { yaml, expectedVersion, checkOnly: false });
+const logInAll = async (at: BenchRegistry, ...names: string[]) =>
+  (await Promise.all(names.map((name) => at.logIn(name)))).map(({ status }) => status);
+const disableBob = (at: BenchRegistry) => at.putUser('bob', { disabled: true });
+const describeRollback = async (at: BenchRegistry) =>
+  (await at.call(AdminService.getHealth, {})).problems.find(({ component }) => component === 'rollback')?.detail;
+
+/** Starts a lone registry with the administrator ada and the user bob, and copies its store. */
+async function openLoneRegistry(
+  t: TestContext,
+  beforeCopy: (at: BenchRegistry) => unknown = () => undefined,
+  afterCopy = disableBob,
+) {
+  const [dataDir, store, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
+  const [log, checkpoint] = [join(dataDir, 'r1.audit'), join(dataDir, CHECKPOINT_FILE)];
+  const start = (keys = {}) =>
+    startBenchRegistry(t, 'r1', { kind: 'embedded', dataDir: store }, dataDir, keys, dataDir);
+  let at = await start();
+  const restart = async (whileStopped: () => unknown, keys = {}) => {
+    await at.registry.kill();
+    await whileStopped();
+    at = await start(keys);
+    await at.registry.services.rollbackResolver.settle();
+    return at;
   };
-  assert.deepEqual(await addUser(current, 'ada'), []);
-  cpSync(current, copy, { recursive: true });
-  assert.deepEqual(await addUser(current, 'bob'), []);
-  const alarm = await addUser(copy, 'eve');
-  assert.match(alarm.join(), /rolled back to its state of .*may be back/);
-  assert.deepEqual(await addUser(copy, 'joe'), alarm);
+  await setPolicy(at, POLICY);
+  await at.putUser('ada', { password: PASSWORD, groups: ['admins'] });
+  await at.putUser('bob');
+  await beforeCopy(at);
+  await restart(() => {
+    cpSync(store, copy, { recursive: true });
+    for (const file of [log, checkpoint]) copyFileSync(file, `${file}-copy`);
+  });
+  await afterCopy(at);
+  const putBack = () => {
+    rmSync(store, { recursive: true });
+    cpSync(copy, store, { recursive: true });
+  };
+  const rollBack = (also: () => unknown = () => undefined) => restart(() => [putBack(), also()]);
+  const settings = { ...createTestSettings('r1', { kind: 'embedded', dataDir: store }), dataDir };
+  return { first: at, log, checkpoint, settings, restart, rollBack };
+}
+
+test('a lone registry repeats the logged withdrawals on an old copy of its store', async (t) => {
+  let key;
+  const { first, log, restart, rollBack } = await openLoneRegistry(t, async (at) => {
+    await at.call(WorkloadService.addServiceAccount, { name: 'ci', groups: [] });
+    key = await at.call(WorkloadService.addApiKey, { account: 'ci', ttlSeconds: 0 });
+  });
+  await first.call(WorkloadService.revokeApiKey, { id: key.key.id });
+  await setPolicy(first, 'admins: [group:admins]\nrules: []\n', 1n);
+  const stampOfRootProxy = first.registry.services.rollbacks.signCheckpoint();
+  for (const start of [rollBack, () => restart(() => undefined), rollBack]) {
+    const at = await start();
+    await at.registry.services.rollbacks.checkRootProxy(stampOfRootProxy);
+    assert.equal(await describeRollback(at), undefined);
+    assert.deepEqual(await logInAll(at, 'ada', 'bob'), [200, 403]);
+    const request = createCsr(generatePrivateKey()).request;
+    assert.equal((await at.send(API_KEY_LOGIN_PATH, { key: key.secret, request })).status, 401);
+    assert.deepEqual(at.registry.services.activePolicy.rules.policy.rules, []);
+  }
+  assert.equal(readFileSync(log, 'utf8').match(/"backup\.restored"/g)?.length, 2);
 });
+
+test('the audit log reveals a rollback that took the checkpoint file with it', async (t) => {
+  const { checkpoint, rollBack } = await openLoneRegistry(t, undefined, (at) =>
+    sleep(1_100).then(() => disableBob(at)),
+  );
+  const at = await rollBack(() => renameSync(`${checkpoint}-copy`, checkpoint));
+  assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada', 'bob')], [undefined, [200, 403]]);
+});
+
+test("a root proxy's stamp reveals a rollback to a running registry, which replays its log", async (t) => {
+  let session;
+  const { first, checkpoint, rollBack } = await openLoneRegistry(
+    t,
+    async (at) => (session = { accessToken: (await at.logIn('bob')).accessToken }),
+    (at) => at.send(LOGOUT_PATH, session),
+  );
+  const stamp = await eventually(() => first.registry.services.rollbacks.signCheckpoint());
+  // The search of the log at the start ignores logouts.
+  const at = await rollBack(() => rmSync(checkpoint));
+  assert.equal((await at.send(LOGINS_PATH, session)).status, 200);
+  await at.registry.services.rollbacks.checkRootProxy(stamp);
+  await at.registry.services.rollbackResolver.settle();
+  assert.deepEqual([await describeRollback(at), (await at.send(LOGINS_PATH, session)).status], [undefined, 401]);
+});
+
+for (const [name, spoil] of [
+  ['deleted', (log) => rmSync(log)],
+  ['rolled back too', (log) => renameSync(`${log}-copy`, log)],
+  ['edited', (log) => writeFileSync(log, readFileSync(log, 'utf8').replace('"disabled":true', '"disabled":false'))],
+]) {
+  test(`a lone registry admits nobody if its log was ${name}, and the host can still accept`, async (t) => {
+    const { log, settings, restart, rollBack } = await openLoneRegistry(t);
+    const disabledAtMs = Date.now();
+    for (const start of [() => rollBack(() => spoil(log)), () => restart(() => undefined)]) {
+      const at = await start();
+      assert.match(await describeRollback(at), /refused; the audit log of registry r1 is incomplete .*accept-rollback/);
+      assert.deepEqual(await logInAll(at, 'ada', 'bob'), [503, 503]);
+    }
+    const at = await restart(async () => {
+      const backup = await readRolledBackStore(settings, { force: false, snapshotAtMs: Date.now() });
+      // A time that is too late would skip withdrawals.
+      assert.ok(findRollback(backup.records).sinceMs < disabledAtMs);
+      await restoreBackup(backup, { target: settings, force: true, file: 'store', actor: 'tester' });
+    });
+    assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada')], [undefined, [200]]);
+  });
+}
+
+test('a policy that the log does not prove holds the store for all but the lasting administrators', async (t) => {
+  let [agent, revoked, token, carol] = [];
+  const { first, rollBack } = await openLoneRegistry(t, async (at) => {
+    await at.putUser('eve', { password: PASSWORD, groups: ['admins'] });
+    await at.putUser('carol');
+    carol = await at.logIn('carol');
+    const signer = { ca: '', cert: carol.certificate, key: carol.key };
+    await at.send(PUBLISH_PATH, signRequest(PUBLISH_PATH, signer, '{"at":"20001","to":"web.berlin:80"}'));
+    assert.equal(at.registry.services.activePolicy.rules.published.size, 1);
+    agent = await enrol(t, at.registry, await makeToken(at.registry, { leaf: 'berlin', name: 'a1' }));
+    revoked = await enrol(t, at.registry, await makeToken(at.registry, { leaf: 'rome', name: 'a1' }));
+    token = await makeToken(at.registry, { leaf: 'oslo', name: 'a1' });
+  });
+  await first.putUser('eve', { groups: [] });
+  await first.call(AdminService.revoke, { identity: 'leaf/rome/agent/a1', reason: '' });
+  await logUnsignedPolicy(first, POLICY.replace('web', 'db'));
+  const at = await rollBack();
+  const { activePolicy, broadcaster } = at.registry.services;
+  assert.match(await describeRollback(at), /except for the logins of ada; the replay .* needs a decision/);
+  assert.deepEqual(await logInAll(at, 'ada', 'eve', 'bob', 'carol'), [200, 503, 503, 503]);
+  assert.equal((await at.send(LOGINS_PATH, { accessToken: carol.accessToken })).status, 503);
+  await assert.rejects(at.putUser('mallory'), /the store was rolled back to its state of/);
+  await assert.rejects(enrol(t, at.registry, token), /the store was rolled back/);
+  await renewIdentity(agent.directory, getEnrolmentAddresses(at.registry));
+  await assert.rejects(renewIdentity(revoked.directory, getEnrolmentAddresses(at.registry)), /revoked/);
+
+  const { admins, rules } = activePolicy.rules.policy;
+  const onlyAda = [{ kind: 'user', user: 'ada' }];
+  assert.deepEqual([admins, rules.map(({ subjects }) => subjects)], [onlyAda, [onlyAda]]);
+  let sent;
+  broadcaster.subscribe(({ kind }) => (sent = kind.value))();
+  assert.deepEqual(sent.published, []);
+  assert.deepEqual(sent.revocations.map(({ identity }) => identity).sort(), ['leaf/rome/agent/a1', 'user/bob']);
+});
+
+/** Logs a change of the policy as release 0.8 does. */
+function logUnsignedPolicy({ registry }: BenchRegistry, yaml: string) {
+  const event = { kind: 'policy.set', actor: 'user/ada', subject: 'policy', outcome: 'done' };
+  return registry.services.audit.commit({ ...event, details: { version: 2 }, change: { yaml } });
+}
 
 test('a root proxy cannot invent a rollback', async (t) => {
   const store = openRegistryStore(await STORES[0].open(t), () => undefined, 'r1');
@@ -39,6 +185,7 @@ test('a root proxy cannot invent a rollback', async (t) => {
     telemetry: { metrics: { observe: () => undefined }, log: { error: () => undefined } },
     keyring: { secrets: [Buffer.alloc(32)] },
     replica: { rollbackError: '' },
+    ownLog: { lastChange: [0, 0] },
   } as never);
   store.mirror.start();
   await store.commit({ compares: [], steps: [{ type: 'delete', key: `${STAMPS_PREFIX}none` }] });
@@ -46,24 +193,4 @@ test('a root proxy cannot invent a rollback', async (t) => {
   for (const text of [signed, signed.replace('"revision":"', '"revision":"9'), '', 'a b'])
     await detector.checkRootProxy(text);
   assert.deepEqual(detector.problems(), []);
-});
-
-test('neither a change on the rolled-back store nor a late snapshot time hides a withdrawal', async (t) => {
-  const [dataDir, current, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
-  const keys = { dataDir, audit: { file: join(dataDir, 'r1.audit'), required: false } };
-  const setGroups = async (storeDir: string, groups: string[]) => {
-    const registry = await startRegistryWithCa(t, 'r1', { kind: 'embedded', dataDir: storeDir }, keys);
-    const request = admin.PutUserRequest.fromPartial({ name: 'ada', groups, replace: true });
-    await adminChannel(t, registry, dataDir).unary(AdminService.putUser, request, 20_000);
-    await registry.kill();
-  };
-  await setGroups(current, ['ops']);
-  cpSync(current, copy, { recursive: true });
-  await setGroups(current, []);
-  await setGroups(copy, ['ops', 'dev']);
-  const settings = { ...createTestSettings('r1', { kind: 'embedded', dataDir: copy }), ...keys };
-  const backup = await readRolledBackStore(settings, { force: false, snapshotAtMs: Date.now() });
-  const { report } = await prepareBackup(backup, await findAuditLogs([keys.audit.file]));
-  assert.ok(report.withdrawn.includes('user/ada: removed the group ops'), JSON.stringify(report));
-  assert.match(report.undecided[0].text, /granted after the rollback .*user\/admin@r1/);
 });

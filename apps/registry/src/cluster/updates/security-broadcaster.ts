@@ -2,12 +2,14 @@ import { EXTENDED_NAMES, RULE_REQUIREMENTS, selectBasicLabels } from '@xylem/pol
 import type { Rule } from '@xylem/policy';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/pki';
+import type { RevocationRecord } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import { ACME_KEYS, readAcmeCertificate } from '../../certificates/web/acme/records.ts';
 import type { BrowserKeys } from '../../certificates/ca/browser-keys.ts';
 import { readDistrustedRoots } from '../../certificates/ca/distrusted-roots.ts';
 import { readSelfSigned } from '../../certificates/web/self-signed.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
+import type { RollbackHold } from '../../store/rollback-hold.ts';
 import { buildLabelUpdates } from './label-updates.ts';
 
 export type SecurityPolicyFields = Pick<
@@ -52,6 +54,7 @@ export interface SecurityBroadcasterOptions {
   /** Brings `policy`, `labels` and `rules` up to date with the mirror. Returns false if they already were. */
   readonly flushPolicy: () => boolean;
   readonly signCheckpoint: () => string | undefined;
+  readonly findHold?: () => RollbackHold | undefined;
 }
 
 /**
@@ -159,18 +162,16 @@ export class SecurityBroadcaster {
     const trustText = mirror.get(TRUST_KEY);
     const page = readAcmeCertificate(mirror);
     const trust = trustText === undefined ? undefined : decodeTrust(trustText);
+    const stored = mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
+    const hold = this.#options.findHold?.();
     return {
       ...policy(),
       revision: mirror.revision,
-      revocations: mirror.under(REVOCATIONS_PREFIX).flatMap((text) => {
-        const record = decodeRevocation(text);
-        if (record === undefined) return [];
-        return {
-          ...record,
-          beforeMs: BigInt(record.beforeMs),
-          ...(isDeactivated(record.identity) && { isDeactivated: true }),
-        };
-      }),
+      revocations: [...stored, ...(hold ? listLostRevocations(hold) : [])].map((record) => ({
+        ...record,
+        beforeMs: BigInt(record.beforeMs),
+        ...(isDeactivated(record.identity) && { isDeactivated: true }),
+      })),
       trust: trust === undefined ? '' : trustPem(trust),
       trustGeneration: BigInt(trust?.generation ?? 0),
       distrustedRoots: readDistrustedRoots(mirror) || undefined,
@@ -180,6 +181,11 @@ export class SecurityBroadcaster {
       browserKeys: browserKeys.proxyKeys,
     };
   }
+}
+
+function listLostRevocations({ revoked, rollback }: RollbackHold): RevocationRecord[] {
+  const cause = { beforeMs: rollback.detectedAtMs, reason: 'the store was rolled back' };
+  return revoked.map((user) => ({ identity: `user/${user}`, ...cause }));
 }
 
 /** Compares two messages without serializing the policy, because the policy can be a megabyte and this runs often. */

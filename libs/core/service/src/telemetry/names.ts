@@ -742,6 +742,10 @@ export const EVENT = {
   watchRestarted: 'watch.restarted',
   /** The store has lost writes, as happens when it is restored from a snapshot. */
   storeWentBack: 'store.went_back',
+  /** A running registry accepted a rollback of the store, and repeated the withdrawals in its audit log. */
+  storeReplayed: 'store.replayed',
+  /** A rollback lost a change that granted access; `command` makes it again. */
+  storeChangeLost: 'store.change_lost',
   /** This registry was restored from a backup, but the original deployment still answers. */
   originalRunning: 'restore.original_running',
   /** Spans were dropped because they could not be exported to the collector. */

@@ -1,0 +1,122 @@
+/** Compares a registry's own audit log with its store and its checkpoint. */
+import { findAuditLogs, readAuditLog, searchAudit } from '@xylem/audit';
+import type { AuditLog, AuditLogFiles } from '@xylem/audit';
+import { errorMessage, parseJson } from '@xylem/base';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import type { SnapshotRecord } from '@xylem/store';
+import { access } from '@xylem/wire/access';
+import * as z from 'zod';
+import { getRegistryDataDir } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import { ROLLBACK_KEY, STAMPS_PREFIX, findLastWrite, readCheckpointFile } from '../store/checkpoints.ts';
+import type { RollbackRecord, SavedCheckpoint, TimeRange } from '../store/checkpoints.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { planWrite } from '../store/transaction.ts';
+import { RESTORE_NOTICE_KEY } from './restore-notice.ts';
+
+/** An event can be logged this long after its change was stored. */
+const LOGGING_DELAY_MS = 1_000;
+/** Changes that withdraw nothing, or that a registry can log without a write to the store. */
+const NO_EVIDENCE = /^(?:upgrade\.signed|backup\.restored|resources\.applied|token\.added|identity\.joined)$/;
+
+const loggedChange = z.object({ time: z.string(), kind: z.string(), outcome: z.string() });
+
+export class OwnLog {
+  /** The registry must write through this object, which notes the time of each change. */
+  readonly audit: AuditLog;
+  readonly #settings: RegistrySettings;
+  readonly #startedAtMs = Date.now();
+  readonly #saved: SavedCheckpoint | undefined;
+  #latest: TimeRange | undefined;
+
+  constructor(settings: RegistrySettings, audit: AuditLog) {
+    this.#settings = settings;
+    this.#saved = readCheckpointFile(getRegistryDataDir(settings));
+    this.audit = {
+      get healthy() {
+        return audit.healthy;
+      },
+      get warning() {
+        return audit.warning;
+      },
+      record: (entry) => audit.record(entry),
+      commit: async (entry) => {
+        const fromMs = Date.now();
+        await audit.commit(entry);
+        this.#latest = [fromMs, Date.now()];
+      },
+      close: () => audit.close(),
+    };
+  }
+
+  /** The time of the last change that was logged, for the checkpoint file. */
+  get lastChange(): TimeRange {
+    return this.#latest ?? this.#findEarlierChange(this.#saved !== undefined);
+  }
+
+  /** Returns no files if the log cannot be opened. `findGap` then gives the cause. */
+  open(): Promise<readonly AuditLogFiles[]> {
+    const { file } = this.#settings.audit;
+    return findAuditLogs(file === undefined ? [] : [file]).catch(() => []);
+  }
+
+  /**
+   * Returns why the log may lack a change that was made after `sinceMs`. The hash chain does not show a log that was
+   * cut short, deleted or rolled back, so this also looks for the last change that the checkpoint file knows of.
+   */
+  async findGap(sinceMs: number, stamps: readonly SnapshotRecord[]): Promise<string | undefined> {
+    const { id, audit } = this.#settings;
+    if (audit.file === undefined) return `registry ${id} keeps no audit file`;
+    const isOwn = ({ value }: SnapshotRecord): boolean => Object(parseJson(value)).registry === id;
+    const hasRun = this.#saved !== undefined || findLastWrite(stamps.filter(isOwn), this.#startedAtMs) !== undefined;
+    let missing = [this.#findEarlierChange(hasRun), this.lastChange].filter(([, toMs]) => toMs > sinceMs);
+    const onEvent = ({ kind, atMs }: { kind: string; atMs: number }): void => {
+      if (!kind.startsWith('log.')) missing = missing.filter(([fromMs, toMs]) => atMs < fromMs || atMs > toMs);
+    };
+    let gap: string | undefined;
+    try {
+      for (const files of await findAuditLogs([audit.file])) {
+        const log = await readAuditLog(files, { service: 'registry', sinceMs: sinceMs - CLOCK_TOLERANCE_MS, onEvent });
+        gap ??= log?.gaps[0];
+      }
+    } catch (error) {
+      gap = errorMessage(error);
+    }
+    gap ??= missing[0] && `${audit.file} lacks the changes until ${new Date(missing[0][1]).toISOString()}`;
+    return gap && `the audit log of registry ${id} is incomplete (${gap})`;
+  }
+
+  /**
+   * Detects and stores a rollback of the embedded store that took the checkpoint file with it, by a logged change that
+   * is newer than the store's last write. Call this before anything is written. A crash between an event and its write
+   * looks the same, and the replay then completes that change.
+   */
+  async findRollback(store: RegistryStore): Promise<RollbackRecord | undefined> {
+    const { id, audit, store: config } = this.#settings;
+    if (config.kind !== 'embedded' || audit.file === undefined) return undefined;
+    const sinceMs = findLastWrite(await Array.fromAsync(store.scan(STAMPS_PREFIX, '')));
+    const [stored, restored] = [await store.read(ROLLBACK_KEY, String), await store.read(RESTORE_NOTICE_KEY, String)];
+    if (sinceMs === undefined || (stored.record ?? restored.record) !== undefined) return undefined;
+    // A newer checkpoint is better evidence.
+    if ((this.#saved?.atMs ?? 0) > sinceMs) return undefined;
+    const range = { afterMs: BigInt(sinceMs + LOGGING_DELAY_MS), beforeMs: BigInt(this.#startedAtMs) };
+    const request = access.SearchAuditRequest.fromPartial({ ...range, changesOnly: true });
+    const { lines } = await searchAudit(id, audit.file, request).catch(() => ({ lines: [] }));
+    const changes = lines.flatMap((line) => loggedChange.safeParse(parseJson(line)).data ?? []);
+    const { done = [], failed = [] } = Object.groupBy(
+      changes.filter(({ kind }) => !NO_EVIDENCE.test(kind)),
+      ({ outcome }) => outcome,
+    );
+    if (done[0] === undefined || done.length <= failed.length) return undefined;
+    const lost = { registry: id, atMs: Date.parse(done[0].time), key: '', revision: '0' };
+    const rollback = { sinceMs, lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
+    // If this fails, the detector stores the rollback.
+    await store.commit(planWrite(stored, rollback)).catch(() => false);
+    return rollback;
+  }
+
+  /** If the checkpoint file does not say when a registry that has run last logged a change, any earlier event will do. */
+  #findEarlierChange(hasRun: boolean): TimeRange {
+    return this.#saved?.logged ?? [0, hasRun ? this.#startedAtMs : 0];
+  }
+}
