@@ -6,6 +6,7 @@ import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import * as z from 'zod';
 import { findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
+import { listUnloggedRegistries } from '../../store/records/unlogged-record.ts';
 import type { Backup } from '../archive.ts';
 import { toLoggedChange } from './logged-change.ts';
 import type { LoggedChange } from './logged-change.ts';
@@ -226,8 +227,11 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
 
 function findMissingLogs(
   history: Pick<History, 'events' | 'logs'>,
-  { registry, revision, records }: Backup,
+  { registry, revision, records, createdAtMs }: Backup,
 ): readonly string[] {
+  const unlogged = listUnloggedRegistries(records, createdAtMs);
+  if (unlogged.length > 0)
+    return unlogged.map((id) => `registry ${id} was running without its log at the time of this state`);
   const rollback = findRollback(records);
   if (rollback !== undefined) return findRollbackGaps(history, rollback);
   if (selectEvents(history, 'log').some((event) => event.values.revision === String(revision))) return [];
