@@ -1,12 +1,13 @@
 /** What protects the users whom a truncated or filtered file leaves out. */
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Machine } from '@xylem/e2e-kit/machine';
 import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
 import type { Step } from '@xylem/e2e-kit/pseudo-terminal';
 
-const QUESTION = /- User u\d+\s+continuing in 30 s unless .*\s+remove 2 resources that are not in the files\?/;
+const QUESTION = /- User u\d+\s+remove 2 resources that are not in the files\?/;
 
 test('removals by xylem apply', async (t) => {
   const machine = new Machine(t);
@@ -26,6 +27,23 @@ test('removals by xylem apply', async (t) => {
   };
   assert.match(await machine.run(['apply', keep(14)]), /^0 /);
 
+  await t.test('an export whose users.yaml was cut short removes nobody', async () => {
+    const directory = join(machine.home, 'exported');
+    await machine.run(['export', '--out', directory]);
+    const file = join(directory, 'users.yaml');
+    writeFileSync(file, readFileSync(file, 'utf8').split(/(?=^---)/m)[0] ?? '');
+    assert.match(await machine.run(['apply', directory, '--prune']), /^2 .*maxRemovals is 5 by default.* remove 13:/s);
+  });
+
+  await t.test('a policy file that was cut short needs a yes', async () => {
+    const rules = Array.from({ length: 8 }, (_, n) => `- { name: r${n}, deny: [u1], sites: [a], nodes: [n${n}] }`);
+    const write = (count: number): string => machine.secret('p.yaml', ['rules:', ...rules.slice(0, count)].join('\n'));
+    assert.match(await machine.run(['policy', 'set', write(8)]), /^0 /);
+    assert.match(await machine.run(['policy', 'set', write(2)]), /^2 .*6 rules and apps fewer.*--yes/s);
+    assert.match(await type(`xylem policy set ${write(2)}`, [/anyway\?/, () => '\n']), /cancelled.*status 1/s);
+    assert.match(await machine.run(['policy', 'set', write(2), '--yes']), /^0 /);
+  });
+
   await t.test('--yes does not override the limit', async () => {
     assert.match(await machine.run(['apply', keep(12, 1), '--yes']), /^2 .*users.json:1: maxRemovals is 1/s);
   });
@@ -34,10 +52,6 @@ test('removals by xylem apply', async (t) => {
     const file = keep(12);
     assert.match(await type(`cat ${file} | xylem apply -`, [QUESTION, () => '\n']), /cancelled.*status 1/s);
     assert.match(await type(`xylem apply ${file}`, [QUESTION, () => '\u0003']), /status 130/);
-    assert.match(
-      await type(`echo ready; read line; xylem apply ${file}`, [/ready/, () => '\nn\n']),
-      /cancelled.*status 1/s,
-    );
     const mistyped: Step[] = [
       [QUESTION, () => 'ja\n'],
       [/yes or no\s+remove 2/, () => 'no\n'],
@@ -56,16 +70,16 @@ test('removals by xylem apply', async (t) => {
     assert.match(await type(`CI=true xylem apply ${keep(3)}`), /2 removed/);
   });
 
-  await t.test('a script on a terminal at which nobody types goes ahead', async () => {
+  await t.test('a background job goes ahead, but silence at the question means no', async () => {
     await machine.run(['apply', keep(7)]);
     assert.match(await type(`timeout 80 xylem apply ${keep(5)}`), /2 removed.*status 0/s);
-    const output = await type(`xylem apply ${keep(3)} --prune && stty -a`, [QUESTION, () => '']);
-    assert.match(output, /2 removed.* icanon .* echo .*status 0/s);
+    const output = await type(`xylem apply ${keep(3)} --prune || stty -a`, [QUESTION, () => '']);
+    assert.match(output, /no answer within 30 s, so nothing was changed.* icanon .* echo /s);
   });
 
   await t.test('--partial overrides XYLEM_EXPORT_PARTIAL, which must be a boolean', async () => {
     assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export'), /complete: true/);
-    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export --partial'), /name: u2\s+status 0/);
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export --partial'), /name: u4\s+status 0/);
     assert.match(await type('XYLEM_EXPORT_PARTIAL=ture xylem export'), /PARTIAL "ture"; use 1 or 0\s+status 2/);
   });
 });

@@ -4,6 +4,7 @@ import { listFirst } from '@xylem/base';
 import { PUBLIC_KEY_NAME } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { findSharedAppHost, displacesPublication } from '@xylem/policy';
+import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { isDisabledByScim } from '../accounts/scim/records.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
 import { extractSshKey } from '../store/records/user-record.ts';
@@ -84,17 +85,33 @@ export function planChanges(
  * Returns an explanation if a plan exceeds the removal limit. A site that loses all its labels counts as a removal. So
  * does each publication of a removed user, even if these files do not manage it. Publications of disabled users do not
  * count, so that the limit never prevents disabling a user.
+ *
+ * A file may also be cut short within the policy or within a site's labels. Their entries are counted separately, and a
+ * limit below the default does not apply to them, so that `maxRemovals: 0` allows ordinary edits.
  */
-export function findExcessRemovals({ changes, outcome }: Plan, limit: number): string | undefined {
+export function findExcessRemovals({ changes, outcome }: Plan, maxRemovals: number | undefined): string | undefined {
+  const limit = maxRemovals ?? DEFAULT_MAX_REMOVALS;
+  const explain = (what: string, count: number): string =>
+    `maxRemovals is ${limit}${maxRemovals === undefined ? ' by default' : ''}, but this run would remove ${what}; check that no file is missing or truncated; if this is intended, write "maxRemovals: ${count}" in a document with "kind: Deployment" for this run`;
   const removed = [
     ...changes.filter((each) => isCountedRemoval(each) || (each.action === 'update' && isEmptyLabels(each.after))),
     ...[...outcome.values()].filter(
       (each) => each.kind === 'Publication' && !outcome.has(getResourceId({ kind: 'User', name: each.user })),
     ),
   ].map(formatResource);
-  if (removed.length <= limit) return undefined;
-  const problem = `maxRemovals is ${limit}, but this run would remove ${removed.length}: ${listFirst(removed, MAX_NAMED)}`;
-  return `${problem}; check that no file is missing or truncated, or raise maxRemovals for this run`;
+  const shortened = changes.filter((each) => measureShrinkage(each) > 0);
+  const entries = shortened.reduce((sum, each) => sum + measureShrinkage(each), 0);
+  const needed = Math.max(removed.length, entries > DEFAULT_MAX_REMOVALS ? entries : 0);
+  if (needed <= limit) return undefined;
+  if (removed.length > limit) return explain(`${removed.length}: ${listFirst(removed, MAX_NAMED)}`, needed);
+  const names = listFirst(shortened.map(formatResource), MAX_NAMED);
+  return explain(`${entries} rules, apps or labelled nodes from ${names}`, needed);
+}
+
+function measureShrinkage({ action, before, after }: Change): number {
+  if (action !== 'update') return 0;
+  if (before?.kind === 'Policy' && after?.kind === 'Policy') return measurePolicyShrinkage(before.text, after.text);
+  return before?.kind === 'Labels' && after?.kind === 'Labels' ? before.nodes.length - after.nodes.length : 0;
 }
 
 export function isCountedRemoval({ action, isImplied }: Change): boolean {

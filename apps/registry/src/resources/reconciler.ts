@@ -201,9 +201,9 @@ export class ResourceReconciler {
       return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
     }
     const planned = planChanges(files.declarations, deployment, options, getRuleDefaults(this.#deps));
-    const excess = scope?.maxRemovals === undefined ? undefined : findExcessRemovals(planned, scope.maxRemovals);
-    if (scope !== undefined && excess !== undefined)
-      return refuse([{ ...scope.source, message: excess }, ...planned.problems]);
+    const excess = findExcessRemovals(planned, scope?.maxRemovals);
+    if (excess !== undefined)
+      return refuse([{ ...(scope?.source ?? NO_SOURCE), message: excess }, ...planned.problems]);
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     problems.push(...(await findNameReuseProblems(new StagedStore(this.#deps.store, snapshot), stage, changes)));

@@ -94,6 +94,33 @@ test('a run that exceeds maxRemovals changes nothing, however it prunes', async 
   assert.equal((await bench.apply(COMPLETE + truncated(7))).changes.length, 8);
 });
 
+test('by default a run removes at most five resources', async (t) => {
+  const bench = await open(t);
+  await bench.apply(users('alice', 'b', 'c', 'd', 'e', 'f', 'g', 'h'));
+  const { plan, accepted } = await bench.tryApply(users('alice'), { prune: true });
+  assert.equal(accepted, false);
+  assert.match(describeProblems(plan), /maxRemovals is 5 by default, .* remove 7: User b, .*"maxRemovals: 7"/);
+  assert.match(describeProblems(await bench.diff(COMPLETE + users('alice', 'b'))), /would remove 6:/);
+  assert.equal((await bench.apply(COMPLETE + users('alice', 'b', 'c'))).changes.length, 5);
+});
+
+const repeat = (count: number, line: (index: number) => string): string =>
+  Array.from({ length: count }, (_, index) => `  ${line(index)}\n`).join('');
+
+for (const [name, write] of Object.entries({
+  policy: (count: number) =>
+    `rules:\n${repeat(count, (n) => `- { name: r${n}, deny: [alice], sites: [berlin], nodes: [n${n}] }`)}`,
+  labels: (count: number) => `kind: Labels\nname: berlin\nnodes:\n${repeat(count, (n) => `n${n}: { env: prod }`)}`,
+}))
+  test(`a ${name} file that has lost more than five entries is refused, unless maxRemovals allows it`, async (t) => {
+    const bench = await open(t);
+    const limited = (limit: number): string => `kind: Deployment\nmaxRemovals: ${limit}\n---\n`;
+    await bench.apply(write(8));
+    assert.match(describeProblems(await bench.diff(write(2))), /remove 6 rules, apps or labelled nodes from /);
+    for (const text of [write(3), limited(0) + write(3), limited(6) + write(2)])
+      assert.deepEqual((await bench.diff(text)).problems, []);
+  });
+
 test('maxRemovals counts every kind of resource, but does not stop a lockout', async (t) => {
   const bench = await open(t);
   await bench.apply(`${users('alice', 'bob')}---

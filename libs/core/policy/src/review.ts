@@ -80,3 +80,4 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
   const access = diffPolicyAccess([before, outcome.policy], users, Date.now());
   return { errors: [], warnings: [...losses.map((message) => ({ line: 0, column: 0, message })), ...warnings], access };
 }
+export { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from './diff/shrinkage.ts';

@@ -7,6 +7,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
+import { confirmInTime, seemsInteractive } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -18,6 +19,7 @@ import { addPolicyEditCommands } from './policy-edits.ts';
 import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
 import { findBlankPolicyProblem } from '@xylem/policy';
+import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
@@ -142,12 +144,14 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .description('apply a policy from a file, or - for standard input')
     .option('--expect <version>', 'fail unless the active policy has this version number', readVersion)
     .option('--check', 'report errors and warnings without applying the policy')
-    .action(async (file: string, options: { expect?: number; check?: boolean }, self: Command) => {
+    .option('--yes', `accept a file with over ${DEFAULT_MAX_REMOVALS} rules and apps fewer than the active policy`)
+    .action(async (file: string, options: { expect?: number; check?: boolean; yes?: boolean }, self: Command) => {
       const text = readInputFile(file);
       // Registries before 0.7 would accept it.
       const blank = findBlankPolicyProblem(text);
       if (blank !== undefined) throw new CommandError(STATUS.usage, blank);
       const { expect: expected, check: checkOnly = false } = options;
+      if (!checkOnly && options.yes !== true) await confirmShrinkage({ file, text }, self, terminal);
       const from = file === '-' ? {} : { file };
       await printFromRegistry(terminal, self, async (registry) => {
         if (!checkOnly) await warnIfManaged(registry, { kind: 'Policy', name: 'policy' }, terminal);
@@ -176,6 +180,23 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .action(async (options: { json?: boolean }, self: Command) => {
       await printFromRegistry(terminal, self, (registry) => policyHistory(registry, options.json === true));
     });
+}
+
+/** Asks before a policy is replaced by a much shorter one. Without a terminal, rejects with a CommandError instead. */
+async function confirmShrinkage(
+  { file, text }: { readonly file: string; readonly text: string },
+  command: Command,
+  terminal: Terminal,
+): Promise<void> {
+  const { yaml } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
+    channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs),
+  );
+  const lost = measurePolicyShrinkage(yaml, text);
+  if (lost <= DEFAULT_MAX_REMOVALS) return;
+  const problem = `the file has ${lost} rules and apps fewer than the active policy`;
+  if (seemsInteractive(file === '-')) return confirmInTime(`${problem}; set it anyway?`, terminal);
+  const remedy = 'check with xylem policy diff that it is not truncated; if this is intended, add --yes';
+  throw new CommandError(STATUS.usage, `${problem}, so nothing was changed; ${remedy}`);
 }
 
 function addDiffCommand(policy: Command, terminal: Terminal): void {

@@ -6,11 +6,11 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isCiJob, isExportPartial } from '@xylem/client/profiles/config';
+import { isExportPartial } from '@xylem/client/profiles/config';
+import { confirmInTime, seemsInteractive } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
-import { canPrompt, isBackgroundJob, promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { readResourceFiles, writeResourceFiles } from './files.ts';
@@ -36,8 +36,6 @@ interface ExportFlags {
 /** Applying thousands of users needs more time and larger messages than any other administrative call. */
 const DEFAULT_DEADLINE_MS = 600_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
-/** An unattended script may have a terminal too, as under `ssh -t`. */
-const UNATTENDED_SECONDS = 30;
 /** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED, INTERNAL (a reset stream) and UNAVAILABLE. */
 const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 13, 14]);
 /** Terminal control and bidirectional override characters. */
@@ -122,8 +120,8 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
   // An unset shell variable must not turn the check off.
   if (flags.expect === '') throw new CommandError(STATUS.usage, '--expect is empty; see the revision in: xylem diff');
   const desired = readDesired(paths, flags);
-  const expectedRevision =
-    flags.expect ?? (mayAsk(paths, flags) ? await confirmRemovals(terminal, desired, command) : '');
+  const mayAsk = flags.yes !== true && flags.json !== true && seemsInteractive(paths.includes('-'));
+  const expectedRevision = flags.expect ?? (mayAsk ? await confirmRemovals(terminal, desired, command) : '');
   const request = { desired, expectedRevision };
   const response = await call(command, ({ channel, deadlineMs }) =>
     channel.unary(ResourceService.applyResources, request, deadlineMs),
@@ -146,19 +144,7 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
     throw new CommandError(STATUS.temporary, 'other commands changed some resources meanwhile; run xylem apply again');
 }
 
-/**
- * Reports whether to ask for confirmation. Scripts must keep working without `--yes`. If the files are piped to
- * standard input, the prompt can still use the terminal.
- */
-function mayAsk(paths: readonly string[], { yes, json }: DesiredFlags): boolean {
-  if (yes === true || json === true || isCiJob()) return false;
-  return (process.stdin.isTTY || paths.includes('-')) && canPrompt() && !isBackgroundJob();
-}
-
-/**
- * Asks for confirmation if several resources would be removed. Returns the confirmed revision, or '' if no prompt was
- * needed or nobody is at the terminal.
- */
+/** Asks before several resources are removed. Returns the confirmed revision, or '' if no question was needed. */
 async function confirmRemovals(
   terminal: Terminal,
   desired: resources.DesiredResources,
@@ -169,11 +155,8 @@ async function confirmRemovals(
   const removals = plan.changes.filter(({ action }) => action === 'remove');
   if (removals.length <= 1) return '';
   terminal.note(formatLines(removals.map(({ kind, name }) => `- ${kind} ${name}`)));
-  terminal.note(`continuing in ${UNATTENDED_SECONDS} s unless you press a key; --yes skips this question\n`);
-  const question = `remove ${removals.length} resources that are not in the files?`;
-  const isConfirmed = await promptYesNoIfAttended(question, (text) => terminal.note(text), UNATTENDED_SECONDS * 1_000);
-  if (isConfirmed === false) throw new CommandError(STATUS.failed, 'cancelled; nothing was changed');
-  return isConfirmed === true ? plan.revision : '';
+  await confirmInTime(`remove ${removals.length} resources that are not in the files?`, terminal);
+  return plan.revision;
 }
 
 async function fetchPlan(desired: resources.DesiredResources, command: Command): Promise<resources.ResourcePlan> {

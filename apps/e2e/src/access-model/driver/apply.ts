@@ -33,6 +33,8 @@ export async function applyChange(
   // Only what the owner has adopted can be pruned.
   await apply(deployment, documents);
   const edited = edit(deployment, documents, change);
+  // A random policy may be much shorter than the previous one.
+  if (change.do === 'setPolicy') return apply(deployment, edited, 1_000);
   const removals = documents.length - edited.length;
   if (removals > 0) {
     const { plan } = await tryApply(deployment, edited, removals - 1);

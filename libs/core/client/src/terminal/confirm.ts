@@ -1,5 +1,6 @@
+import { isCiJob } from '../profiles/config.ts';
 import { CommandError, STATUS } from './exit.ts';
-import { canPrompt, promptYesNo } from './prompt.ts';
+import { UNATTENDED_SECONDS, canPrompt, isBackgroundJob, promptYesNo, promptYesNoIfAttended } from './prompt.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Asks before a destructive change. Rejects with a CommandError unless the user agrees or `--yes` was given. */
@@ -9,4 +10,21 @@ export async function confirmOrCancel(question: string, yes: boolean | undefined
     throw new CommandError(STATUS.usage, 'cannot ask for confirmation without a terminal; add --yes to proceed');
   if (await promptYesNo(question, (text) => terminal.note(text))) return;
   throw new CommandError(STATUS.failed, 'cancelled; nothing was changed');
+}
+
+/**
+ * Reports whether a command that scripts run without `--yes` may ask a question.
+ *
+ * @param readsInput Whether the command has a file piped to it. The question can then still use the terminal.
+ */
+export function seemsInteractive(readsInput = false): boolean {
+  return !isCiJob() && (process.stdin.isTTY || readsInput) && canPrompt() && !isBackgroundJob();
+}
+
+/** Like `confirmOrCancel`, for a terminal at which nobody may sit. Silence means no. */
+export async function confirmInTime(question: string, terminal: Terminal): Promise<void> {
+  const isConfirmed = await promptYesNoIfAttended(question, (text) => terminal.note(text));
+  if (isConfirmed === true) return;
+  const silence = `no answer within ${UNATTENDED_SECONDS} s, so nothing was changed; in a script, add --yes`;
+  throw new CommandError(STATUS.failed, isConfirmed === false ? 'cancelled; nothing was changed' : silence);
 }

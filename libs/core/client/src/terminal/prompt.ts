@@ -8,6 +8,8 @@ import { KeyFileError, Secret, readSecret } from '@xylem/pki';
 import { CommandError, STATUS } from './exit.ts';
 import type { Note } from './terminal.ts';
 
+/** An unattended script may have a terminal too, as under `ssh -t`. */
+export const UNATTENDED_SECONDS = 30;
 const MAX_CHARACTERS = 4_096;
 const MAX_ATTEMPTS = 3;
 const ENTER = new Set(['\r', '\n', '\u0004']);
@@ -91,13 +93,9 @@ export async function promptLine(question: string, note: Note): Promise<string> 
   return (await promptTerminal(`${question}: `, note)).trim();
 }
 
-/** Like `promptYesNo`, but resolves with undefined if nobody presses a key within `timeoutMs`. */
-export async function promptYesNoIfAttended(
-  question: string,
-  note: Note,
-  timeoutMs: number,
-): Promise<boolean | undefined> {
-  const first = await promptIfAttended(`${question} (yes/no) `, note, timeoutMs);
+/** Like `promptYesNo`, but resolves with undefined if nobody presses a key within `UNATTENDED_SECONDS`. */
+export async function promptYesNoIfAttended(question: string, note: Note): Promise<boolean | undefined> {
+  const first = await promptIfAttended(`${question} (yes/no) `, note, UNATTENDED_SECONDS * 1_000);
   if (first === undefined) return undefined;
   const answers = [first];
   return promptYesNo(question, note, async (prompt) => answers.pop() ?? promptTerminal(prompt, note));
@@ -158,8 +156,7 @@ export async function promptUntil(prompt: string, note: Note, timeoutMs: number)
  * mode, because it would otherwise report nothing before Enter.
  */
 async function promptIfAttended(prompt: string, note: Note, timeoutMs: number): Promise<string | undefined> {
-  // Silence counts as consent here, so a refusal that was typed ahead must not be discarded.
-  if (/^no?$/i.test(await dropPasted(note))) return 'no';
+  await dropPasted(note);
   const terminal = new ReadStream(openSync(TERMINAL, 'r+')).setRawMode(true);
   note(prompt);
   try {
@@ -180,14 +177,13 @@ export async function readIfAttended(keyboard: Readable, echo: Note, timeoutMs: 
 
 /**
  * Discards lines pasted after the command and warns about them, so that the next pasted command is not taken as the
- * answer. Returns the discarded text.
+ * answer.
  */
-async function dropPasted(note: Note): Promise<string> {
+async function dropPasted(note: Note): Promise<void> {
   const first = takeWaiting();
   await sleep(PASTED_MS);
   const pasted = `${first}${takeWaiting()}`.trim();
   if (pasted !== '') note('ignored the lines pasted after this command; run them again when it finishes\n');
-  return pasted;
 }
 
 /** Reads and returns any pending terminal input without blocking. */
