@@ -94,8 +94,11 @@ for reset in 'reset-mfa sam' 'reset sam' {'set sam','add sam --replace'}' --pass
   if said publication; then exit 1; fi
 done
 admin users set sam --password-file /run/password
-said "$lost" 'all logins of sam have ended'
-for command in 'users reset-mfa sam' 'identities revoke user/sam' 'users disable sam'; do
+said 'all logins of sam have ended'
+if said publication; then exit 1; fi
+admin users reset-mfa sam
+said "$lost"
+for command in 'identities revoke user/sam' 'users disable sam'; do
   publish
   admin $command
   said "$lost"

@@ -92,7 +92,7 @@ export function userChangeConfirmation(
     consequences.push(`${name} is locked out, and their published ports are removed. ${ended}`, ACCOUNT_LOCK);
   }
   if (after.password !== '') {
-    const text = 'Setting a password removes their passkeys, the SSH keys that they added and their published ports.';
+    const text = 'Setting a password removes their passkeys and the SSH keys that they added.';
     consequences.push(before.hasPassword ? `${text} ${ended}` : text);
   }
   if (before.sshKeys.some((line) => after.sshKeys?.lines.includes(line) === false)) {

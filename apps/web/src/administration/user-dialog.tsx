@@ -52,11 +52,9 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
     const before = isNew ? undefined : users.value.value?.find((user) => user.name === name);
     const confirmation = before && userChangeConfirmation(before, request, self);
     const change = { name, deactivate: request.disabled, groups: request.groups };
-    const isReset = request.password !== '' && !request.disabled;
-    if (confirmation !== undefined && !(await confirmChange(confirmation, change, isReset ? request : undefined)))
-      return;
+    if (confirmation !== undefined && !(await confirmChange(confirmation, change))) return;
     await users.change(async () => {
-      const { root, pin, warnings: found } = await call(AdminService.putUser, request);
+      const { root, pin, warnings: found } = await call(AdminService.putUser, { ...request, keepPublications: true });
       warnings.value = found;
       const word = request.name.includes("'") ? `"${request.name}"` : request.name;
       const how = password.value === '' ? '--oidc' : `--user ${word}`;

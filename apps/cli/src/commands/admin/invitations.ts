@@ -5,7 +5,9 @@ import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import { seemsInteractive } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
@@ -26,10 +28,11 @@ export const USER_LOGIN_HELP =
 /** The request stores the lifetime as a 32-bit number of seconds. The registry enforces its own, lower limit. */
 const MAX_SECONDS = 2 ** 31;
 
-export const KEEP_PUBLICATIONS_OPTION = [
+const KEEP_PUBLICATIONS_OPTION = [
   '--keep-publications',
-  "keep the user's published ports, share links and keys, which are normally removed when credentials are reset; do not use this if a credential was stolen",
+  "keep the user's published ports, share links and keys; do not use this if a credential was stolen",
 ] as const;
+const RESET_YES_OPTION = ['--yes', "in a terminal, do not ask before removing the user's publications"] as const;
 
 export const INHERIT_OPTION = [
   '--inherit',
@@ -49,9 +52,13 @@ export async function assertEmailStored(command: Command, name: string): Promise
   );
 }
 
-/** Reads `--keep-publications`. Rejects with a CommandError if the registry would ignore it. */
-export async function readKeepPublications(command: Command, name: string): Promise<true | undefined> {
-  if (command.getOptionValue('keepPublications') !== true) return undefined;
+/**
+ * Returns whether a reset keeps the user's publications. In a terminal it asks, because only the administrator knows
+ * whether a credential was forgotten or stolen. Rejects with a CommandError if the registry cannot keep them.
+ */
+async function chooseKeepPublications(command: Command, name: string, terminal: Terminal): Promise<boolean> {
+  const { keepPublications, yes, json } = command.opts<{ keepPublications?: true; yes?: true; json?: true }>();
+  if (keepPublications !== true && (yes ?? json ?? !seemsInteractive())) return false;
   const answer = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
     channel
       .unary(AdminService.checkUserChange, { name, deactivate: false, groups: [] }, deadlineMs)
@@ -59,11 +66,19 @@ export async function readKeepPublications(command: Command, name: string): Prom
         if (!isUnimplemented(error)) throw error;
       }),
   );
-  if (answer?.canKeepPublications === true) return true;
-  throw new CommandError(
-    STATUS.failed,
-    'nothing was changed: the registry is too old for --keep-publications; upgrade it',
-  );
+  if (answer?.canKeepPublications !== true) {
+    if (keepPublications !== true) return false;
+    throw new CommandError(
+      STATUS.failed,
+      'nothing was changed: the registry is too old for --keep-publications; upgrade it',
+    );
+  }
+  if (keepPublications === true || answer.publications.length === 0) return keepPublications === true;
+  terminal.note(`${escapeUnprintable(`${name} has published: ${answer.publications.join('; ')}`)}\n`);
+  const question = 'remove these for good, because a credential may have been stolen?';
+  if ((await promptYesNoIfAttended(question, (text) => terminal.note(text))) === true) return false;
+  terminal.note('keeping them; to remove one later, run: xylem publish rm\n');
+  return true;
 }
 
 export function warningLines(warnings: readonly string[]): string {
@@ -101,12 +116,13 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     )
     .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '1d')
     .option(...KEEP_PUBLICATIONS_OPTION)
+    .option(...RESET_YES_OPTION)
     .option('--json', 'print as JSON, including the link')
     .action(async (name: string, flags: LinkFlags, self: Command) => {
       const request = {
         name,
         ttlSeconds: readSeconds(flags),
-        keepPublications: await readKeepPublications(self, name),
+        keepPublications: await chooseKeepPublications(self, name, terminal),
       };
       const { link } = await withRegistry(adminFlags(self), async (registry) => {
         // Warn, because the next `xylem apply` would restore the SSH keys that the resource files declare.
@@ -121,8 +137,9 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
       "remove a user's authenticator app, recovery codes, passkeys and published ports, and revoke their logins",
     )
     .option(...KEEP_PUBLICATIONS_OPTION)
+    .option(...RESET_YES_OPTION)
     .action(async (name: string, _: unknown, self: Command) => {
-      const keepPublications = await readKeepPublications(self, name);
+      const keepPublications = await chooseKeepPublications(self, name, terminal);
       const { warnings } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
         channel.unary(AdminService.resetUserMfa, { name, keepPublications }, deadlineMs),
       );

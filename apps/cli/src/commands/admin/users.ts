@@ -16,10 +16,8 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import {
   INHERIT_OPTION,
-  KEEP_PUBLICATIONS_OPTION,
   USER_LOGIN_HELP,
   addInvitationCommands,
-  readKeepPublications,
   warningLines,
   EMAIL_OPTION,
   assertEmailStored,
@@ -29,6 +27,11 @@ import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
 import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 import { addDelegationsCommand } from './delegations.ts';
+
+const KEEP_PUBLICATIONS_OPTION = [
+  '--keep-publications',
+  "keep the user's published ports, share links and keys when the password changes (the default)",
+] as const;
 
 export interface AddUserOptions {
   readonly name: string;
@@ -43,7 +46,6 @@ export interface AddUserOptions {
   readonly email?: string | undefined;
   readonly replace: boolean;
   readonly inherit?: boolean | undefined;
-  readonly keepPublications?: boolean | undefined;
 }
 
 export interface AddedUser {
@@ -89,7 +91,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     keepDisabled: true,
     email: options.email,
     inherit: options.inherit,
-    keepPublications: options.keepPublications,
+    keepPublications: true,
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
     logins: logins && { names: [...logins] },
@@ -284,10 +286,9 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       if (replace && groups !== undefined)
         await confirmUserChange(self, { name: known, deactivate: false, groups: [...groups] }, terminal);
       const logins = options.login === false ? [] : options.login;
-      const keepPublications = await readKeepPublications(self, known);
       const password = await newPassword(options, known, terminal);
       const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
-      const user = { name: known, groups, password, sshKeys, logins, email, replace, inherit, keepPublications };
+      const user = { name: known, groups, password, sshKeys, logins, email, replace, inherit };
       await printFromRegistry(terminal, self, async (registry) => {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
@@ -330,7 +331,7 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
     .option('--remove-ssh-key <file|fingerprint>', "remove a public key and end the user's logins (repeatable)", append)
     .option(
       '--password',
-      "prompt for a new password; ends the user's logins, and removes their passkeys and publications",
+      "prompt for a new password; ends the user's logins, and removes their passkeys; after a theft, use xylem users reset",
     )
     .option('--password-file <file>', 'read the new password from a file with mode 0600, or - for standard input')
     .option(...EMAIL_OPTION)
@@ -349,9 +350,8 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
         if (Object.values(edit).flat().length > 0) await warnIfManaged(registry, { kind: 'User', name }, terminal);
       });
       if (edit.removeGroups.length > 0) await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
-      const keepPublications = await readKeepPublications(self, name);
       const password = await readChangedPassword(flags, name, terminal);
-      const request = { name, ...edit, keepPublications, password: password?.reveal() ?? '' };
+      const request = { name, ...edit, keepPublications: true, password: password?.reveal() ?? '' };
       await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, before, flags.json === true));
       await assertEmailStored(self, name);
     });

@@ -292,7 +292,6 @@ function loginInstructions(root: string, { admin }: ServerFiles, adminFlag: stri
   return [
     `xylem login --root ${root} --user NAME --pin ${pin}`,
     `to reset the password, run on this server: xylem users add NAME --replace${adminFlag}`,
-    "  (add --keep-publications to keep the user's published ports and share links)",
   ];
 }
 

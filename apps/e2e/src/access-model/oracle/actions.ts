@@ -166,7 +166,7 @@ const USER_EFFECTS = {
     onUser(
       (user) => user.kind === 'password' && !user.isDisabled,
       (user, state, action) => {
-        revoke(user, state, action);
+        revoke(user, state, { keepPublications: true, ...action });
         giveSecret(state, user);
       },
     ),

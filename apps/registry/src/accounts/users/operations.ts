@@ -34,7 +34,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
     mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, context) => {
-      const { password, replace, keepGroups, sshKeys, logins, keepPublications: keepsPublications } = request;
+      const { password, replace, keepGroups, sshKeys, logins, keepPublications: keepsPublications = true } = request;
       const disabled = request.keepDisabled === true ? undefined : request.disabled;
       const name = normalizeName(request.name);
       const groups = keepGroups ? undefined : normalizeGroups(request.groups);
@@ -183,7 +183,7 @@ function editFromWire(request: admin.UpdateUserRequest): UserEdit {
     password: request.password === '' ? undefined : request.password,
     disabled: request.disabled,
     email: request.email,
-    keepsPublications: request.keepPublications,
+    keepsPublications: request.keepPublications ?? true,
   };
 }
 

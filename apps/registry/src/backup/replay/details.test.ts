@@ -85,12 +85,12 @@ test('after a password change, suggests the command that keeps the most and says
   };
   const totp = { secret: 'A'.repeat(32), lastStep: 0, addedAtMs: 1 };
   const withApp = { ...user, [factorKey('alice')]: { totp, recoveryCodes: [], failures: {} } };
-  const removed = '1 passkey, the publication at 20001';
+  const removed = '1 passkey';
   for (const [saved, entries, command, losses] of [
     [withApp, [changed], 'xylem users set alice --password', removed],
-    [user, [changed], 'xylem users reset alice', removed],
-    [user, [changed, addedApp], 'xylem users reset alice', `the authenticator app, ${removed}`],
-    [user, [addedApp], 'xylem users reset-mfa alice', removed],
+    [user, [changed], 'xylem users reset alice --keep-publications', removed],
+    [user, [changed, addedApp], 'xylem users reset alice --keep-publications', `the authenticator app, ${removed}`],
+    [user, [addedApp], 'xylem users reset-mfa alice --keep-publications', removed],
     [{ [userKey('alice')]: ALICE }, [changed], 'xylem users reset alice', undefined],
   ] as const) {
     const { lost } = await replay(t, saved, ...entries);

@@ -16,9 +16,12 @@ export function describeRecovery(
 ): RestoreItem {
   const { name } = user;
   const losses = listLosses(store, user, recovery);
+  // The restore lost the credential, and nobody stole it.
+  const keep = user.published.length === 0 ? [] : ['--keep-publications'];
   return {
     text: `user/${name} ${problem}${losses.length === 0 ? '' : `; the command also removes: ${losses.join(', ')}`}`,
-    command: recovery === 'set-password' ? xylem('users', 'set', name, '--password') : xylem('users', recovery, name),
+    command:
+      recovery === 'set-password' ? xylem('users', 'set', name, '--password') : xylem('users', recovery, name, ...keep),
   };
 }
 
@@ -41,6 +44,5 @@ function listLosses(store: RestoredStore, user: UserRecord, recovery: Recovery):
     ...(hasApp && recovery === 'reset' ? ['the authenticator app'] : []),
     ...count(user.passkeys, 'passkey'),
     ...count(sshKeys, 'SSH key'),
-    ...user.published.map(({ at }) => `the publication at ${at}`),
   ];
 }

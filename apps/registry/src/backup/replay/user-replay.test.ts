@@ -56,7 +56,7 @@ saved factors/bob {totp: {}}
 99s user.invitation user/cid
 > ~ users/bob -invitation
 > withdrawn: user/bob: cancelled the reset link
-> lost: user/bob got a new password or link; the command also removes: the authenticator app, 2 SSH keys, the publication at a.example => xylem users reset bob
+> lost: user/bob got a new password or link; the command also removes: the authenticator app, 2 SSH keys => xylem users reset bob --keep-publications
 
 # a revocation removes what the user added, and the publications unless it kept them
 saved users/bob {published: [{at: a.example}]}
