@@ -82,4 +82,15 @@ test('removals by xylem apply', async (t) => {
     assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export --partial'), /name: u4\s+status 0/);
     assert.match(await type('XYLEM_EXPORT_PARTIAL=ture xylem export'), /PARTIAL "ture"; use 1 or 0\s+status 2/);
   });
+
+  await t.test("the tutorial's cure for a lost password keeps publications, and a reset asks", async () => {
+    const policy = machine.secret('p.yaml', `admins: [alice]\nrules: []\n`);
+    const port = machine.secret('port.yaml', 'kind: Publication\nname: 20000\nuser: alice\nto: web.berlin:80\n');
+    assert.match(await machine.run(['apply', policy, port, '--owner', 'web']), /^0 /);
+    const password = machine.secret('new-password', 'another long password');
+    assert.match(await machine.run(['users', 'add', 'alice', '--replace', '--password-file', password]), /^0 /);
+    const question = /alice has published: 20000.*stolen\?/s;
+    assert.match(await type('xylem users reset alice', [question, () => '\n']), /keeping them.*status 0/s);
+    assert.match(await type('xylem users reset-mfa alice', [question, () => 'yes\n']), /removed from alice.*20000/s);
+  });
 });

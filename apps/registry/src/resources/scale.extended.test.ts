@@ -39,7 +39,7 @@ for (const { name, open } of STORES) {
     const target = await timed('second half', () => openResourceBench(t, store));
     assert.deepEqual(listChanges(await timed('diff', () => target.diff(files, { prune: true }))), []);
     assert.deepEqual(await target.exportFiles(), files);
-    await timed('prune', () => target.apply(POLICY, { prune: true }));
+    await timed('prune', () => target.apply(`kind: Deployment\nmaxRemovals: 100000\n---\n${POLICY}`, { prune: true }));
     assert.equal((await listStoredValues(store, USERS_PREFIX)).length, 0);
     assert.equal((await listStoredValues(store, REVOCATIONS_PREFIX)).length, USERS);
   });

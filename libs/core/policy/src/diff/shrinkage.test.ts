@@ -4,7 +4,7 @@ import { measurePolicyShrinkage } from './shrinkage.ts';
 
 const rules = (...names: string[]): string =>
   `rules:\n${names.map((name) => `  - { name: ${name}, allow: [alice], sites: [berlin], nodes: ['web:22'] }\n`).join('')}`;
-const APP = 'apps:\n  wiki.example.com: { to: web.berlin:80, exclusive: true }\n';
+const APP = 'apps:\n  wiki.example.com: { upstream: web.berlin:80, exclusive: true }\n';
 
 for (const [name, before, after, expected] of [
   ['removed rules count', rules('a', 'b', 'c'), rules('a'), 2],
