@@ -1,13 +1,16 @@
 /** Decides which errors a client may see. */
 import { status as Status } from '@grpc/grpc-js';
 import { AuditError } from '@xylem/audit';
+import { UNANSWERED } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { RecordError, StoreDownError } from './store/registry-store.ts';
+import { RecordError, StoreDownError, UnknownCommitError } from './store/registry-store.ts';
 
 /** Returns the error to send to an HTTP client, who may be anonymous, or undefined for an internal error. */
 export function toRequestError(error: unknown): RegistryRequestError | undefined {
   if (error instanceof RegistryRequestError) return error;
+  if (error instanceof UnknownCommitError)
+    return new RegistryRequestError('unavailable', 'the store is unavailable', '', { reason: UNANSWERED });
   if (error instanceof StoreDownError)
     return new RegistryRequestError('unavailable', 'the store is unavailable', 'try again');
   if (error instanceof AuditError)
@@ -21,6 +24,8 @@ export function toStatusError(error: unknown): unknown {
     const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
     return new StatusError(error.grpcStatus, detail, { cause: error, reason: error.reason });
   }
+  if (error instanceof UnknownCommitError)
+    return new StatusError(Status.UNAVAILABLE, error.message, { cause: error, reason: UNANSWERED });
   if (error instanceof StoreDownError || error instanceof AuditError)
     return new StatusError(Status.UNAVAILABLE, error.message, { cause: error });
   return error instanceof RecordError ? new StatusError(Status.INTERNAL, error.message, { cause: error }) : error;

@@ -1,4 +1,5 @@
-import { reportUnconfirmedChange } from '@xylem/base';
+import { findOutcomeCheck, reportUnconfirmedChange } from '@xylem/base';
+import { sendChange } from './changes.ts';
 import { apiRequest } from './session.ts';
 
 /** The part of a generated unary method definition that the web UI needs. */
@@ -12,7 +13,9 @@ export interface Method<Request, Response> {
 export async function call<Request, Response>(method: Method<Request, Response>, request: Request): Promise<Response> {
   // `fetch` needs a body with its own ArrayBuffer.
   const body = new Uint8Array(method.requestSerialize(request));
-  const response = await apiRequest('POST', `/rpc${method.path}`, body);
+  const path = `/rpc${method.path}`;
+  const isRead = findOutcomeCheck(method.path, request) === undefined;
+  const response = await (isRead ? apiRequest('POST', path, body) : sendChange(path, body));
   return reportUnconfirmedChange(decode(method, await response.arrayBuffer()));
 }
 

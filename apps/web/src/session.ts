@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { UNANSWERED } from '@xylem/base';
 import { deviceName } from './device-name.ts';
 import type { FactorChallenge, FactorResult } from './mfa/api.ts';
 import { fetchWithBusyRetry } from './busy-retry.ts';
@@ -40,9 +41,12 @@ export class RequestFailedError extends Error {
   readonly status: number;
   /** The registry's error code, such as `password-required`, or an empty string. */
   readonly code: string;
+  /** Whether the request was sent and may have been executed. */
+  readonly isUnanswered: boolean;
 
-  constructor(status: number, message: string, code = '') {
+  constructor(status: number, message: string, code = '', isUnanswered = false) {
     super(message);
+    this.isUnanswered = isUnanswered;
     this.code = code;
     this.status = status;
   }
@@ -54,6 +58,7 @@ export const LOGIN_TOO_OLD = 'login-too-old';
 const TIMEOUT_MS = 15_000;
 const SIGNED_OUT = 401;
 const FORBIDDEN = 403;
+const SERVER_ERROR = 500;
 /** The localStorage key for the name of the root proxy where the user signed in. All tabs share it. */
 const HOME = 'xylem-home';
 /** The localStorage key for the user who signed in last. */
@@ -132,15 +137,18 @@ export async function askForSecondFactor(): Promise<void> {
 /**
  * Sends an authenticated request, by default with a 15-second timeout. If the request requires new second-factor
  * verification or a fresh sign-in, prompts the user and retries. Rejects with a RequestFailedError.
+ *
+ * @param isRepeatable Whether another root proxy may get the request if the first has stopped without answering.
  */
 export async function apiRequest(
   method: 'GET' | 'POST',
   path: string,
   body?: BodyInit,
   until?: AbortSignal,
+  isRepeatable = true,
 ): Promise<Response> {
   const send = (deadline = AbortSignal.timeout(TIMEOUT_MS)): Promise<Response> =>
-    sendAuthenticated(method, path, body, deadline);
+    sendAuthenticated(method, path, body, deadline, isRepeatable);
   return send(until).catch(async (error: Error) => {
     if (!(error instanceof RequestFailedError)) throw error;
     if (error.code === LOGIN_TOO_OLD) {
@@ -165,6 +173,7 @@ async function sendAuthenticated(
   path: string,
   body: BodyInit | undefined,
   until: AbortSignal,
+  isRepeatable: boolean,
 ): Promise<Response> {
   if (reloadIfUserChanged()) throw new RequestFailedError(0, 'Someone else has signed in.');
   const url = sessionUrl(path);
@@ -174,7 +183,8 @@ async function sendAuthenticated(
     return checkResponse(first);
   // The root proxy that held the session has stopped or restarted.
   const isBack = await reauthenticate(url, path).catch(() => false);
-  const response = isBack ? await request(method, sessionUrl(path), body, until) : first;
+  const mayRepeat = isRepeatable || !(await readFailure(first.clone())).isUnanswered;
+  const response = isBack && mayRepeat ? await request(method, sessionUrl(path), body, until) : first;
   if (response.ok || response.status !== SIGNED_OUT) return checkResponse(response);
   return checkResponse(response).catch(async (error: Error) => {
     if (isReplacingLogin) throw error;
@@ -189,23 +199,26 @@ async function sendAuthenticated(
 }
 
 async function request(method: 'GET' | 'POST', url: string, body: BodyInit | undefined, until: AbortSignal) {
+  // A browser does not tell whether a failed request was sent, unless it is offline.
+  const maySend = navigator.onLine;
   return fetchWithBusyRetry(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
-    throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.');
+    throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.', '', maySend);
   });
 }
 
 /** Returns a successful response, and rejects with a RequestFailedError otherwise. */
 async function checkResponse(response: Response): Promise<Response> {
   if (response.ok) return response;
+  throw await readFailure(response);
+}
+
+async function readFailure(response: Response): Promise<RequestFailedError> {
+  const { status } = response;
   const payload: unknown = await response.json().catch(() => undefined);
-  const detail =
-    typeof payload === 'object' && payload !== null && 'error' in payload ? String(payload.error) : undefined;
-  const code = typeof payload === 'object' && payload !== null && 'code' in payload ? String(payload.code) : '';
-  throw new RequestFailedError(
-    response.status,
-    detail ?? `The root proxy answered with status ${response.status}.`,
-    code,
-  );
+  const { error, code = '', reason } = Object(payload) as Partial<Record<'error' | 'code' | 'reason', string>>;
+  // A server error without a message comes from a load balancer or CDN, which may have passed the request on.
+  const isUnanswered = reason === UNANSWERED || (error === undefined && status >= SERVER_ERROR);
+  return new RequestFailedError(status, error ?? `The root proxy answered with status ${status}.`, code, isUnanswered);
 }
 
 /**

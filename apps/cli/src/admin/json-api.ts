@@ -1,7 +1,7 @@
 /** Sends requests to the public JSON API: to a registry over HTTPS, or to a root proxy over gRPC. */
 import { request as httpRequest } from 'node:http';
 import type { IncomingMessage } from 'node:http';
-import { errorMessage } from '@xylem/base';
+import { describeUnknownOutcome, errorMessage, parseJson } from '@xylem/base';
 import { HTTP1_PROTOCOL, openMutualTls } from '@xylem/connection';
 import { encodedMethod } from '@xylem/grpc';
 import { JsonGateway, ROOT_PROXY_ROUTES } from '@xylem/grpc/json';
@@ -60,9 +60,17 @@ async function sendToRegistry(flags: AdminFlags, { method, url, body }: ApiReque
     );
     return { status: response.statusCode ?? 0, text: String(await readBody(response, MAX_RESPONSE_BYTES)) };
   } catch (error) {
-    const message = `no response from the registry: ${errorMessage(error)}; a change may still have been made`;
-    throw new CommandError(STATUS.unavailable, message, { cause: error });
+    const message = `no response from the registry: ${errorMessage(error)}`;
+    if (!isChange({ method, url, body })) throw new CommandError(STATUS.unavailable, message, { cause: error });
+    throw new CommandError(STATUS.temporary, `${message}; ${describeUnknownOutcome('audit')}`, { cause: error });
   } finally {
     socket.destroy();
   }
+}
+
+function isChange({ method, url, body }: ApiRequest): boolean {
+  const { pathname, searchParams } = new URL(url, 'https://api.invalid');
+  const isDryRun =
+    searchParams.get('checkOnly') === 'true' || Reflect.get(Object(parseJson(body)), 'checkOnly') === true;
+  return method !== 'GET' && pathname !== '/v1/resources/diff' && !isDryRun;
 }

@@ -4,7 +4,7 @@
  * untrusted, so it is returned without being parsed. See docs/internals/decisions/one-api.md.
  */
 import { randomUUID } from 'node:crypto';
-import { CountQuota } from '@xylem/base';
+import { CountQuota, UNANSWERED } from '@xylem/base';
 import { JSON_ERROR_STATUS, JsonApiError } from '@xylem/grpc/json';
 import type { JsonResponse } from '@xylem/grpc/json';
 import { withDeadline } from '@xylem/net';
@@ -43,8 +43,8 @@ export class RootProxyApiCalls {
   }
 
   /**
-   * Resolves with a root proxy's response. Rejects with a JsonApiError. Calls may have side effects, so they are never
-   * retried.
+   * Resolves with a root proxy's response. Rejects with a JsonApiError or a RegistryRequestError. Calls may have side
+   * effects, so they are never retried.
    *
    * @param relay The IP address from which the user's connection came. A root proxy at that address is preferred.
    * Otherwise the oldest session is used, so that no root proxy can attract calls by reconnecting.
@@ -65,10 +65,9 @@ export class RootProxyApiCalls {
       session.send({ ...call, id });
       const answer = await withDeadline(promise, ANSWER_MS);
       if (answer !== undefined) return answer;
-      throw new JsonApiError(
-        'unavailable',
-        `root proxy ${session.proxy} did not answer; a change may still have been made`,
-      );
+      throw new RegistryRequestError('unavailable', `root proxy ${session.proxy} did not answer`, '', {
+        reason: UNANSWERED,
+      });
     } finally {
       this.#waiting.delete(id);
       this.#perUser.release(call.user);

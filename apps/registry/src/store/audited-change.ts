@@ -1,4 +1,5 @@
 import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { noteChange } from './request-progress.ts';
 
 /**
  * Runs a change that must be audited. The audit entry is written to disk first, and a second entry follows if the
@@ -13,6 +14,7 @@ export async function runAudited(
   let done = false;
   try {
     done = await run();
+    if (done) noteChange();
     return done;
   } finally {
     if (!done) audit.record({ ...entry, outcome: 'failed' });

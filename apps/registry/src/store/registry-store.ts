@@ -17,6 +17,9 @@ export class StoreDownError extends Error {
   }
 }
 
+/** A transaction was sent, and may have been applied or may still be. */
+export class UnknownCommitError extends StoreDownError {}
+
 /** A stored record is invalid. This is an error so that a corrupt record is never mistaken for a missing one. */
 export class RecordError extends Error {
   constructor(key: string) {
@@ -42,7 +45,8 @@ export interface RegistryStore {
   scan(prefix: string, after: string): AsyncIterable<KeyValue>;
   /**
    * Commits a transaction. Resolves with false if a compared key has changed, in which case the caller should read
-   * again. Rejects with a StoreDownError if the outcome cannot be determined.
+   * again; the transaction has then not been applied, and never will be. Rejects with an UnknownCommitError if the
+   * outcome cannot be determined, and with another StoreDownError if nothing was written.
    */
   commit(plan: TransactionPlan): Promise<boolean>;
   /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
@@ -131,22 +135,25 @@ class Store implements RegistryStore {
       equals: modRevision,
     }));
     const deadline = performance.now() + BUDGET_MS;
+    // Why an attempt has no known outcome. From then on, only finding its values or a successful attempt settles it.
+    let doubt: string | undefined;
     for (;;) {
       const stamps = this.#stamp(success);
       const outcome = await this.#attempt({ type: 'txn', compares, success: [...success, ...stamps], failure: [] });
-      if (outcome.status === 'done') {
-        const succeeded = outcome.result.type === 'txn' && outcome.result.succeeded;
-        if (succeeded && stamps.length > 0) this.mirror.wrote(outcome.header.revision);
-        return succeeded;
+      if (outcome.status === 'done' && outcome.result.type === 'txn' && outcome.result.succeeded) {
+        if (stamps.length > 0) this.mirror.wrote(outcome.header.revision);
+        return true;
       }
-      if (outcome.status === 'unknown') {
-        const wasApplied = await this.#wasApplied(success);
-        for (const { key } of wasApplied ? stamps : []) this.mirror.wrote((await this.#get(key))?.modRevision ?? 0n);
-        return wasApplied;
-      }
+      if (outcome.status === 'unknown') doubt = outcome.detail;
+      if (doubt !== undefined && (await this.#wasApplied(success, stamps, doubt))) return true;
       // An expired lease has deleted its record, so the comparisons would have failed too.
-      if (outcome.cause === 'lease-not-found') return false;
-      if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
+      if (outcome.status === 'done' || (outcome.status === 'failed' && outcome.cause === 'lease-not-found')) {
+        if (doubt === undefined) return false;
+        // The doubtful attempt may itself have caused the conflict, and been overwritten since.
+        throw new UnknownCommitError(doubt);
+      }
+      if ((outcome.status === 'failed' && outcome.cause !== 'unavailable') || !this.#mayRetry(deadline))
+        throw doubt === undefined ? new StoreDownError(outcome.detail) : new UnknownCommitError(doubt);
       await waitFor('the store', sleep(RETRY_MS));
     }
   }
@@ -162,13 +169,18 @@ class Store implements RegistryStore {
    * them in the store proves that it was. If they are absent, the transaction may still be in flight. Retrying is safe
    * in that case, because the retry compares revisions and so at most one of the two transactions can succeed.
    */
-  async #wasApplied(steps: readonly TxnStep[]): Promise<boolean> {
-    for (const step of steps) {
-      if (step.type === 'get') continue;
-      const found = await this.#get(step.key);
-      if (found?.value !== (step.type === 'put' ? step.value : undefined)) return false;
+  async #wasApplied(steps: readonly TxnStep[], stamps: readonly TxnStep[], doubt: string): Promise<boolean> {
+    try {
+      for (const step of steps) {
+        if (step.type === 'get') continue;
+        const found = await this.#get(step.key);
+        if (found?.value !== (step.type === 'put' ? step.value : undefined)) return false;
+      }
+      for (const { key } of stamps) this.mirror.wrote((await this.#get(key))?.modRevision ?? 0n);
+      return true;
+    } catch (error) {
+      throw error instanceof StoreDownError ? new UnknownCommitError(doubt) : error;
     }
-    return true;
   }
 
   /** Returns the step that stamps a transaction, if it changes mirrored records. See checkpoints.ts. */

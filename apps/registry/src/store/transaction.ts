@@ -1,4 +1,5 @@
 /** Builds, audits and retries compare-and-swap transactions. `Collection` uses these for changes to a single record. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
@@ -8,7 +9,11 @@ import type { RegistryStore } from './registry-store.ts';
 
 export type ChangeEntry = Omit<AuditEntry, 'outcome'>;
 
-const MAX_ATTEMPTS = 16;
+/** Every conflict means that another writer has succeeded, so this many concurrent writers of one record all succeed. */
+const MAX_ATTEMPTS = 64;
+/** Later attempts follow a random pause, so that many writers do not collide, and audit their failure, in every round. */
+const IMMEDIATE_ATTEMPTS = 2;
+const MAX_PAUSE_MS = 100;
 
 /**
  * Repeats a round of reading and committing until a round has a result. `round` must resolve with undefined on a write
@@ -16,6 +21,7 @@ const MAX_ATTEMPTS = 16;
  */
 export async function retryOnConflict<Result>(round: () => Promise<Result | undefined>): Promise<Result> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    if (attempt >= IMMEDIATE_ATTEMPTS) await sleep(Math.random() * MAX_PAUSE_MS);
     const result = await round();
     if (result !== undefined) return result;
   }

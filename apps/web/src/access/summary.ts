@@ -1,5 +1,6 @@
 import { effect, signal } from '@preact/signals';
 import { reportUnconfirmedChange } from '@xylem/base';
+import { sendChange } from '../changes.ts';
 import { apiRequest, session } from '../session.ts';
 
 /** A node for which the user can request access, or additional privileges. */
@@ -31,7 +32,9 @@ export const accessSummary = signal(EMPTY);
 
 /** Sends a command of the registry's access request API. Rejects with a RequestFailedError. */
 export async function postAccessCommand<Result>(command: object): Promise<Result> {
-  return (await apiRequest('POST', '/api/access-requests', JSON.stringify({ command })))
+  const [path, body] = ['/api/access-requests', JSON.stringify({ command })];
+  const isRead = ['summary', 'list', 'show'].includes(String(Reflect.get(command, 'action')));
+  return (await (isRead ? apiRequest('POST', path, body) : sendChange(path, body)))
     .json()
     .then(reportUnconfirmedChange) as Promise<Result>;
 }

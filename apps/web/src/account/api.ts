@@ -1,5 +1,6 @@
 import { reportUnconfirmedChange } from '@xylem/base';
 import { Query } from '../ui/query.tsx';
+import { sendChange } from '../changes.ts';
 import { apiRequest, RequestFailedError } from '../session.ts';
 import type { FactorChallenge } from '../mfa/api.ts';
 import type { RegistrationChallenge } from './create-passkey.ts';
@@ -33,7 +34,8 @@ const BAD_REQUEST = 400;
 export const ownAccount = new Query(fetchOwnAccount);
 
 export async function postAccountRequest(body: object, path = '/api/account'): Promise<OwnAccount> {
-  return (await apiRequest('POST', path, JSON.stringify(body)))
+  const text = JSON.stringify(body);
+  return (await (text === '{}' ? apiRequest('POST', path, text) : sendChange(path, text)))
     .json()
     .then(reportUnconfirmedChange) as Promise<OwnAccount>;
 }

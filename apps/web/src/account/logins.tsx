@@ -1,5 +1,6 @@
 import { reportUnconfirmedChange } from '@xylem/base';
 import { Query, QueryResult } from '../ui/query.tsx';
+import { sendChange } from '../changes.ts';
 import { apiRequest } from '../session.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { formatDateTime } from '../ui/time.ts';
@@ -21,7 +22,8 @@ interface Logins {
 export const ownLogins = new Query(() => change({}));
 
 async function change(wanted: object): Promise<Logins> {
-  return (await apiRequest('POST', '/api/logins', JSON.stringify(wanted)))
+  const [path, body] = ['/api/logins', JSON.stringify(wanted)];
+  return (await (body === '{}' ? apiRequest('POST', path, body) : sendChange(path, body)))
     .json()
     .then(reportUnconfirmedChange) as Promise<Logins>;
 }

@@ -1,7 +1,7 @@
 /** Dialogs and requests for deleting, renaming and creating entries in the file browser. */
 import { useSignal } from '@preact/signals';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import { apiRequest } from '../session.ts';
+import { sendChange } from '../changes.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
@@ -27,7 +27,7 @@ export function confirmDeletion(at: RemoteDirectory, { name, kind, isLink }: Rem
 
 export async function deleteEntry(at: RemoteDirectory, { name }: RemoteEntry): Promise<void> {
   const url = fileApiUrl(at, 'delete', join(at.folder, name));
-  await apiRequest('POST', url, undefined, AbortSignal.timeout(DELETE_TIMEOUT_MS));
+  await sendChange(url, undefined, AbortSignal.timeout(DELETE_TIMEOUT_MS));
 }
 
 interface NameDialogProps {
@@ -53,7 +53,7 @@ export function NameDialog({ at, name, onChanged, onClose }: NameDialogProps) {
     const to = join(at.folder, wanted);
     const url =
       name === '' ? fileApiUrl(at, 'new-folder', to) : fileApiUrl(at, 'rename', join(at.folder, name), { to });
-    await apiRequest('POST', url);
+    await sendChange(url);
     onClose();
     onChanged();
   };

@@ -90,3 +90,4 @@ export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './compat/format-1.ts';
 export type { RateLimits } from './quotas.ts';
 export { onUnconfirmedChange, reportUnconfirmedChange } from './unconfirmed.ts';
+export { UNANSWERED, describeUnknownOutcome, findOutcomeCheck } from './unknown-outcome.ts';

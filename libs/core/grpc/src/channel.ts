@@ -2,7 +2,7 @@ import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
-import { assert, errorMessage, toPrintableAscii } from '@xylem/base';
+import { UNANSWERED, assert, errorMessage, toPrintableAscii } from '@xylem/base';
 import { toConnectError, ConnectError, connectTimeoutError, serverClosedError, stopKeepalives } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
@@ -39,6 +39,7 @@ export class GrpcChannel {
   #uploads: Uploads | undefined;
   /** The first error of the socket. */
   #failure: Error | undefined;
+  #hasGoaway = false;
 
   constructor(options: GrpcChannelOptions) {
     this.#options = options;
@@ -84,6 +85,7 @@ export class GrpcChannel {
 
   #watch(session: ClientHttp2Session, socket: TLSSocket): void {
     const goaway = (reason = ''): void => {
+      this.#hasGoaway = true;
       const detail =
         reason === '' ? 'the server is not accepting new streams' : `the server is closing the connection: ${reason}`;
       this.#lost.resolve({ kind: 'goaway', detail });
@@ -128,8 +130,9 @@ export class GrpcChannel {
   }
 
   /**
-   * Makes a unary call, connecting first if necessary. Rejects with a StatusError. The deadline uses a local timer,
-   * because grpc-js deadlines are affected by wall clock changes.
+   * Makes a unary call, connecting first if necessary. Rejects with a StatusError, whose reason is `unanswered` if the
+   * request was sent and no status came back. The deadline uses a local timer, because grpc-js deadlines are affected by
+   * wall clock changes.
    */
   async unary<Request, Response>(
     { path, requestSerialize, responseDeserialize }: MethodDefinition<Request, Response>,
@@ -144,22 +147,31 @@ export class GrpcChannel {
     return new Promise((resolve, reject) => {
       const headers = new Metadata();
       headers.set(TIMEOUT_HEADER, String(Math.ceil(deadlineMs)));
+      let silence: string | undefined;
+      const serialize = (value: Request): Buffer => {
+        const bytes = requestSerialize(value);
+        if (!this.#hasGoaway) silence = UNANSWERED;
+        return bytes;
+      };
       const call = client.makeUnaryRequest(
         path,
-        requestSerialize,
+        serialize,
         responseDeserialize,
         request,
         headers,
         (error, response) => {
           clearTimeout(timer);
-          const reason = error?.metadata.get(REASON_TRAILER)[0]?.toString();
+          // A server refuses a unary call with a Trailers-Only response, which has a content type. A status that grpc-js
+          // makes up for a lost connection has no metadata.
+          const isAnswered = error?.metadata.get('content-type').length !== 0;
+          const reason = isAnswered ? error?.metadata.get(REASON_TRAILER)[0]?.toString() : silence;
           if (error !== null) reject(new StatusError(error.code, error.details, { cause: error, reason }));
           else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
           else resolve(response);
         },
       );
       const timer = setTimeout(() => {
-        reject(new StatusError(Status.DEADLINE_EXCEEDED, `no response within ${deadlineMs} ms`));
+        reject(new StatusError(Status.DEADLINE_EXCEEDED, `no response within ${deadlineMs} ms`, { reason: silence }));
         call.cancel();
       }, deadlineMs);
     });

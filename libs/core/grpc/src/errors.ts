@@ -1,4 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
+import { UNANSWERED, describeUnknownOutcome, findOutcomeCheck } from '@xylem/base';
 
 /** The trailer that carries `StatusError.reason` in a unary call. */
 export const REASON_TRAILER = 'xylem-reason';
@@ -22,4 +23,16 @@ export class StatusError extends Error {
     this.detail = detail;
     this.reason = options?.reason;
   }
+}
+
+/** The reason code of a change that may or may not have been made. */
+export const OUTCOME_UNKNOWN = 'outcome-unknown';
+
+/** Says that the outcome is unknown if a change was not answered. Any other error is returned as it is. */
+export function explainUnanswered(error: unknown, path: string, request: unknown): unknown {
+  if (!(error instanceof StatusError && error.reason === UNANSWERED)) return error;
+  const check = findOutcomeCheck(path, request);
+  if (check === undefined) return error;
+  const detail = `${error.detail || 'the connection was lost'}; ${describeUnknownOutcome(check)}`;
+  return new StatusError(error.code, detail, { cause: error, reason: OUTCOME_UNKNOWN });
 }

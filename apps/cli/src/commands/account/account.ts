@@ -82,13 +82,19 @@ export function loginDirectory(command: Command): string {
 
 export function requestAccount(directory: string, request: AccountRequest): Promise<AccountSummary> {
   return sendAccountRequest(directory, request, proxyTo).catch((error: unknown) => {
-    throw toAccountError(error);
+    throw toAccountError(error, request.change);
   });
 }
 
-export function toAccountError(error: unknown): unknown {
-  if (!(error instanceof EnrolmentError && error.code === 'unknown')) return toRegistryRequestError(error);
+export function toAccountError(error: unknown, change?: AccountRequest['change']): unknown {
+  if (!(error instanceof EnrolmentError && error.code === 'unknown'))
+    return toRegistryRequestError(error, change && findAccountCheck(change.action));
   return new CommandError(STATUS.unavailable, 'the registry is too old to manage accounts; upgrade the root cluster');
+}
+
+function findAccountCheck(action: string): string {
+  if (action.includes('password')) return 'login';
+  return action.includes('ssh') ? 'ssh-keys ls' : 'mfa ls';
 }
 
 /** Applies a change, and asks for a second factor or the current password only if the registry requires it. */
@@ -110,11 +116,11 @@ export async function changeAccount(
   try {
     if (passwordFile === undefined) return await send();
   } catch (error) {
-    if (!(error instanceof EnrolmentError && error.code === 'password-required')) throw toAccountError(error);
+    if (!(error instanceof EnrolmentError && error.code === 'password-required')) throw toAccountError(error, change);
   }
   const password = await readPassword(passwordFile, '--password-file', 'current password', terminal);
   return send(password.reveal()).catch((error: unknown) => {
-    throw toAccountError(error);
+    throw toAccountError(error, change);
   });
 }
 

@@ -135,7 +135,7 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
     proxyTo,
   ).catch((error: unknown) => {
     remove();
-    return explain(error);
+    return explain(error, true);
   });
   copySiteKeys(config.identityDir, directory);
   const { mode: transport } = loadTransportSettings(connectionFlags(self));
@@ -254,13 +254,15 @@ function loadLogin(command: Command): ClientConfig {
 }
 
 function request({ identityDir }: ClientConfig, revoke?: string): Promise<readonly Delegation[]> {
-  return requestDelegations(identityDir, proxyTo, revoke).catch(explain);
+  return requestDelegations(identityDir, proxyTo, revoke).catch((error: unknown) =>
+    explain(error, revoke !== undefined),
+  );
 }
 
-function explain(error: unknown): never {
+function explain(error: unknown, isChange: boolean): never {
   if (error instanceof EnrolmentError && error.code === 'unknown')
     throw new CommandError(STATUS.protocol, 'the registry is too old for delegated logins; upgrade it');
-  throw toRegistryRequestError(error);
+  throw toRegistryRequestError(error, isChange ? 'delegate ls' : undefined);
 }
 
 function formatTime(ms: number): string {

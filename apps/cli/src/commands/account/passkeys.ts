@@ -23,7 +23,7 @@ export function addPasskeyCommands(program: Command, terminal: Terminal): void {
       }
       const directory = selectLogin(connectionFlags(self)).identityDir;
       const { user, name } = await approvePasskey(directory, code, proxyTo).catch((error: unknown) => {
-        throw toRegistryRequestError(error);
+        throw toRegistryRequestError(error, 'mfa ls');
       });
       terminal.out(`passkey "${escapeUnprintable(name)}" can now sign in as ${escapeUnprintable(user)}\n`);
     });

@@ -255,7 +255,7 @@ async function requestPublication(config: ClientConfig, publication: PublishRequ
       );
     if ('key' in publication && publication.key !== undefined && isKeyFieldUnknown(error))
       throw new CommandError(STATUS.protocol, 'the registry is too old for keys; upgrade it');
-    throw toRegistryRequestError(error);
+    throw toRegistryRequestError(error, Object.keys(publication).length === 0 ? undefined : 'publish ls');
   }
 }
 

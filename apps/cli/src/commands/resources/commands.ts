@@ -1,5 +1,4 @@
 import { escapeUnprintable } from '@xylem/base';
-import { StatusError } from '@xylem/grpc';
 import { ResourceService } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
 import { Option } from 'commander';
@@ -36,8 +35,6 @@ interface ExportFlags {
 /** Applying thousands of users needs more time and larger messages than any other administrative call. */
 const DEFAULT_DEADLINE_MS = 600_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
-/** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED, INTERNAL (a reset stream) and UNAVAILABLE. */
-const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 13, 14]);
 /** Terminal control and bidirectional override characters. */
 const ACTING = /[^\P{Cc}\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
@@ -125,7 +122,7 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
   const request = { desired, expectedRevision };
   const response = await call(command, ({ channel, deadlineMs }) =>
     channel.unary(ResourceService.applyResources, request, deadlineMs),
-  ).catch(explainUnknownOutcome);
+  );
   const plan = requirePlan(response);
   const { accepted, finished, skipped } = response;
   if (flags.json === true) terminal.out(formatJsonOutput({ ...describePlan(plan), accepted, finished, skipped }));
@@ -164,15 +161,6 @@ async function fetchPlan(desired: resources.DesiredResources, command: Command):
     channel.unary(ResourceService.diffResources, { desired }, deadlineMs),
   );
   return requirePlan(response);
-}
-
-/** Explains that an interrupted call may have taken effect, because the registry completes every accepted apply. */
-function explainUnknownOutcome(error: unknown): never {
-  if (!(error instanceof CommandError && error.cause instanceof StatusError && INTERRUPTED.has(error.cause.code)))
-    throw error;
-  const outcome =
-    'the registries make either all of the changes or none; to see whether they were made, run: xylem diff';
-  throw new CommandError(error.status, `${error.message}\n${outcome}`, { cause: error });
 }
 
 function readDesired(paths: readonly string[], flags: DesiredFlags): resources.DesiredResources {

@@ -3,6 +3,8 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { YamlText } from '@xylem/service/yaml-text';
 import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { hasCallerLeft } from '../../store/request-progress.ts';
+import { retryOnConflict } from '../../store/transaction.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import { policyConflictError } from './policies.ts';
 import type { PolicyStore } from './policies.ts';
@@ -32,8 +34,35 @@ interface EditedPolicy {
   readonly warnings: readonly string[];
 }
 
-/** Edits the stored policy's text in place. Stores nothing if files manage the policy, or if another edit came first. */
-export async function editPolicyText(
+const MAX_QUEUED_EDITS = 256;
+/** Each registry makes one edit at a time, because every round of a race parses the policy again. */
+const queues = new WeakMap<PolicyStore, { length: number; last: Promise<unknown> }>();
+
+/**
+ * Edits the stored policy's text in place. Stores nothing if files manage the policy. If another edit comes first,
+ * `change` is applied to its result, unless `expectedVersion` is set.
+ */
+export async function editPolicyText(services: PolicyEditServices, edit: PolicyEdit): Promise<EditedPolicy> {
+  if (edit.checkOnly === true) return editOnce(services, edit);
+  const queue = queues.getOrInsert(services.policies, { length: 0, last: Promise.resolve() });
+  if (queue.length >= MAX_QUEUED_EDITS)
+    throw new RegistryRequestError('unavailable', 'too many edits of the policy are waiting', 'try again');
+  const round = async (): Promise<EditedPolicy | undefined> => {
+    // A caller who has given up may already have checked that the edit was not made.
+    if (hasCallerLeft()) throw new RegistryRequestError('unavailable', 'other edits took too long', 'try again');
+    return editOnce(services, edit).catch((error: unknown) => {
+      const isOvertaken = error instanceof RegistryRequestError && error.code === 'conflict';
+      if (isOvertaken && edit.expectedVersion === undefined) return undefined;
+      throw error;
+    });
+  };
+  queue.length += 1;
+  const result = queue.last.then(() => retryOnConflict(round)).finally(() => (queue.length -= 1));
+  queue.last = result.catch(() => undefined);
+  return result;
+}
+
+async function editOnce(
   { store, policies, activePolicy }: PolicyEditServices,
   { actor, change, expectedVersion, checkOnly = false }: PolicyEdit,
 ): Promise<EditedPolicy> {

@@ -7,7 +7,7 @@ import { joinTunnel } from '@xylem/http-proxy';
 import { RateQuota } from '@xylem/base';
 import type { PeerPool } from '../../peers/peers.ts';
 import { enforceRateLimit } from '@xylem/proxy/http/respond';
-import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { HttpStatusError, UnansweredRequestError } from '@xylem/proxy/http/http-error';
 
 /** Connect timeout. A healthy peer responds within milliseconds. */
 const CONNECT_MS = 3_000;
@@ -52,7 +52,9 @@ export class PeerHttpForwarder {
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {
       outgoing.once('response', resolve);
       outgoing.on('error', (error) =>
-        reject(error instanceof HttpStatusError ? error : gone(destination.proxy, 'disconnected')),
+        reject(
+          error instanceof HttpStatusError ? error : gone(destination.proxy, 'disconnected', UnansweredRequestError),
+        ),
       );
       // If the lane closes before a response, the outgoing request emits an error.
       pipeline(request, outgoing).catch(() => outgoing.destroy());
@@ -107,8 +109,8 @@ export class PeerHttpForwarder {
  * Builds the error for an unreachable peer. If the user signed in on that peer, the error makes the web UI sign in
  * again on another root proxy.
  */
-function gone(proxy: string, detail: string): HttpStatusError {
-  return new HttpStatusError(502, `Root proxy ${proxy} ${detail}.`, { 'Xylem-Gone': proxy });
+function gone(proxy: string, detail: string, Refusal = HttpStatusError): HttpStatusError {
+  return new Refusal(502, `Root proxy ${proxy} ${detail}.`, { 'Xylem-Gone': proxy });
 }
 
 function hasBody({ headers }: Pick<IncomingMessage, 'headers'>): boolean {

@@ -1,3 +1,4 @@
+import { UNANSWERED } from '@xylem/base';
 import type { ConnectReason, ConnectStage } from '@xylem/net';
 
 /** The stage at which an enrolment request failed. `answer` means that the registry returned an error. */
@@ -40,5 +41,10 @@ export class EnrolmentError extends Error {
     this.body = options.body;
     this.final = options.final ?? false;
     this.retryAfterMs = options.retryAfterMs ?? 0;
+  }
+
+  /** Whether the request was sent and may have been executed. */
+  get isUnanswered(): boolean {
+    return this.stage === 'http' || Reflect.get(Object(this.body), 'reason') === UNANSWERED;
   }
 }

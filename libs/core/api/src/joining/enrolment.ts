@@ -266,7 +266,7 @@ export function tryUntilSent<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
 ): Promise<T> {
-  return tryEachAddress(addresses, attempt, ({ stage }) => stage !== 'http');
+  return tryEachAddress(addresses, attempt, ({ isUnanswered }) => !isUnanswered);
 }
 
 /** Requests a renewal over an existing connection. Returns undefined on a retryable failure. */

@@ -23,7 +23,7 @@ export async function sendAccess({ identityDir }: Login, command: AccessCommand)
       const problem = 'the registry supports only requests for a single node, and no extensions';
       throw new CommandError(STATUS.protocol, `${problem}; upgrade it, or request each node separately`);
     }
-    throw toRegistryRequestError(error);
+    throw toRegistryRequestError(error, ['list', 'show'].includes(command.action) ? undefined : 'access ls --all');
   }
 }
 

@@ -1,5 +1,6 @@
-import { BUSY_RETRY_MS, reportUnconfirmedChange } from '@xylem/base';
-import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { BUSY_RETRY_MS } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import type { GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
 import { EXPIRED_ROOT_REMEDY, describeExpiredRoot, findExpiredRoot } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -9,6 +10,7 @@ import type { AdminFlags, AdminRoute } from './admin-route.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { legacyDenialReason } from '../compat/legacy-reasons.ts';
+import { CommandChannel } from '../cluster/command-channel.ts';
 import { refusedLoginRemedy } from '../cluster/root-proxy-client.ts';
 import { fromGrpcError, isUnimplemented } from '../cluster/status-error.ts';
 
@@ -33,14 +35,6 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
 
-class RegistryChannel extends GrpcChannel {
-  override async unary<Request, Response>(
-    ...call: Parameters<typeof GrpcChannel.prototype.unary<Request, Response>>
-  ): Promise<Response> {
-    return reportUnconfirmedChange(await super.unary(...call));
-  }
-}
-
 /** Connects to a registry as an administrator, calls `run`, and closes the connection. Rejects with a CommandError. */
 export async function withRegistry<T>(
   flags: AdminFlags,
@@ -51,7 +45,7 @@ export async function withRegistry<T>(
   const passwordDeadlineMs = flags.timeoutMs === undefined ? deadlineMs + BUSY_RETRY_MS : deadlineMs;
   const route = openAdminRoute(flags);
   const { address, proxy, tls, serverName } = route;
-  const channel = new RegistryChannel({
+  const channel = new CommandChannel({
     address,
     proxy,
     transport: route.isThroughRootProxy ? clientTransport() : undefined,

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { errorCode, errorMessage } from '@xylem/base';
-import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { StatusError } from '@xylem/grpc';
+import type { GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
@@ -13,6 +14,7 @@ import { readDelegation } from '@xylem/api';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
 import { legacyRootProxyReason } from '../compat/legacy-reasons.ts';
+import { CommandChannel } from './command-channel.ts';
 import { cacheNames, readCachedNames } from './name-cache.ts';
 import type { CachedNames } from './name-cache.ts';
 import { commandFor } from '../profiles/profiles.ts';
@@ -137,7 +139,7 @@ function createChannel(
   tls: FileTlsSource,
   transport: TransportSelector | undefined,
 ): GrpcChannel {
-  return new GrpcChannel({
+  return new CommandChannel({
     address: rootProxies(config),
     proxy: proxyTo(config.root[0] ?? ''),
     transport,

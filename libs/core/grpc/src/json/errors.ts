@@ -1,5 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
-import { StatusError } from '../errors.ts';
+import { OUTCOME_UNKNOWN, StatusError } from '../errors.ts';
 
 /** Every error code of the JSON API, and its HTTP status. See "Errors" in docs/reference/api.md. */
 export const JSON_ERROR_STATUS = {
@@ -16,6 +16,7 @@ export const JSON_ERROR_STATUS = {
   'headers-too-large': 431,
   internal: 500,
   unavailable: 503,
+  'outcome-unknown': 503,
 } as const;
 
 type JsonErrorCode = keyof typeof JSON_ERROR_STATUS;
@@ -52,6 +53,7 @@ const CODE_OF_STATUS: ReadonlyMap<number, JsonErrorCode> = new Map([
  * depend on it.
  */
 const CODE_OF_REASON: ReadonlyMap<string | undefined, JsonErrorCode> = new Map([
+  [OUTCOME_UNKNOWN, 'outcome-unknown'],
   ['not-found', 'not-found'],
   ['too-many', 'too-many'],
   ['too-large', 'too-large'],

@@ -1,5 +1,7 @@
 /** Serves unary gRPC methods as JSON over HTTP. See docs/reference/api.md. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { parseJson } from '@xylem/base';
+import { explainUnanswered } from '../errors.ts';
 import { JSON_ERROR_STATUS, JsonApiError, toJsonApiError } from './errors.ts';
 import { matchRoutePath, parseRoute } from './routes.ts';
 import type { JsonRoute } from './routes.ts';
@@ -70,10 +72,13 @@ export class JsonGateway {
       const { decodeResponse, encodeRequest, findMethod } = await import('./transcoding.ts');
       const method = findMethod(route.path);
       const query = new URLSearchParams(request.url.slice(path.length));
-      const response = decodeResponse(
-        method,
-        await call(encodeRequest(method, { path: values, query, body }, route.maxValues)),
-      );
+      const encoded = encodeRequest(method, { path: values, query, body }, route.maxValues);
+      const answer = await call(encoded).catch((error: unknown) => {
+        const fields = body === undefined ? { checkOnly: query.get('checkOnly') === 'true' } : parseJson(String(body));
+        const explained = explainUnanswered(error, route.path, fields);
+        throw toJsonApiError(explained) ?? explained;
+      });
+      const response = decodeResponse(method, answer);
       if (readField(response, route.foundIf) === false) throw new JsonApiError('not-found', `${path} does not exist`);
       const problems = readField(response, route.problemsIn);
       if (Array.isArray(problems) && problems.length > 0) {
@@ -89,13 +94,13 @@ export class JsonGateway {
     { method, url }: JsonRequest,
     respond: (route: JsonRoute, values: ReadonlyMap<string, string>) => Promise<JsonResponse>,
   ): Promise<JsonResponse> {
-    let where = 'the JSON API';
+    let [where, called] = ['the JSON API', ''];
     try {
       const { route, values } = this.#find(method, url.split('?', 1)[0] ?? '');
-      where = route.route;
+      [where, called] = [route.route, route.path];
       return await respond(route, values);
     } catch (error) {
-      const known = toJsonApiError(error);
+      const known = toJsonApiError(explainUnanswered(error, called, undefined));
       if (known === undefined) this.#options.onError(where, error);
       const { code, message, headers } = known ?? new JsonApiError('internal', "internal error; see the server's log");
       return { status: JSON_ERROR_STATUS[code], headers, text: JSON.stringify({ code, error: message }) };

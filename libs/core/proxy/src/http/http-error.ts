@@ -19,6 +19,9 @@ export class SecondFactorRequiredError extends HttpStatusError {
   }
 }
 
+/** The request was passed on and not answered. The response carries the reason `unanswered`. */
+export class UnansweredRequestError extends HttpStatusError {}
+
 /** The registry was too busy to check a password. The response carries the reason `busy`, and the web UI retries. */
 export class RegistryBusyError extends HttpStatusError {
   constructor(detail: string) {

@@ -1,14 +1,14 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { CountQuota, findJsonExcess, parseJson } from '@xylem/base';
+import { UNANSWERED, CountQuota, findJsonExcess, parseJson } from '@xylem/base';
 import { readBody } from '@xylem/net';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from '../net/clients.ts';
-import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError } from './http-error.ts';
+import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError, UnansweredRequestError } from './http-error.ts';
 
 /**
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
@@ -106,6 +106,7 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
     error: message,
     ...(error instanceof SecondFactorRequiredError && { code: 'mfa-required' }),
     ...(error instanceof RegistryBusyError && { reason: 'busy' }),
+    ...(refused instanceof UnansweredRequestError && { reason: UNANSWERED }),
   });
   sendResponse(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
   return refused !== undefined;
@@ -113,8 +114,9 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
 
 function refusalOf(error: unknown): HttpStatusError | undefined {
   if (error instanceof HttpStatusError) return error;
-  if (error instanceof StatusError) return new HttpStatusError(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
-  return undefined;
+  if (!(error instanceof StatusError)) return undefined;
+  const Refusal = error.reason === UNANSWERED ? UnansweredRequestError : HttpStatusError;
+  return new Refusal(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
 }
 
 /** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */

@@ -336,7 +336,7 @@ export interface PutUserRequest {
   keepDisabled?:
     | boolean
     | undefined;
-  /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
+  /** If false, a new password removes the user's publications and their keys. Defaults to true, and to false before 0.9. */
   keepPublications?:
     | boolean
     | undefined;
@@ -370,7 +370,7 @@ export interface UpdateUserRequest {
   disabled?:
     | boolean
     | undefined;
-  /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
+  /** If false, a new password removes the user's publications and their keys. Defaults to true, and to false before 0.9. */
   keepPublications?:
     | boolean
     | undefined;
