@@ -36,7 +36,7 @@ services that users connect to.
 
 Exit status:
   0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
-  70 internal error, 75 temporary failure, 76 protocol error, 77 permission denied`;
+  70 internal error, 75 temporary failure or unknown outcome, 76 protocol error, 77 permission denied`;
 
 function formatFirstScreen(program: Command): string {
   const formatRow = ([name, summary]: readonly [string, string]): string | readonly [] =>

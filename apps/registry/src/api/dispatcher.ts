@@ -1,3 +1,4 @@
+import { UNANSWERED } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
 import { TIMEOUT_HEADER, handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
@@ -19,6 +20,7 @@ import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
 import { BACKDATE_MS, identityUri } from '@xylem/pki';
 import { RegistryService, SITE_PROXY_METHODS } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
+import { trackRequest } from '../store/request-progress.ts';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../cluster/membership/peer-address.ts';
 import { rolledBackError } from '../store/rollback-hold.ts';
@@ -129,7 +131,7 @@ export class Dispatcher implements Relay {
         withStatusErrors(() => {
           // Authorize again, because a client can delay its body for minutes and may have lost its access meanwhile.
           this.#authorizer.identify(operation, peer);
-          return operation.prepare(request).run({ ...context, maxWaitMs });
+          return trackRequest(() => operation.prepare(request).run({ ...context, maxWaitMs }), maxWaitMs);
         });
     } catch (error) {
       throw toStatusError(error);
@@ -243,14 +245,14 @@ export class Dispatcher implements Relay {
       const tokenLogin = login?.token === undefined ? undefined : login;
       if (from.isReadableByRootProxy || tokenLogin !== undefined)
         await this.#checkRootProxyAccess(operation, viaRootProxy, tokenLogin);
-      return { response: await run(), mustConfirm };
+      return { response: await trackRequest(run), mustConfirm };
     };
     // The handler keeps running after a timeout, so a client that retries with the same key can still get the result.
     const { response, mustConfirm } = await withExplainedDeadline(
       work,
       operation.timeoutMs ?? RESPONSE_TIMEOUT_MS,
       (problem) => {
-        throw new RegistryRequestError('unavailable', problem, 'try again');
+        throw new RegistryRequestError('unavailable', problem, 'try again', { reason: UNANSWERED });
       },
     );
     return mustConfirm ? { ...response, unconfirmed: await this.#services.confirmations.wait() } : response;

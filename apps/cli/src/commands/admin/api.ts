@@ -65,6 +65,7 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
   // `-f` and `-F` differ only in a JSON body, because query parameters are always strings.
   const advice = status === 400 && request.body !== '' ? suggestTypedField(command.opts<FieldFlags>(), error) : '';
   const message = `${error}${advice} (HTTP ${status})`;
+  if (answer['code'] === 'outcome-unknown') throw new CommandError(STATUS.temporary, message);
   throw new CommandError(EXIT_STATUS[status] ?? STATUS.failed, message);
 }
 
