@@ -10,8 +10,6 @@ export interface ExportFormat<Row> {
   readonly row: (row: Row) => string;
 }
 
-/** Maximum number of rows in a download, which the browser holds in memory. */
-const MAX_EXPORTED = 100_000;
 const EXPORT_PAGE = 4_000;
 
 /** Downloads the matching rows. Resolves with a list of reasons why the file is incomplete, which may be empty. */
@@ -21,18 +19,19 @@ export async function downloadRows<Row>(
   { name, extension, header, row }: ExportFormat<Row>,
   onProgress: (rows: number) => void,
 ): Promise<readonly string[]> {
-  const rows: string[] = [];
+  // A browser can keep blobs on its disk, so the size of an export is not limited by memory.
+  const pieces: Blob[] = [];
   const notes = new SearchNotes();
   const { gaps } = notes;
   const pages = read(query, notes, EXPORT_PAGE);
-  let isDone = false;
-  while (!isDone && rows.length < MAX_EXPORTED) {
+  for (let isDone = false, count = 0; !isDone;) {
     const page = await pages.next();
-    for (const each of page.value) rows.push(row(each));
+    pieces.push(new Blob(page.value.map((each) => row(each))));
     isDone = page.done === true;
-    onProgress(rows.length);
+    count += page.value.length;
+    onProgress(count);
   }
-  if (!isDone) gaps.add(`it contains only the newest ${rows.length} rows; use “xylem audit” to export more`);
-  saveFile(`xylem-${name}-${new Date().toISOString().slice(0, 10)}`, extension, [header, ...rows]);
+  const day = new Date().toISOString().slice(0, 10);
+  saveFile(`xylem-${name}-${day}${gaps.size > 0 ? '-incomplete' : ''}`, extension, [header, ...pieces]);
   return [...gaps];
 }

@@ -18,6 +18,8 @@ import { Dialog } from '../ui/dialog.tsx';
 import { reword } from '../ui/reword.ts';
 import '@xterm/xterm/css/xterm.css';
 
+const MAX_CHOICES = 60;
+
 export function TerminalsScreen() {
   const shown = activeTab.value;
   useSignalEffect(() => {
@@ -108,12 +110,17 @@ function Chooser() {
   return (
     <section class="chooser">
       <h2>Open a terminal on</h2>
-      {hosts.slice(0, 60).map((host) => (
+      {hosts.slice(0, MAX_CHOICES).map((host) => (
         <button key={host} type="button" onClick={() => openTab(host)}>
           <Icon name="terminal" />
           {host.replace(/:22$/, '')}
         </button>
       ))}
+      {hosts.length > MAX_CHOICES && (
+        <p class="more">
+          {hosts.length - MAX_CHOICES} more. Search for them under <a href="/">Sites</a>.
+        </p>
+      )}
     </section>
   );
 }

@@ -2,7 +2,7 @@
 const BYTE_ORDER_MARK = '\uFEFF';
 
 /** Offers text as a download named `<name>.<extension>`. */
-export function saveFile(name: string, extension: 'csv' | 'jsonl', pieces: Iterable<string>): void {
+export function saveFile(name: string, extension: 'csv' | 'jsonl', pieces: Iterable<string | Blob>): void {
   const [start, type] = extension === 'csv' ? [BYTE_ORDER_MARK, 'text/csv'] : ['', 'application/jsonl'];
   const link = document.createElement('a');
   link.href = URL.createObjectURL(new Blob([start, ...pieces], { type }));

@@ -1,5 +1,6 @@
 import { posix } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
+import { escapeUnprintable } from '@xylem/base';
 import { ZipFile } from 'yazl';
 import type { RemoteEntry } from './messages.ts';
 import type { RemoteFiles } from './remote-files.ts';
@@ -25,8 +26,8 @@ const MISSING = 'FILES THAT ARE MISSING HERE.txt';
 const ODD = /[\\:\p{Cc}\p{Cf}]/gu;
 
 /**
- * Streams a directory as a ZIP file. Unreadable files are listed in an extra entry. Symlinks to directories are
- * skipped to avoid loops.
+ * Streams a directory as a ZIP file. An extra entry names whatever is left out, with the reason: unreadable entries,
+ * special files, and symlinks to directories, which could form a loop.
  */
 export class Archive {
   readonly output = new PassThrough().setMaxListeners(2 * CONCURRENCY);
@@ -58,10 +59,14 @@ export class Archive {
     if (isCut || this.#nameBytes > MAX_NAME_BYTES)
       throw new HttpStatusError(409, `${path} contains too many files. Download its subfolders separately.`);
     this.#zip.addEmptyDirectory(inside);
-    for (const entry of entries) {
+    const names = chooseNames(entries);
+    for (const [index, entry] of entries.entries()) {
       if (this.output.destroyed) return;
-      const [from, to] = [posix.join(path, entry.name), `${inside}/${entry.name.replace(ODD, '_')}`];
-      if (entry.kind === 'folder' && !entry.isLink) await this.#addDirectory(from, to);
+      const [from, to] = [posix.join(path, entry.name), `${inside}/${names[index]}`];
+      if (entry.kind === 'other')
+        this.#noteMissing(from, entry.isLink ? 'a link to no regular file' : 'not a regular file');
+      else if (entry.kind === 'folder' && entry.isLink) this.#noteMissing(from, 'a link to a folder');
+      else if (entry.kind === 'folder') await this.#addDirectory(from, to);
       if (entry.kind !== 'file') continue;
       const adding: Promise<void> = this.#addFile(from, to, entry).then(() => void this.#adding.delete(adding));
       this.#adding.add(adding);
@@ -104,8 +109,26 @@ export class Archive {
     return (error: unknown): { readonly entries: readonly RemoteEntry[]; readonly isCut: boolean } => {
       // Skip files that were deleted after the listing or are not readable.
       if (!(error instanceof HttpStatusError) || (error.status !== 403 && error.status !== 404)) throw error;
-      this.#missing.push(path);
+      this.#noteMissing(path, error.status === 403 ? 'permission denied' : 'no longer there');
       return { entries: [], isCut: false };
     };
   }
+
+  #noteMissing(path: string, reason: string): void {
+    this.#nameBytes += path.length;
+    this.#missing.push(`${escapeUnprintable(path)}: ${reason}`);
+  }
+}
+
+/** Returns a distinct name for each entry of a directory. A name without odd characters stays as it is. */
+function chooseNames(entries: readonly RemoteEntry[]): readonly string[] {
+  const taken = new Set(entries.map(({ name }) => name));
+  let copies = 0;
+  return entries.map(({ name }) => {
+    const plain = name.replace(ODD, '_');
+    let chosen = plain;
+    if (plain !== name) while (taken.has(chosen)) chosen = `(${(copies += 1)}) ${plain}`;
+    taken.add(chosen);
+    return chosen;
+  });
 }

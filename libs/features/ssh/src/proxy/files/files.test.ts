@@ -198,6 +198,27 @@ describe('file transfers', () => {
     assert.doesNotMatch(listed, /\u001b/);
   });
 
+  test('an archive names what it leaves out, and no two of its entries have one name', async () => {
+    const path = (name: string) => join(folder, 'whole', name);
+    mkdirSync(path(''));
+    for (const name of ['a:b', 'a_b', 'a\\b']) writeFileSync(path(name), name);
+    symlinkSync(folder, path('linked'));
+    symlinkSync('nowhere', path('broken'));
+    execFileSync('mkfifo', [path('pipe')]);
+    const [packed, unpacked] = [join(sshd.directory, 'whole.zip'), join(sshd.directory, 'unpacked')];
+    const archive = await fetch(urlOf('archive', 'whole'), { headers: headers() });
+    writeFileSync(packed, Buffer.from(await archive.arrayBuffer()));
+    execFileSync('python3', ['-m', 'zipfile', '-e', packed, unpacked]);
+    const read = (...names: string[]) => readFileSync(join(unpacked, ...names), 'utf8');
+    const contents = readdirSync(join(unpacked, 'whole')).map((name) => read('whole', name));
+    assert.deepEqual([contents.toSorted(), read('whole', 'a_b')], [['a:b', 'a\\b', 'a_b'], 'a_b']);
+    assert.deepEqual(read('FILES THAT ARE MISSING HERE.txt').trim().split('\n').toSorted(), [
+      `${path('broken')}: a link to no regular file`,
+      `${path('linked')}: a link to a folder`,
+      `${path('pipe')}: not a regular file`,
+    ]);
+  });
+
   test('A43: a browser that stops reading a download pauses reads from the node', async () => {
     writeFileSync(join(folder, 'large'), '');
     truncateSync(join(folder, 'large'), 1_000 * MEBIBYTE);
