@@ -8,12 +8,12 @@ import { TRUST_KEY } from '@xylem/pki';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { OPENID_TOKENS_PREFIX } from '../store/records/openid-records.ts';
-import { REGISTRIES_PREFIX } from '../store/records/roster-record.ts';
+import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX } from '../store/records/roster-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 
 /** An older release would restore OpenID codes and tokens that have been used or revoked since. */
-const OMITTED_PREFIXES = [REGISTRIES_PREFIX, OPENID_TOKENS_PREFIX];
+const OMITTED_PREFIXES = [REGISTRIES_PREFIX, HEARTBEATS_PREFIX, OPENID_TOKENS_PREFIX];
 
 /** Reads the contents of a new backup from a running registry's store. Rejects with a BackupError. */
 export async function takeBackup(settings: RegistrySettings, store: RecordStore): Promise<Backup> {

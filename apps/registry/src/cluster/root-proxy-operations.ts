@@ -164,6 +164,12 @@ function listWarnings({
   confirmations,
   maintenance,
   receivers,
-}: Pick<Services, 'confirmations' | 'maintenance' | 'receivers'>): access.HealthProblem[] {
-  return [...confirmations.listWarnings(), ...maintenance.warnings(), ...receivers.listWarnings()];
+  roster,
+}: Pick<Services, 'confirmations' | 'maintenance' | 'receivers' | 'roster'>): access.HealthProblem[] {
+  return [
+    ...confirmations.listWarnings(),
+    ...roster.listWarnings(),
+    ...maintenance.warnings(),
+    ...receivers.listWarnings(),
+  ];
 }

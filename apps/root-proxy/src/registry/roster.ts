@@ -28,6 +28,12 @@ export interface Absent {
   readonly fileGaps: readonly string[];
 }
 
+interface RegistryConnections {
+  /** Rejects with the cause and the remedy if the registry is not reachable. */
+  find(registry: wire.KnownRegistry): Promise<Pick<GrpcChannel, 'unary'>>;
+  close(): void;
+}
+
 const LIST_MS = 3_000;
 const CONNECT_MS = 3_000;
 
@@ -60,7 +66,10 @@ export class ClusterRoster {
         .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
       const stopped = stoppedProxies
         .filter((name) => isAbsent(name) && (!hasBucket || siteProxies.includes(name)))
-        .map((name) => `root proxy ${name} is stopped (if that is for good: xylem identities revoke proxy/${name})`);
+        .map(
+          (name) =>
+            `root proxy ${name} is stopped (if that is for good, copy its files, and run: xylem identities revoke proxy/${name})`,
+        );
       return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
     } catch (error) {
       // Registries up to 0.7 keep no list.
@@ -70,32 +79,45 @@ export class ClusterRoster {
     }
   }
 
-  /**
-   * Calls a registry on a connection of its own. The address that a registry knows itself by may not be reachable from
-   * here, so the configured addresses are tried too, and the certificate tells which registry has answered.
-   */
+  /** Calls a registry on a connection of its own. */
   async callRegistry<Request, Response>(
-    { id, address: own }: wire.KnownRegistry,
+    registry: wire.KnownRegistry,
     method: MethodDefinition<Request, Response>,
     request: Request,
     deadlineMs: number,
   ): Promise<Response> {
+    const connections = this.openRegistries();
+    try {
+      return await (await connections.find(registry)).unary(method, request, deadlineMs);
+    } finally {
+      connections.close();
+    }
+  }
+
+  /**
+   * The address that a registry knows itself by may not be reachable from here, so the configured addresses are tried
+   * too, and the certificate tells which registry has answered. Each address is dialled once, however many are sought.
+   */
+  openRegistries(): RegistryConnections {
     const { domain, tls, addresses } = this.#deps;
     const options = { resolve: systemResolver, tls, serverName: `registry.${domain}`, timeoutMs: CONNECT_MS };
-    const channels = [...new Set([own, ...addresses])].map((address) => new GrpcChannel({ ...options, address }));
-    const connect = async (channel: GrpcChannel): Promise<GrpcChannel> => {
-      await channel.connect();
+    const dials = new Map<string, { readonly channel: GrpcChannel; readonly connected: Promise<unknown> }>();
+    const connect = async (address: string, id: string): Promise<GrpcChannel> => {
+      const { channel, connected } = dials.getOrInsertComputed(address, () => {
+        const opened = new GrpcChannel({ ...options, address });
+        return { channel: opened, connected: opened.connect() };
+      });
+      await connected;
       if (channel.peer?.uris.includes(`spiffe://${domain}/registry/${id}`) === true) return channel;
       throw new Error('another registry answered');
     };
-    try {
-      const channel = await Promise.any(channels.map(connect)).catch((cause: unknown) => {
-        const remedy = `if it is gone for good: xylem identities rm registry/${id}`;
-        throw new Error(`it is not reachable at ${own} (${remedy})`, { cause });
-      });
-      return await channel.unary(method, request, deadlineMs);
-    } finally {
-      for (const channel of channels) channel.close();
-    }
+    return {
+      find: ({ id, address: own }) =>
+        Promise.any([own, ...addresses].map((address) => connect(address, id))).catch((cause: unknown) => {
+          const remedy = `if it is gone for good, copy its audit files, and run: xylem identities rm registry/${id}`;
+          throw new Error(`it is not reachable at ${own} (${remedy})`, { cause });
+        }),
+      close: () => dials.forEach(({ channel }) => channel.close()),
+    };
   }
 }

@@ -7,6 +7,7 @@ import { MergedSearch, searchAudit, searchAuditBucket } from '@xylem/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
+import type { registry as wire } from '@xylem/wire/registry';
 import type { CallablePeers } from '../peers/peers.ts';
 import type { RegistryChannel } from '../registry/registry-channel.ts';
 import type { ClusterRoster } from '../registry/roster.ts';
@@ -19,7 +20,7 @@ export interface ClusterAuditSearchDeps {
   readonly bucket: Bucket | undefined;
   readonly link: Pick<RegistryChannel, 'unary' | 'isSiteProxy'>;
   readonly peers: CallablePeers;
-  readonly roster: Pick<ClusterRoster, 'listAbsent' | 'callRegistry'>;
+  readonly roster: Pick<ClusterRoster, 'listAbsent' | 'openRegistries'>;
 }
 
 type SearchRequest = access.SearchAuditRequest;
@@ -30,12 +31,15 @@ type Source = readonly [name: string, search: () => Promise<Answer>];
 const SERVICE_MS = 5_000;
 /** Timeout for a peer, which also queries its registry. */
 const PEER_MS = 6_000;
+/** How long further pages of a search do without a registry that was unreachable, so that not each of them waits. */
+const UNREACHABLE_MS = 30_000;
 
 /** Searches the audit files of all root proxies and registries, and the bucket, and merges the results. */
 export class ClusterAuditSearch {
   readonly #deps: ClusterAuditSearchDeps;
   readonly #own = new MergedSearch();
   readonly #all = new MergedSearch();
+  readonly #unreachable = new Map<string, { readonly error: unknown; readonly untilMs: number }>();
 
   constructor(deps: ClusterAuditSearchDeps) {
     this.#deps = deps;
@@ -56,10 +60,21 @@ export class ClusterAuditSearch {
     const { peers, bucket, roster } = this.#deps;
     const { registries, fileGaps } = await roster.listAbsent(Number(searchRequest.afterMs));
     const sources = this.#listOwnSources(searchRequest);
+    const connections = roster.openRegistries();
+    /** For the gap of each registry that has stopped, the time before which its events lie. */
+    const gapEnds = new Map<string, number>();
     for (const registry of concernsRegistries(searchRequest) ? registries : []) {
-      const ask = (): Promise<Answer> =>
-        roster.callRegistry(registry, RegistryService.searchAudit, searchRequest, SERVICE_MS);
-      sources.push(toSource(`registry ${registry.id}`, ask));
+      let isReached = false;
+      const [name, search] = toSource(`registry ${registry.id}`, async () => {
+        const channel = await this.#reach(registry, (each) => connections.find(each), searchRequest.beforeMs > 0n);
+        isReached = true;
+        return channel.unary(RegistryService.searchAudit, searchRequest, SERVICE_MS);
+      });
+      const noteGap = (answer: Answer): Answer => {
+        for (const gap of isReached ? [] : answer.silent) gapEnds.set(gap, registry.stoppedByMs ?? Infinity);
+        return answer;
+      };
+      sources.push([name, () => search().then(noteGap)]);
     }
     for (const name of peers.names()) {
       const peer = peers.get(name);
@@ -69,9 +84,27 @@ export class ClusterAuditSearch {
     // The bucket has no index of late events, so finding them would download everything since the period.
     if (bucket !== undefined && searchRequest.occurredAfterMs === undefined)
       sources.push(toSource('the bucket', () => searchAuditBucket(bucket, searchRequest)));
-    const page = await this.#all.search(searchRequest, sources);
-    const silent = [...page.silent, ...fileGaps];
+    const page = await this.#all.search(searchRequest, sources).finally(() => connections.close());
+    // A service that had stopped before the period of this page is not missing from it.
+    const fromMs = Math.max(Number(page.sinceMs), Number(searchRequest.afterMs));
+    const proxyGaps = page.sinceMs > 0n && fileGaps.length > 0 ? (await roster.listAbsent(fromMs)).fileGaps : fileGaps;
+    const silent = [...page.silent.filter((gap) => (gapEnds.get(gap) ?? Infinity) >= fromMs), ...proxyGaps];
     return { ...page, silent, isComplete: page.sinceMs === 0n && silent.length === 0 };
+  }
+
+  async #reach<Channel>(
+    registry: wire.KnownRegistry,
+    find: (registry: wire.KnownRegistry) => Promise<Channel>,
+    isFurtherPage: boolean,
+  ): Promise<Channel> {
+    for (const [id, { untilMs }] of this.#unreachable) if (untilMs <= Date.now()) this.#unreachable.delete(id);
+    const failure = this.#unreachable.get(registry.id);
+    if (isFurtherPage && failure !== undefined) throw failure.error;
+    this.#unreachable.delete(registry.id);
+    return find(registry).catch((error: unknown) => {
+      this.#unreachable.set(registry.id, { error, untilMs: Date.now() + UNREACHABLE_MS });
+      throw error;
+    });
   }
 
   #listOwnSources(searchRequest: SearchRequest): Source[] {

@@ -828,6 +828,8 @@ export interface KnownRegistry {
   id: string;
   /** The host of its `enrol.advertise`, with the port of its `listen`. */
   address: string;
+  /** Set if its heartbeats have ended: the Unix time in milliseconds by which it had stopped. */
+  stoppedByMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7866,7 +7868,7 @@ export const ListServicesResponse: MessageFns<ListServicesResponse> = {
 };
 
 function createBaseKnownRegistry(): KnownRegistry {
-  return { id: "", address: "", _unknownFields: {} };
+  return { id: "", address: "", stoppedByMs: undefined, _unknownFields: {} };
 }
 
 export const KnownRegistry: MessageFns<KnownRegistry> = {
@@ -7876,6 +7878,9 @@ export const KnownRegistry: MessageFns<KnownRegistry> = {
     }
     if (message.address !== "") {
       writer.uint32(18).string(message.address);
+    }
+    if (message.stoppedByMs !== undefined) {
+      writer.uint32(25).double(message.stoppedByMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7917,6 +7922,14 @@ export const KnownRegistry: MessageFns<KnownRegistry> = {
             message.address = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.stoppedByMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7944,6 +7957,7 @@ export const KnownRegistry: MessageFns<KnownRegistry> = {
     const message = createBaseKnownRegistry();
     message.id = object.id ?? "";
     message.address = object.address ?? "";
+    message.stoppedByMs = object.stoppedByMs ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ServiceRoster } from './roster.ts';
+
+const PROXY = {
+  identity: 'proxy/p2',
+  generation: 1,
+  key: '',
+  previousKey: '',
+  root: '',
+  trust: 1,
+  issuedAtMs: 0,
+  notAfterMs: 1,
+};
+
+for (const [name, { beatMs, hasHeartbeat = true, isStoreDown, proxy, storage }, warning, stoppedByMs] of [
+  ['a registry with a recent heartbeat', { beatMs: 20_000 }, /^$/],
+  ['a silent registry', { beatMs: 1_000 }, /^registry r2 is not running, so .* rm registry\/r2$/, 31_000],
+  ['a registry that was downgraded', { beatMs: 1_000, hasHeartbeat: false }, /or older than release 0\.9/],
+  ['a silent registry while the store fails', { beatMs: 1_000, isStoreDown: true }, /^$/],
+  ['a stopped root proxy', { beatMs: 20_000, proxy: PROXY }, /^root proxy p2 is stopped, so .* rm proxy\/p2$/],
+  ['a stopped root proxy with a bucket', { beatMs: 20_000, proxy: PROXY, storage: {} }, /^$/],
+  ['a revoked root proxy', { beatMs: 20_000, proxy: { ...PROXY, revoked: { atMs: 1, reason: '', by: '' } } }, /^$/],
+])
+  test(name, async (t) => {
+    t.mock.timers.enable({ apis: ['Date', 'setInterval'], now: 0 });
+    const other = { id: 'r2', address: '127.0.0.1:1', ...(hasHeartbeat && { hasHeartbeat }) };
+    const under = (prefix) =>
+      [prefix.includes('registries') ? other : (proxy ?? [])].flat().map((each) => JSON.stringify(each));
+    const roster = new ServiceRoster({
+      settings: {
+        id: 'r1',
+        listen: { host: '127.0.0.1', port: 1 },
+        enrol: { advertise: '127.0.0.1:1' },
+        store: { kind: 'etcd' },
+        storage,
+      },
+      store: {
+        mirror: { get: () => '', under },
+        commit: () => (isStoreDown && Date.now() > 0 ? Promise.reject(new Error('down')) : Promise.resolve(true)),
+        list: async () => [{ record: { id: 'r2', atMs: beatMs } }],
+      },
+      replica: { listRunning: () => [], rollbackError: '' },
+      confirmations: { listLost: () => [] },
+    });
+    t.after(() => roster.close());
+    await roster.join(1);
+    assert.deepEqual(roster.listWarnings(), []);
+    t.mock.timers.tick(35_000);
+    await new Promise(setImmediate);
+    assert.match(
+      roster
+        .listWarnings()
+        .map(({ detail }) => detail)
+        .join(),
+      warning,
+    );
+    assert.equal(roster.listOtherRegistries()[0].stoppedByMs, stoppedByMs);
+  });
