@@ -10,6 +10,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
 import { addLegacyOptions } from './compat/options.ts';
+import { addPartialOption } from './partial-option.ts';
 import { addTransportOption } from './transport-option.ts';
 
 export type AddCommand = (program: Command, terminal: Terminal, features: readonly CliFeature[]) => void;
@@ -55,6 +56,7 @@ export function addFeatures(program: Command, terminal: Terminal, features: read
 export function finishProgram(program: Command): Command {
   checkAddressOptions(program);
   addTransportOption(program);
+  addPartialOption(program);
   normalizeInput(program);
   pointToHelp(program, 'xylem');
   return program;

@@ -36,7 +36,10 @@ services that users connect to.
 
 Exit status:
   0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
-  70 internal error, 75 temporary failure or unknown outcome, 76 protocol error, 77 permission denied`;
+  70 internal error, 75 temporary failure or unknown outcome, 76 protocol error, 77 permission denied
+
+An incomplete answer, or a removal of access that a root proxy has not confirmed, is printed and then fails. To accept
+it, add --allow-partial or set XYLEM_ALLOW_PARTIAL=1.`;
 
 function formatFirstScreen(program: Command): string {
   const formatRow = ([name, summary]: readonly [string, string]): string | readonly [] =>

@@ -18,6 +18,7 @@ import { connectionFlags } from '@xylem/client/options/common';
 import { updateStandardDirectory } from '../login/standard-directory.ts';
 import { offerLogin } from './account/login-offer.ts';
 import { describeChangedDeployment } from './deployment-notice.ts';
+import { markUnconfirmed } from './partial-option.ts';
 import { delegatedLoginError, findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 
 const RELOAD_TIMEOUT_MS = 5_000;
@@ -30,11 +31,12 @@ export function addLoginHooks(
   features: readonly CliFeature[],
   note: (text: string) => void,
 ): (message: string) => string {
+  let running: Command | undefined;
   onUnconfirmedChange((warning) => {
     clearProgress();
     warnOnce(escapeUnprintable(warning));
+    markUnconfirmed(running);
   });
-  let running: Command | undefined;
   program.hook('preAction', async (_, command) => {
     running = command;
     assertAllowedIfDelegated(command);

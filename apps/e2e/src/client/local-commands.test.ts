@@ -106,7 +106,7 @@ test('a server and an agent are inspected and changed from their own machine', a
     await server.stop('SIGKILL');
     assert.match(await onServer('doctor'), /^1 fail +registry: .*is running on this machine/);
     assert.match(await machine.run(['doctor', '--dir', proxyDir]), /^1 fail +root proxy: p1 does not respond/);
-    assert.match(await audit(), /^0 .*searching only this machine's files.* alice +echo\.berlin:7 /s);
+    assert.match(await audit(), /^69 .*searching only this machine's files.* alice +echo\.berlin:7 /s);
     await eventually(() => onAgent('doctor'), /^1 .*fail +tunnels: .*fail +node gone\.berlin: .*ENOENT/s);
     await agent.stop('SIGKILL');
     assert.match(await onAgent('doctor'), /^1 fail +agent: .*start it: xylem leaf-agent --config/);

@@ -254,7 +254,7 @@ function testInside() {
     const restore = () => atHome('/usr/sbin/nft', 'flush table ip outage');
     t.after(restore);
     await eventually(() => xylem('doctor').catch(String), /root proxy attic has no connection to a registry/);
-    assert.match(await xylem('audit'), /root proxy attic has no connection/);
+    assert.match(await xylem('audit --allow-partial'), /root proxy attic has no connection/);
     assert.equal(await get('photos'), `tester from ${HOME}`);
     await page.goto('https://photos.root.test:7200/');
     await page.getByText(`tester from ${HOME}`).waitFor();
@@ -282,7 +282,7 @@ function testInside() {
   });
 
   test('once it is revoked, it has no agent and no session, and passes everything to the server', async () => {
-    await xylem('identities revoke proxy/attic');
+    await xylem('identities revoke proxy/attic --allow-partial');
     await eventually(
       () => get('photos'),
       (text) => text === 'tester from 127.0.0.1',

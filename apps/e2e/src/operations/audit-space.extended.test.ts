@@ -69,11 +69,11 @@ test('a search of a deleted period is incomplete, and one of a retained period i
   const search = (since: string, until: string, ...flags: readonly string[]): Promise<string> =>
     machine.run(['audit', '--since', `${since}T00:00Z`, '--until', `${until}T00:00Z`, ...flags]);
   assert.equal(await search('2026-03-03', '2026-03-04'), '0 no matching audit events\n');
-  assert.match(await search('2026-03-02', '2026-03-03'), /^0 .*old was denied access/s);
-  assert.match(await search('2026-03-02', '2026-03-03', '--require-complete'), /^69 .*more may match/s);
+  assert.match(await search('2026-03-02', '2026-03-03'), /^69 .*old was denied access/s);
+  assert.match(await search('2026-03-02', '2026-03-03', '--allow-partial'), /^0 .*old was denied access/s);
   for (const flags of [[], ['--sessions'], ['--json']]) {
     const output = await search('2026-02-01', '2026-02-02', ...flags);
-    assert.match(output, /^0 .*p1 no longer has its events from before 2026-03-02.*the search is incomplete/s);
+    assert.match(output, /^69 .*p1 no longer has its events from before 2026-03-02.*the search is incomplete/s);
     assert.doesNotMatch(output, /no matching/);
   }
   const ask = (afterMs: number) => machine.run(['api', 'GET', `/v1/audit-events?user=none&afterMs=${afterMs}`]);

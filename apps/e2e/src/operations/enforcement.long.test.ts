@@ -36,7 +36,7 @@ test('revocations on a real etcd', async (t) => {
 
   await t.test('a root proxy that hangs is named, also after its lease has expired', async () => {
     proxy.service.kill('SIGSTOP');
-    const warning = /^0 .*policy is stored\nwarning: .*may not enforce it yet: p1 /s;
+    const warning = /^75 .*policy is stored\nwarning: .*may not enforce it yet: p1 /s;
     assert.match(await administer('policy', 'set', path('deny.yaml'), '--timeout-ms', '1500'), warning);
     await eventually(() => administer('doctor'), /root proxy p1 has no connection to a registry/, LONG_WAIT);
     assert.match(await administer('policy', 'set', path('allow.yaml')), warning);

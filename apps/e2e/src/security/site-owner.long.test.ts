@@ -273,5 +273,5 @@ test('doctor names a missing list of keys, unlocking restores access, and closin
   assert.match(log, /resumed +alice +web:7/);
   const latest = `${JSON.stringify({ time: new Date(), event: 'connected', user: 'latest' })}\n`;
   writeFileSync(join(agentDir, 'site.log'), latest.repeat(101), { flag: 'a' });
-  assert.equal((await site('log', '--json')).match(/"latest"/g).length, 100);
+  assert.equal((await site('log', '--json')).match(/"latest"/g).length, 101);
 });

@@ -51,7 +51,7 @@ describe('sessions in the audit log', () => {
 
   const findSessions = (isReady: (sessions: AuditSession[]) => boolean, ...filters: string[]) =>
     eventually(async () => {
-      const sessions = JSON.parse(await audit('--sessions', '--json', ...filters));
+      const sessions = JSON.parse(await audit('--sessions', '--json', '--allow-partial', ...filters));
       return sessions.length > 0 && isReady(sessions) && sessions;
     });
 

@@ -204,7 +204,7 @@ describe('reading recordings', () => {
     writeFileSync(key, `# a comment\n${identity}\n`);
     writeFileSync(other, await generateIdentity());
     writeFileSync(next, `${POLICY}recordings: { recipients: [${await identityToRecipient(identity)}] }\n`);
-    await deployment.administer('policy', 'set', next);
+    await deployment.administer('policy', 'set', next, '--allow-partial');
     await eventually(async () => {
       await as('bob', 'ssh', 'web.berlin', 'true');
       return /encrypted/.test((await recordings('ls')).out);
@@ -236,7 +236,7 @@ describe('reading recordings', () => {
     }
     assert.match(await verdict(), /^verified/m);
     assert.equal(readFileSync(pathOf('tester', 'ca.pem'), 'utf8').match(/BEGIN/g)?.length, 1);
-    await deployment.administer('ca', 'distrust', fingerprint, '--force');
+    await deployment.administer('ca', 'distrust', fingerprint, '--force', '--allow-partial');
     await eventually(async () => /^damaged: .*declared compromised/m.test(await verdict()));
   });
 });

@@ -18,6 +18,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
 import { addAccessReportCommand } from '../admin/access-report.ts';
 import { selectAdminClient } from '../../admin/local-admin.ts';
@@ -63,6 +64,8 @@ export function addAccessCommand(program: Command, terminal: Terminal): void {
       const requests = list.requests.filter((request) => all || isOpen(request));
       // Open requests are listed first. If the list contains a closed request, it therefore includes every open one.
       const omitted = requests.length === list.requests.length ? list.omitted : 0;
+      if (omitted > 0)
+        markPartial('the requests do not fit in one response; for all, run: xylem api /v1/requests --paginate');
       if (json) return terminal.out(formatJsonOutput({ requests, omitted }));
       const empty = all
         ? 'no access requests\n'

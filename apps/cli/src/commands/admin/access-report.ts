@@ -17,6 +17,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatReportTables } from './access-report-tables.ts';
 import { readUserName } from './users.ts';
@@ -88,6 +89,7 @@ async function printReport(terminal: Terminal, self: Command, flags: ReportFlags
   // The table format already includes the notices, so print them separately only for JSON and CSV.
   for (const { message } of json || csv ? report.summary.notices : [])
     terminal.note(`warning: ${escapeUnprintable(message)}\n`);
+  if (!report.summary.isComplete) markPartial('the access history does not cover the whole period');
 }
 
 function printCsv(terminal: Terminal, report: AccessReport, detail: 'nodes' | 'summary'): void {

@@ -1,15 +1,17 @@
-import { escapeUnprintable, parseJson } from '@xylem/base';
+import { escapeUnprintable, parseJson, reportUnconfirmedChange } from '@xylem/base';
 import { fetchAllPages } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import * as z from 'zod';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial, PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { sendApiRequest } from '../../admin/json-api.ts';
 import type { ApiRequest } from '../../admin/json-api.ts';
 import { buildApiRequest, suggestTypedField } from './api-fields.ts';
 import type { FieldFlags } from './api-fields.ts';
+import { listApiGaps } from './api-gaps.ts';
 
 const answerSchema = z.record(z.string(), z.unknown());
 type Answer = z.output<typeof answerSchema>;
@@ -43,13 +45,19 @@ export function addApiCommand(program: Command, terminal: Terminal): void {
     )
     .option('--input <file>', 'send this file as the body; - reads standard input')
     .option('--paginate', 'fetch every page of a list, and print them as one')
+    .option(...PARTIAL_OPTION)
     .addHelpText('after', EXAMPLES)
     .action(async (first: string, path: string | undefined, flags: FieldFlags & { paginate?: true }, self: Command) => {
       const request = buildApiRequest(path === undefined ? [first] : [first, path], flags);
       if (flags.paginate && request.method !== 'GET')
         throw new CommandError(STATUS.usage, '--paginate works only with GET');
       const send = (each: ApiRequest): Promise<Answer> => fetchAnswer(each, self, terminal);
-      terminal.out(formatJsonOutput(flags.paginate ? await fetchEveryPage(request, send) : await send(request)));
+      const answer = flags.paginate ? await fetchEveryPage(request, send) : await send(request);
+      terminal.out(formatJsonOutput(answer));
+      for (const gap of listApiGaps(answer, flags.paginate ? undefined : request.url)) {
+        terminal.note(`warning: ${escapeUnprintable(gap)}\n`);
+        markPartial();
+      }
     });
 }
 
@@ -59,7 +67,7 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
   const answer = answerSchema.safeParse(parseJson(text)).data;
   if (answer === undefined)
     throw new CommandError(STATUS.protocol, `the response is not a JSON object (HTTP ${status})`);
-  if (status < 300) return answer;
+  if (status < 300) return reportUnconfirmedChange(answer);
   terminal.out(formatJsonOutput(answer));
   const error = escapeUnprintable([answer['error'], answer['remedy']].filter(Boolean).map(String).join('; '));
   // `-f` and `-F` differ only in a JSON body, because query parameters are always strings.
@@ -96,5 +104,10 @@ async function fetchEveryPage(request: ApiRequest, send: (request: ApiRequest) =
   const joined = list === undefined ? last : { ...last, [list]: pages.flatMap(({ answer }) => answer[list]) };
   // A service may have been missing from any page, not only from the last.
   const silent = isByTime ? [...new Set(pages.flatMap(({ answer }) => answer['silent'] ?? []))] : [];
-  return silent.length === 0 ? joined : { ...joined, silent, isComplete: false };
+  const omission = pages.find(({ answer }) => answer['omission'])?.answer['omission'];
+  return {
+    ...joined,
+    ...(omission !== undefined && { omission }),
+    ...(silent.length > 0 && { silent, isComplete: false }),
+  };
 }

@@ -19,8 +19,9 @@ import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { addClientCommand, adminFlags, append } from '@xylem/client/options/common';
-import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { chooseDefaultLimit, readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { explainNoSessions, formatSessionHints, formatSessionTable } from './audit-sessions.ts';
 import { concludeSearch, openAuditSource } from './audit-source.ts';
 import type { AuditSource } from './audit-source.ts';
@@ -37,7 +38,6 @@ interface SearchOptions {
   readonly changes?: boolean;
   readonly events?: boolean;
   readonly limit?: string;
-  readonly requireComplete?: boolean;
   readonly json?: boolean;
   readonly csv?: boolean;
 }
@@ -51,8 +51,6 @@ interface OutputFormat<Row> {
   readonly noMatches?: string;
 }
 
-/** The number of rows that is printed if neither --since, --request, --session nor --limit is given. */
-const DEFAULT_LIMIT = 100;
 const PAGE_EVENTS = 4_000;
 const ID = /^[a-z0-9][a-z0-9-]{0,63}$/;
 
@@ -88,9 +86,15 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
     .option('--search <words>', 'show events that contain all these words')
     .option(
       '--limit <number>',
-      `maximum number of rows, or 0 for all (default: ${DEFAULT_LIMIT}, or all with --since, --request or --session)`,
+      'maximum number of rows, or 0 for all (default: all; text on a terminal stops at 100 without --since, --request or --session)',
     )
-    .option('--require-complete', 'exit with status 69 if events may be missing, even if some were found')
+    .option(...PARTIAL_OPTION)
+    .addOption(
+      new Option(
+        '--require-complete',
+        'exit with status 69 if events may be missing, even if XYLEM_ALLOW_PARTIAL is set',
+      ).conflicts('allowPartial'),
+    )
     .option('--json', 'print as JSON')
     .addOption(new Option('--csv', 'print as CSV that is safe to open in a spreadsheet').conflicts('json'))
     .option(
@@ -99,7 +103,7 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
     )
     .action(async (options: SearchOptions, self: Command) => {
       const query = buildQuery(options);
-      const limit = readLimit(options);
+      const limit = readLimit(options, terminal);
       const source = openAuditSource(adminFlags(self), terminal);
       const impliesSessions = (options.label ?? options.request) !== undefined && options.session === undefined;
       const showsSessions =
@@ -146,7 +150,7 @@ async function printSessions(search: Search): Promise<void> {
   }
   if (sessions.length > shown.length) terminal.note(describeLimit(search.limit, 'sessions'));
   const noMatches = explainNoSessions(search.query.request, options.label);
-  terminal.note(concludeSearch(shown.length, search.source.gaps, options.requireComplete === true, noMatches));
+  terminal.note(concludeSearch(shown.length, search.source.gaps, noMatches));
 }
 
 function findSessions({ source, query }: Search): AsyncGenerator<AuditSession> {
@@ -171,7 +175,7 @@ async function printRows<Row>(
   rows: AsyncIterable<Row>,
   format: OutputFormat<Row>,
   what: string,
-  { limit, terminal, source, options }: Search,
+  { limit, terminal, source }: Search,
 ): Promise<void> {
   let count = 0;
   let hasMore = false;
@@ -183,7 +187,7 @@ async function printRows<Row>(
   }
   terminal.out(`${count === 0 ? format.header : ''}${format.footer}`);
   if (hasMore) terminal.note(describeLimit(limit, what));
-  terminal.note(concludeSearch(count, source.gaps, options.requireComplete === true, format.noMatches ?? ''));
+  terminal.note(concludeSearch(count, source.gaps, format.noMatches ?? ''));
 }
 
 function describeLimit(limit: number, what: string): string {
@@ -232,6 +236,8 @@ function readId(flag: string, text: string | undefined, listing: string): string
   throw new CommandError(STATUS.usage, `invalid ${flag} ${quoted}; use an ID from: ${listing}`);
 }
 
-function readLimit({ limit, since, request, session }: SearchOptions): number {
-  return readLimitOption(limit, (since ?? request ?? session) === undefined ? DEFAULT_LIMIT : Infinity);
+function readLimit(options: SearchOptions, terminal: Terminal): number {
+  const { limit, since, request, session } = options;
+  const isBounded = (since ?? request ?? session) !== undefined;
+  return readLimitOption(limit, isBounded ? Infinity : chooseDefaultLimit(options, terminal));
 }

@@ -4,7 +4,7 @@
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { MergedSearch, searchAudit } from '@xylem/audit';
-import { describeSearchProgress, UNLABELLED_EVENTS } from '@xylem/audit/view';
+import { describeSearchProgress } from '@xylem/audit/view';
 import type { SessionSource } from '@xylem/audit/view';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
@@ -15,6 +15,7 @@ import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { createProgressLine } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { preferLocalAdmin } from '../../admin/local-admin.ts';
 
 /** Time allowed for one page. The root proxy waits up to 10 s for other services and the bucket. */
@@ -74,23 +75,16 @@ export function openAuditSource(flags: AdminFlags, terminal: Terminal): AuditSou
 }
 
 /**
- * Returns the note that ends a search, so that one which missed part of the log never looks like proof that nothing
- * happened. Such a search fails only on request, because scripts rely on status 0 while a service is down.
+ * Returns the note that ends a search. A search that missed part of the log fails, so that it never looks like proof
+ * that nothing happened.
  *
  * @param noMatches The note for a complete search without rows.
  */
-export function concludeSearch(
-  rows: number,
-  gaps: ReadonlySet<string>,
-  mustBeComplete: boolean,
-  noMatches: string,
-): string {
+export function concludeSearch(rows: number, gaps: ReadonlySet<string>, noMatches: string): string {
+  if (gaps.size === 0) return rows === 0 ? noMatches : '';
   const result = rows === 0 ? 'nothing matched in the part that was searched' : 'more may match';
-  const incomplete = `the search is incomplete for the reasons above; ${result}`;
-  if (mustBeComplete && gaps.size > 0) throw new CommandError(STATUS.unavailable, incomplete);
-  if (rows > 0) return '';
-  // Connections without labels stay in a log for years, and would qualify every search by label that finds nothing.
-  return [...gaps].some((gap) => gap !== UNLABELLED_EVENTS) ? `xylem: ${incomplete}\n` : noMatches;
+  markPartial(`the search is incomplete for the reasons above; ${result}`);
+  return '';
 }
 
 function listAuditFiles(adminDir: string): readonly string[] {

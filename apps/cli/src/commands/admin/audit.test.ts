@@ -4,10 +4,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { UNLABELLED_EVENTS } from '@xylem/audit/view';
+import { chooseDefaultLimit } from '@xylem/client/options/search';
+import { failIfPartial } from '@xylem/client/terminal/partial';
 import { describeFailure } from '../base-program.ts';
+import { markUnconfirmed } from '../partial-option.ts';
 import { createProgram } from '../program.ts';
 import { FEATURES } from '../../testing/run.ts';
+import { listApiGaps } from './api-gaps.ts';
 import { explainNoSessions, formatSessionTable } from './audit-sessions.ts';
 import { concludeSearch } from './audit-source.ts';
 
@@ -21,21 +24,64 @@ async function audit(...args: readonly string[]): Promise<{ readonly status: num
   return { status, output: output + text };
 }
 
-test('an incomplete search never looks empty, and fails only if it must be complete', () => {
+test('an incomplete search never looks empty, and fails unless a part is accepted', (t) => {
+  const before = process.env['XYLEM_ALLOW_PARTIAL'] ?? '';
+  t.after(() => (process.env['XYLEM_ALLOW_PARTIAL'] = before));
   const silent = ['p2 did not respond'];
-  for (const [rows, gaps, mustBeComplete, expected] of [
-    [0, [], true, /^none$/],
-    [0, silent, false, /the search is incomplete.*nothing matched in the part/],
-    [0, silent, true, 'fails'],
-    [1, silent, false, /^$/],
-    [1, silent, true, 'fails'],
-    [0, [UNLABELLED_EVENTS], false, /^none$/],
-    [0, [UNLABELLED_EVENTS], true, 'fails'],
+  for (const [rows, gaps, options, variable, note, failure] of [
+    [0, [], {}, '', 'none', undefined],
+    [1, [], { requireComplete: true }, '', '', undefined],
+    [0, silent, {}, '', '', /incomplete.*nothing matched in the part.*--allow-partial/],
+    [1, silent, {}, '0', '', /incomplete.*more may match/],
+    [1, silent, { allowPartial: true }, '', '', undefined],
+    [1, silent, {}, '1', '', undefined],
+    [1, silent, { requireComplete: true }, '1', '', /more may match$/],
   ] as const) {
-    const conclude = (): string => concludeSearch(rows, new Set(gaps), mustBeComplete, 'none');
-    if (expected === 'fails') assert.throws(conclude, { status: 69, message: /the search is incomplete/ });
-    else assert.match(conclude(), expected);
+    process.env['XYLEM_ALLOW_PARTIAL'] = variable;
+    assert.equal(concludeSearch(rows, new Set(gaps), 'none'), note);
+    const end = () => failIfPartial({ optsWithGlobals: () => options });
+    if (failure === undefined) end();
+    else assert.throws(end, { status: 69, message: failure });
   }
+});
+
+test('only text on a terminal has a default limit', () => {
+  for (const [options, rows, expected] of [
+    [{}, 24, 100],
+    [{}, undefined, Infinity],
+    [{ csv: true }, 24, Infinity],
+    [{ json: true }, 24, Infinity],
+  ] as const)
+    assert.equal(chooseDefaultLimit(options, { rows }), expected);
+});
+
+test('an unconfirmed change fails, unless it only adds access', () => {
+  for (const [parent, name, replace, fails] of [
+    ['users', 'disable', undefined, true],
+    ['xylem', 'apply', undefined, true],
+    ['users', 'add', true, true],
+    ['users', 'add', undefined, false],
+    ['xylem', 'delegate', undefined, false],
+  ] as const) {
+    markUnconfirmed({ name: () => name, parent: { name: () => parent }, getOptionValue: () => replace });
+    const end = () => failIfPartial({ optsWithGlobals: () => ({}) });
+    if (fails) assert.throws(end, { status: 75, message: /is stored/ });
+    else end();
+  }
+});
+
+test('xylem api finds the gaps of a response, and counts a further page only if none was asked for', () => {
+  for (const [answer, url, expected] of [
+    [{ users: [], nextPageToken: '' }, '/v1/users', /^$/],
+    [{ nextPageToken: 'b' }, '/v1/users', /add --paginate/],
+    [{ nextPageToken: 'b' }, '/v1/users?pageSize=1', /^$/],
+    [{ sinceMs: '5' }, '/v1/audit-events', /add --paginate/],
+    [{ sinceMs: '5' }, '/v1/other', /^$/],
+    [{ sinceMs: '0', silent: ['p2 is lost'] }, undefined, /^p2 is lost$/],
+    [{ omission: 'p2 is lost', leftOut: 3 }, '/v1/connections', /^p2 is lost,3 entries/],
+    [{ summary: { isComplete: false } }, undefined, /history/],
+  ] as const)
+    assert.match(listApiGaps(answer, url).join(), expected);
 });
 
 test('invalid filters are usage errors', async () => {

@@ -91,9 +91,9 @@ async function removeRegistry({ channel, deadlineMs }: Registry, name: string): 
   if (!removed)
     throw new CommandError(
       STATUS.noHost,
-      `cannot remove registry/${name}: no such registry is known; xylem audit names those that are missing`,
+      `cannot remove registry/${name}: no such registry is known; xylem doctor names those that are missing`,
     );
-  return `registry/${name} is no longer expected in audit searches, unless it runs again\nIts disk may hold the CA key and etcd's credentials. If it was stolen, remove its access to etcd, and see: xylem ca rotate\n`;
+  return `registry/${name} is no longer expected in audit searches, unless it runs again; they omit the events that are only on its disk\nIts disk may hold the CA key and etcd's credentials. If it was stolen, remove its access to etcd, and see: xylem ca rotate\n`;
 }
 
 async function describeFutureLogins(registry: Registry, name: string): Promise<string> {
@@ -139,19 +139,22 @@ export function addIdentitiesCommand(program: Command, terminal: Terminal): void
       const known = parseIdentityArgument(identity);
       await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
     });
-  withAdminOptions(identities.command('rm <identity>'))
+  withAdminOptions(identities.command('rm <identity...>'))
     .description(
-      'revoke an agent or root proxy, and remove it from the lists and from xylem doctor; or forget registry/NAME',
+      'revoke agents or root proxies, and remove them from the lists and from xylem doctor; or forget registry/NAME',
     )
     .option(...JSON_OPTION)
-    .action(async (text: string, { json }: JsonFlag, self: Command) => {
-      const name = REGISTRY.exec(text)?.[1];
-      const identity = name === undefined ? parseIdentityArgument(text) : text;
+    .action(async (texts: readonly string[], { json }: JsonFlag, self: Command) => {
+      const all = texts.map((text) => (REGISTRY.test(text) ? text : parseIdentityArgument(text)));
       await printFromRegistry(terminal, self, async (registry) => {
-        const message = await (name === undefined
-          ? removeIdentity(registry, identity)
-          : removeRegistry(registry, name));
-        return json === true ? formatJsonOutput({ identity }) : message;
+        for (const identity of all) {
+          const name = REGISTRY.exec(identity)?.[1];
+          const message = await (name === undefined
+            ? removeIdentity(registry, identity)
+            : removeRegistry(registry, name));
+          if (json !== true) terminal.out(message);
+        }
+        return json === true ? formatJsonOutput(all.length > 1 ? { identities: all } : { identity: all[0] }) : '';
       });
     });
 }

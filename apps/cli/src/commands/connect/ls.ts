@@ -17,6 +17,7 @@ import { addClientCommand, connectionFlags } from '@xylem/client/options/common'
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
 import type { SelectionFlags } from '@xylem/client/options/selection';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { CliFeature } from '@xylem/client/feature';
 import { formatNetworkTable } from './list-networks.ts';
@@ -54,7 +55,10 @@ async function listNodes(
   const config = loadClientConfig(connectionFlags(command));
   const response = await fetchNodes(config, leaf);
   if (leaf === '') cacheNames(config, response);
-  if (response.omission !== undefined) terminal.note(`warning: ${escapeUnprintable(response.omission)}\n`);
+  if (response.omission !== undefined) {
+    terminal.note(`warning: ${escapeUnprintable(response.omission)}\n`);
+    markPartial();
+  }
   if (flags.requestable === true) return listRequestable(response, selection.selector, flags, terminal);
   const { nodes, notice } = selectNodes(response, selection);
   const names = new Set(nodes.map((node) => `${node.name}.${node.leaf}`));
@@ -97,6 +101,7 @@ function listRequestable(
   const requestable = selectRequestable(response, selector, 'all').map(describeRequestableNode);
   const apps = describeRequestableApps(response, selector);
   const { omitted } = response.requestable;
+  if (omitted > 0) markPartial(`${omitted} nodes did not fit in the response; list one site at a time`);
   if (json === true) terminal.out(formatJsonOutput({ requestable, omitted, ...(apps.length > 0 && { apps }) }));
   else terminal.out(formatRequestableTable(response, selector, Infinity) || 'no nodes are available on request\n');
 }

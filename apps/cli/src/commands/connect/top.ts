@@ -11,6 +11,7 @@ import { loadClientConfig } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial, PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 const REFRESH_INTERVAL_MS = 2_000;
@@ -28,23 +29,30 @@ async function showConnections(
   const list = (): Promise<access.ListConnectionsResponse> =>
     channel.unary(AccessService.listConnections, {}, deadlineMs);
   let earlier = await list();
-  if (json || terminal.rows === undefined) terminal.note(formatOmission(earlier));
+  const omission = formatOmission(earlier);
+  if (omission !== '' && (json || terminal.rows === undefined)) {
+    terminal.note(omission);
+    markPartial();
+  }
   if (json) return terminal.out(formatJson(earlier));
   if (terminal.rows === undefined) return terminal.out(`${formatTable(earlier, earlier).join('\n')}\n`);
   for (;;) {
     const now = await list();
     const [heading = '', ...lines] = formatTable(now, earlier);
     const visible = lines.slice(0, Math.max(1, terminal.rows - 4));
+    const below =
+      lines.length > visible.length ? `and ${lines.length - visible.length} more; see: xylem top | less` : '';
     terminal.out(
-      `${CLEAR}${formatOmission(now)}${[heading, ...visible, '', 'Press Ctrl-C to quit. To close a connection, run xylem kill ID'].join('\n')}`,
+      `${CLEAR}${formatOmission(now)}${[heading, ...visible, below, 'Press Ctrl-C to quit. To close a connection, run xylem kill ID'].join('\n')}`,
     );
     earlier = now;
     await sleep(REFRESH_INTERVAL_MS);
   }
 }
 
-function formatOmission({ omission }: access.ListConnectionsResponse): string {
-  return omission === undefined ? '' : `warning: ${escapeUnprintable(omission)}\n`;
+function formatOmission({ omission, leftOut }: access.ListConnectionsResponse): string {
+  const gaps = [omission, leftOut > 0 ? `${leftOut} older connections did not fit in the response` : undefined];
+  return gaps.map((gap) => (gap === undefined ? '' : `warning: ${escapeUnprintable(gap)}\n`)).join('');
 }
 
 /** Closes the connection whose ID has the given prefix and returns a confirmation. Rejects with a CommandError. */
@@ -70,7 +78,7 @@ async function endConnection(channel: GrpcChannel, deadlineMs: number, start: st
 
 /** Formats the connections as a table, busiest first. */
 function formatTable(
-  { connections, leftOut }: access.ListConnectionsResponse,
+  { connections }: access.ListConnectionsResponse,
   earlier: access.ListConnectionsResponse,
 ): string[] {
   if (connections.length === 0) return ['no open connections'];
@@ -89,7 +97,7 @@ function formatTable(
       describeEncryption(one),
     ]);
   const heading = ['ID', 'USER', 'NODE', 'OPEN FOR', 'SENDS', 'RECEIVES', 'SENT', 'RECEIVED', 'FROM', 'ENCRYPTION'];
-  return [...formatColumns([heading, ...rows]), ...(leftOut > 0 ? [`and ${leftOut} older connections`] : [])];
+  return formatColumns([heading, ...rows]);
 }
 
 /**
@@ -141,6 +149,7 @@ function formatJson({ connections, leftOut, omission }: access.ListConnectionsRe
 /** Registers `xylem top` and `xylem kill`. */
 export function addTopCommands(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'top', 'show your open connections; administrators see those of all users')
+    .option(...PARTIAL_OPTION)
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
       const config = loadClientConfig(connectionFlags(self));

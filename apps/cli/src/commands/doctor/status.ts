@@ -17,6 +17,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { formatFinding } from '@xylem/client/terminal/finding';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { queryBackground } from '../../background/lifecycle.ts';
 import { describeBackground } from '../background/format-status.ts';
@@ -52,6 +53,7 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
     ...(failures.length > 0 ? ['\n', ...failures] : []),
   ].join('');
   const { waitingRequests, omission } = response;
+  if (omission !== undefined) markPartial();
   const note = [
     omission === undefined ? '' : `warning: ${escapeUnprintable(omission)}\n`,
     waitingRequests ? formatWaitingRequests(waitingRequests, config.identityDir) : '',

@@ -3,9 +3,11 @@ import { readSiteLog } from '@xylem/agent/owner/log';
 import type { SiteLogEntry } from '@xylem/agent/owner/log';
 import { describeActor } from '@xylem/audit/view';
 import { escapeUnprintable, truncateToSeconds } from '@xylem/base';
+import { chooseDefaultLimit } from '@xylem/client/options/search';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { fetchSiteReport } from '../../host/site-files.ts';
 import { formatTable } from '../admin/agents.ts';
 import { findSite, readDuration } from './state.ts';
@@ -14,8 +16,6 @@ import type { SiteFlags } from './state.ts';
 export interface LogFlags extends SiteFlags {
   readonly since?: string;
 }
-
-const DEFAULT_ENTRIES = 100;
 
 export async function printSessions(flags: SiteFlags, terminal: Terminal): Promise<void> {
   const { config } = await findSite(flags);
@@ -42,13 +42,9 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
   const sinceMs = flags.since === undefined ? undefined : Date.now() - readDuration('--since', flags.since);
   // Fetching the report makes the agent flush its log. Ignore a failure, because the files are read directly.
   const report = await fetchSiteReport(config).catch(() => undefined);
-  // Pass a limit only for the table. `readSiteLog` divides a limit among the kinds of entry, whereas JSON output must
-  // contain the latest entries without gaps.
-  const max = sinceMs === undefined && flags.json !== true ? DEFAULT_ENTRIES : Infinity;
-  const { entries: all, omitted: unread, damagedLines } = readSiteLog(config.identity.dir, max);
-  const entries =
-    sinceMs === undefined ? all.slice(-DEFAULT_ENTRIES) : all.filter(({ time }) => Date.parse(time) >= sinceMs);
-  const omitted = sinceMs === undefined ? unread + all.length - entries.length : 0;
+  const max = sinceMs === undefined ? chooseDefaultLimit(flags, terminal) : Infinity;
+  const { entries: all, omitted, damagedLines } = readSiteLog(config.identity.dir, max);
+  const entries = sinceMs === undefined ? all : all.filter(({ time }) => Date.parse(time) >= sinceMs);
   const rows = entries.map((each) => [
     truncateToSeconds(each.time),
     each.event,
@@ -62,8 +58,10 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
       rows.length === 0 ? 'no entries\n' : formatTable([['TIME', 'EVENT', 'USER', 'TARGET', 'DETAIL'], ...rows]),
     );
   if (omitted > 0) terminal.note(`${omitted} earlier entries are not shown; add --since, such as --since 30d\n`);
-  if (damagedLines > 0)
+  if (damagedLines > 0) {
     terminal.note(`xylem: the logs in ${config.identity.dir} have damaged lines: ${damagedLines}\n`);
+    markPartial();
+  }
   for (const problem of report?.problems ?? []) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
 }
 

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { addAgentCommand } from '@xylem/client/host/installations';
 import { addCommandGroup } from '@xylem/client/options/common';
+import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { printLog, printSessions } from './activity.ts';
 import type { LogFlags } from './activity.ts';
@@ -37,7 +38,11 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
     .action((node: string | undefined, flags: OpenFlags) => openSite(node, flags, terminal));
   command('sessions', 'list the open connections').action((flags: SiteFlags) => printSessions(flags, terminal));
   command('log', 'show who connected to what, and who was refused')
-    .option('--since <duration>', 'show every entry of this period, such as 7d (default: 100 recent entries)')
+    .option(
+      '--since <duration>',
+      'show every entry of this period, such as 7d (default: all; on a terminal, 100 recent entries)',
+    )
+    .option(...PARTIAL_OPTION)
     .action((flags: LogFlags) => printLog(flags, terminal));
   command(
     'lock [node...]',

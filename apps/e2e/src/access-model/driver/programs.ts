@@ -30,7 +30,15 @@ export class Programs {
     writeFileSync(this.xylem, `#!/bin/sh\nexec ${command.join(' ')} "$@"\n`, { mode: 0o755 });
     const inherited = childEnvironment();
     const own = { HOME: home, XDG_CONFIG_HOME: join(home, '.config'), PATH: `${bin}:${inherited['PATH']}` };
-    this.environment = { ...inherited, ...own, SSH_AUTH_SOCK: undefined, DBUS_SESSION_BUS_ADDRESS: 'disabled:' };
+    // Commands go on while the site proxy is cut off.
+    const partial = { XYLEM_ALLOW_PARTIAL: '1' };
+    this.environment = {
+      ...inherited,
+      ...own,
+      ...partial,
+      SSH_AUTH_SOCK: undefined,
+      DBUS_SESSION_BUS_ADDRESS: 'disabled:',
+    };
   }
 
   start(program: string, args: readonly string[], variables: NodeJS.ProcessEnv = {}): Program {

@@ -52,11 +52,7 @@ export async function findSessions(deployment: ModelDeployment, { sessions }: St
   const found: string[] = [];
   for (const label of new Set(sessions.map((each) => each.label))) {
     const args = ['audit', '--label', label, '--since', sessionsSince.toISOString(), '--json'];
-    // While a root proxy is away, a search that finds nothing exits with 69.
-    const { stdout } = await programs.run(...args, ...people.session(KEEPER).flags).catch((error: unknown) => {
-      if (String(error).includes('the search is incomplete')) return { stdout: '[]' };
-      throw error;
-    });
+    const { stdout } = await programs.run(...args, ...people.session(KEEPER).flags);
     found.push(...sessionList.parse(JSON.parse(stdout)).map(({ user, node }) => `${user} ${node} ${label}`));
   }
   const listed = sessions.filter(({ user, target, label }) => {

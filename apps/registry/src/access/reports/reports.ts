@@ -131,14 +131,14 @@ export class AccessReports {
   async #compute(input: ReportInput, atMs: number, isNew: boolean, signal: AbortSignal): Promise<FinishedReport> {
     const { store, hasExternalCa } = this.#deps;
     while (this.#recorder.facts.isReading && !signal.aborted) await yieldToEventLoop();
-    const { changes, period, historySinceMs, notices } =
+    const { changes, period, historySinceMs, isComplete, notices } =
       input.period === undefined && isNew
         ? readPresent(this.#recorder, atMs)
         : await readPast(store, this.#recorder, input.period ?? { fromMs: atMs, untilMs: atMs + 1 });
     const restricted = input.period === undefined ? listRestrictedNodes(store.mirror) : [];
     try {
       const report = await runInSlices(computeReport(changes, { ...input, period, hasExternalCa, restricted }), signal);
-      const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete: notices.length === 0 };
+      const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete };
       return { ...report, ...coverage, notices: [...notices, ...report.notices] };
     } catch (error) {
       if (!(error instanceof AccessReportTooLargeError)) throw error;

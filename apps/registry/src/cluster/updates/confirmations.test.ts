@@ -92,7 +92,11 @@ for (const [issuedAtMs, lost] of [
 
 const HOUR_MS = 3_600_000;
 for (const [name, { ageMs, site, isRevoked, wasConnected, isReplaced, wasTold }, expected] of [
-  ['lost just now', { ageMs: 0 }, /attic \(has no connection to a registry\)$/],
+  [
+    'lost just now',
+    { ageMs: 0 },
+    /attic \(has no connection to a registry\); if it is gone for good.*revoke proxy\/attic$/,
+  ],
   ['lost for two hours', { ageMs: 2 * HOUR_MS, site: 'home' }, /has no connection.*identities revoke proxy\/attic$/],
   ['lost for two months', { ageMs: 1_440 * HOUR_MS }, /has no connection/],
   ['lost and revoked', { ageMs: 1_000, isRevoked: true }, /^confirmed$/],

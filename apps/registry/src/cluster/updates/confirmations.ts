@@ -140,9 +140,12 @@ export class ChangeConfirmations {
   async wait(maxMs = Infinity): Promise<access.UnconfirmedChange | undefined> {
     const unconfirmed = await this.#collect(Math.min(maxMs, CONFIRMATION_DEADLINE_MS));
     if (unconfirmed.length === 0) return undefined;
-    const lost = unconfirmed.find(({ proxy, cause }) => cause === 'lost' && this.#seemsGone(proxy));
+    const lost = unconfirmed.filter(({ cause }) => cause === 'lost').map(({ proxy }) => `proxy/${proxy}`);
+    const gone = `; if ${lost.length > 1 ? 'they are' : 'it is'} gone for good, copy the audit files and recordings, and run`;
     const remedy =
-      lost === undefined ? '' : `; if it is gone for good, run: xylem identities revoke proxy/${lost.proxy}`;
+      lost.length === 0
+        ? '; xylem doctor names each one until it enforces the change'
+        : `${gone}: ${lost.map((identity) => `xylem identities revoke ${identity}`).join('; ')}`;
     const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}${remedy}`;
     return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
   }

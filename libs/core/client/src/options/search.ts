@@ -1,6 +1,17 @@
 /** Reads the options that searches of the audit log and of recordings share. Each function throws a CommandError. */
 import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/audit/view';
 import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+const SCREEN_ROWS = 100;
+
+/** Returns how many rows to print if the user has set no limit. Only text on a terminal is shortened. */
+export function chooseDefaultLimit(
+  { json, csv }: { readonly json?: boolean; readonly csv?: boolean },
+  { rows }: Pick<Terminal, 'rows'>,
+): number {
+  return json === true || csv === true || rows === undefined ? Infinity : SCREEN_ROWS;
+}
 
 /** Returns Unix milliseconds, or 0 if the option is absent. */
 export function readTimeOption(flag: string, text: string | undefined, nowMs: number): number {

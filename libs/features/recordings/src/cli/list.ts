@@ -16,8 +16,9 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { failIfPartial, markPartial, PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
-import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { chooseDefaultLimit, readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines } from '../view.ts';
@@ -42,14 +43,14 @@ interface Found extends ListedRecording {
 }
 
 interface Results {
-  readonly found: Found[];
+  /** The number of recordings that have been found. */
+  count: number;
   /** Reasons why the results may be incomplete. */
   readonly gaps: Set<string>;
   /** The number of encrypted recordings that the given keys could not decrypt. */
   locked: number;
 }
 
-const DEFAULT_LIMIT = 100;
 const CSV_HEADER = 'id,started,user,node,account,seconds,bytes,state,encrypted,matches';
 const MAX_TEXT = 200;
 const EVENTS_PER_BLOCK = 4_096;
@@ -84,7 +85,11 @@ function withFilters(command: Command): Command {
     .option('--site <name>', 'only the sessions at this site')
     .option('--since <time>', `only sessions that started at or after this time: ${AUDIT_TIME_FORMS}`)
     .option('--until <time>', 'only sessions that started before this time')
-    .option('--limit <number>', `maximum number of recordings, or 0 for all (default: ${DEFAULT_LIMIT})`)
+    .option(
+      '--limit <number>',
+      'maximum number of recordings, or 0 for all (default: all; text on a terminal stops at 100)',
+    )
+    .option(...PARTIAL_OPTION)
     .option(...JSON_OPTION)
     .addOption(new Option('--csv', 'print as CSV that is safe to open in a spreadsheet').conflicts('json'));
 }
@@ -92,37 +97,60 @@ function withFilters(command: Command): Command {
 async function list(text: string, options: ListOptions, self: Command, terminal: Terminal): Promise<void> {
   const [filter, limit, keys] = [
     readFilter(options),
-    readLimitOption(options.limit, DEFAULT_LIMIT),
+    readLimitOption(options.limit, chooseDefaultLimit(options, terminal)),
     await readKeys(options),
   ];
-  const results: Results = { found: [], gaps: new Set(), locked: 0 };
-  let omission: string | undefined;
+  const results: Results = { count: 0, gaps: new Set(), locked: 0 };
+  const printer = createPrinter(options, terminal);
   await RecordingsClient.connect(connectionFlags(self), async (client) => {
     for await (const page of client.pages(filter, text)) {
-      omission ??= page.omission;
+      if (page.omission !== undefined) results.gaps.add(page.omission);
       for (const { detail } of page.silent) results.gaps.add(detail);
       for (const listed of page.recordings) {
         const lines = text === '' ? undefined : await search(listed, page, { client, text, keys, results });
-        if (lines?.length !== 0 && results.found.push({ ...listed, ...(lines && { lines }) }) > limit) return;
+        if (lines?.length === 0) continue;
+        results.count += 1;
+        if (results.count > limit) return;
+        printer.add({ ...listed, ...(lines && { lines }) });
       }
     }
   });
-  const { found, gaps, locked } = results;
-  const shown = found.slice(0, limit);
-  if (options.json === true) terminal.out(formatJsonOutput(shown.map(toJson)));
-  else terminal.out(options.csv === true ? formatCsv(shown) : formatTable(shown));
-  if (found.length > limit) terminal.note(`showing the newest ${limit} recordings; use --limit 0 to show all\n`);
-  if (found.length === 0 && options.json !== true) terminal.note('no matching recordings\n');
-  const remedy = keys.identities.length === 0 ? 'add --identity FILE' : 'no key in --identity decrypts them';
-  if (locked > 0)
-    terminal.note(
-      `xylem: ${locked} encrypted ${locked === 1 ? 'recording was' : 'recordings were'} not searched; ${remedy}\n`,
-    );
-  // This is only a warning, because scripts rely on status 0 while a root proxy is stopped.
-  if (omission !== undefined) terminal.note(`xylem: recordings may be missing: ${escapeUnprintable(omission)}\n`);
-  if (gaps.size > 0)
-    throw new CommandError(STATUS.temporary, `recordings may be missing: ${escapeUnprintable([...gaps].join('; '))}`);
-  if (text !== '' && found.length === 0) throw new CommandError(locked > 0 ? STATUS.denied : STATUS.failed, '');
+  printer.end();
+  const { count, gaps, locked } = results;
+  if (count > limit) terminal.note(`showing the newest ${limit} recordings; use --limit 0 to show all\n`);
+  if (count === 0 && gaps.size === 0 && options.json !== true) terminal.note('no matching recordings\n');
+  if (gaps.size > 0) {
+    terminal.note(`xylem: recordings may be missing: ${escapeUnprintable([...gaps].join('; '))}\n`);
+    markPartial(undefined, STATUS.temporary);
+  }
+  if (locked > 0) {
+    const what = `${locked} encrypted ${locked === 1 ? 'recording was' : 'recordings were'}`;
+    const remedy = keys.identities.length === 0 ? 'add --identity FILE' : 'no key in --identity decrypts them';
+    terminal.note(`xylem: ${what} not searched; ${remedy}\n`);
+    if (count > 0) markPartial(undefined, STATUS.denied);
+  }
+  failIfPartial(self);
+  if (text !== '' && count === 0) throw new CommandError(locked > 0 ? STATUS.denied : STATUS.failed, '');
+}
+
+/** Prints JSON and CSV as the recordings arrive, and a table at the end, when the widths of its columns are known. */
+function createPrinter({ json, csv }: ListOptions, terminal: Terminal): { add(found: Found): void; end(): void } {
+  if (json !== true && csv !== true) {
+    const rows: Found[] = [];
+    return { add: (found) => void rows.push(found), end: () => terminal.out(formatTable(rows)) };
+  }
+  const [header, separator, footer, empty] =
+    json === true ? ['[\n', ',\n', '\n]\n', '[]\n'] : [`${CSV_HEADER}\r\n`, '', '', `${CSV_HEADER}\r\n`];
+  let isEmpty = true;
+  return {
+    add(found) {
+      const row =
+        json === true ? formatJsonOutput([toJson(found)]).slice(header.length, -footer.length) : formatCsvRow(found);
+      terminal.out(`${isEmpty ? header : separator}${row}`);
+      isEmpty = false;
+    },
+    end: () => terminal.out(isEmpty ? empty : footer),
+  };
 }
 
 interface Search {
@@ -179,26 +207,12 @@ function toJson({ startedAtMs, durationMs, files, ...rest }: Found): object {
   return { ...rest, startedAt: formatStart(startedAtMs), durationMs: Math.round(durationMs), files: parts };
 }
 
-function formatCsv(found: readonly Found[]): string {
-  const rows = found.map(
-    ({ id, startedAtMs, user, login, address, durationMs, bytes, state, isEncrypted, lines = [] }) => {
-      const matches = lines.map(({ seconds, text }) => `${formatPlaybackTime(seconds)} ${text}`).join(' | ');
-      const cells = [
-        id,
-        formatStart(startedAtMs),
-        user,
-        address,
-        login,
-        Math.round(durationMs / 1_000),
-        bytes,
-        state,
-        isEncrypted,
-        matches,
-      ];
-      return formatCsvCells(cells.map(String));
-    },
-  );
-  return [CSV_HEADER, ...rows, ''].join('\r\n');
+function formatCsvRow(found: Found): string {
+  const { id, startedAtMs, user, login, address, durationMs, bytes, state, isEncrypted, lines = [] } = found;
+  const matches = lines.map(({ seconds, text }) => `${formatPlaybackTime(seconds)} ${text}`).join(' | ');
+  const length = Math.round(durationMs / 1_000);
+  const cells = [id, formatStart(startedAtMs), user, address, login, length, bytes, state, isEncrypted, matches];
+  return `${formatCsvCells(cells.map(String))}\r\n`;
 }
 
 function formatTable(found: readonly Found[]): string {

@@ -14,6 +14,7 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { markPartial } from '@xylem/client/terminal/partial';
 import { adminFlags } from '@xylem/client/options/common';
 import { fetchSiteAgents, fetchDevices } from '../../../admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../../admin/site-labels.ts';
@@ -113,6 +114,7 @@ export async function askRootProxy<T>(
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     terminal.note(`warning: ${missing} are not shown: ${error.message}\n`);
+    markPartial();
     return undefined;
   }
 }

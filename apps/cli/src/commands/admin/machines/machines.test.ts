@@ -162,14 +162,14 @@ describe('xylem machines', () => {
     await refuse(['show', 'berlin/a2'], 68, /no such machine: berlin\/a2; did you mean berlin\/a1/);
   });
 
-  it("prints the registry's part with a warning if no root proxy answers", async () => {
+  it("prints the registry's part, and fails, if no root proxy answers", async () => {
     const file = join(directory, 'server', 'root-proxy.yaml');
     const original = readFileSync(file, 'utf8');
     writeFileSync(file, original.replaceAll(`:${port}`, `:${(await freeAddress()).split(':')[1]}`));
     try {
       for (const args of [['ls'], ['show', 'berlin']]) {
         const { status, out, err } = await run('machines', ...args);
-        assert.equal(status, 0, err);
+        assert.equal(status, 69, err);
         assert.match(out, /berlin\/a1/);
         assert.match(err, /^warning: .* are not shown: /);
       }
