@@ -8,7 +8,7 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
 
-const PINS_PREFIX = `${AUTHORITY_PREFIX}app-pins/`;
+export const PINS_PREFIX = `${AUTHORITY_PREFIX}app-pins/`;
 const FINGERPRINT = /^sha256:[0-9a-f]{64}$/;
 
 const pinRecord = z.object({
@@ -20,6 +20,8 @@ const pinRecord = z.object({
   policyVersion: z.int().nonnegative(),
 });
 type PinRecord = z.output<typeof pinRecord>;
+
+export const decodePin = jsonDecoder(pinRecord);
 
 export interface AppPinStoreDeps {
   readonly store: RegistryStore;
@@ -38,7 +40,7 @@ export class AppPinStore {
 
   constructor(deps: AppPinStoreDeps) {
     this.#deps = deps;
-    this.#pins = new Collection(deps.store, PINS_PREFIX, jsonDecoder(pinRecord));
+    this.#pins = new Collection(deps.store, PINS_PREFIX, decodePin);
     // A failed deletion is tried again after the next change.
     deps.activePolicy.onChange(() => void this.#deleteObsolete().catch(() => undefined));
   }

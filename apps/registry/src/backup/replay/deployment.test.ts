@@ -34,6 +34,14 @@ saved /xylem/authority/notifications/announced/chat
 > lost: notification receiver new was added => xylem notifications add new
 > undecided: the certificate of app new was pinned after the backup...; add "pin: f1" to the app in the policy => xylem policy set FILE
 
+# the latest pin of an app is kept, but does not replace the backup's
+saved app-pins/old/web.berlin:443 {host: old, target: 'web.berlin:443', fingerprint: 'sha256:sha(a)', policyVersion: 1}
+110s app.pinned new {target: 'web.berlin:443', fingerprint: 'sha256:sha(a)'}
+120s app.pinned new {target: 'web.berlin:443', fingerprint: 'sha256:sha(b)'}
+120s app.pinned old {target: 'web.berlin:443', fingerprint: 'sha256:sha(b)'}
+> + app-pins/new/web.berlin:443 host=new target=web.berlin:443 fingerprint=sha256:sha(b) policyVersion=0
+> undecided: the certificate of app old was pinned after the backup...
+
 # the latest HTTP/2 setting of each host is reported
 110s http2.set * {state: 'on'}
 120s http2.set * {state: 'off'}

@@ -1,6 +1,7 @@
 /** Handles the changes to the deployment itself: addresses, receivers, pinned certificates, HTTP/2 and the CA. */
 import { TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
+import { PINS_PREFIX, decodePin } from '../../access/apps/app-pins.ts';
 import {
   RETIRED_ROOTS_PREFIX,
   decodeRetiredRoot,
@@ -30,11 +31,7 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
         replayReceiver(store, event, events);
         break;
       case 'app.pinned':
-        if (store.includes(event)) break;
-        store.undecided.push({
-          text: `the certificate of app ${event.subject} was pinned after the backup, so root proxies will trust the next certificate that the app presents; add "pin: ${event.values.fingerprint}" to the app in the policy`,
-          command: xylem('policy', 'set', 'FILE'),
-        });
+        replayPin(store, event, events);
         break;
       case 'http2.set':
         reportHttp2(store, event, events);
@@ -68,6 +65,28 @@ function replayAddress(store: RestoredStore, event: DeploymentEvent, all: readon
     text: `the server address ${event.subject} was ${change}; check which addresses are announced now`,
     command: xylem('addresses', 'ls'),
   });
+}
+
+/**
+ * Without its pin, an app's next certificate would be trusted. A pin of the backup is not replaced, because the log must
+ * not choose what is trusted in its place.
+ */
+function replayPin(store: RestoredStore, event: DeploymentEvent, all: readonly DeploymentEvent[]): void {
+  const { subject: host, values } = event;
+  const { target, fingerprint } = values;
+  const latest = all.findLast((each) => each.kind === event.kind && each.subject === host);
+  if (event !== latest || store.includes(event)) return;
+  const [key, pin] = [
+    `${PINS_PREFIX}${host}/${target}`,
+    JSON.stringify({ host, target, fingerprint, policyVersion: 0 }),
+  ];
+  const saved = store.get(key, decodePin);
+  if (saved === undefined && decodePin(pin) !== undefined) store.put(key, pin);
+  else if (saved === undefined || saved.fingerprint !== fingerprint)
+    store.undecided.push({
+      text: `the certificate of app ${host} was pinned after the backup, and root proxies may trust another; add "pin: ${fingerprint}" to the app in the policy`,
+      command: xylem('policy', 'set', 'FILE'),
+    });
 }
 
 function reportHttp2(store: RestoredStore, event: DeploymentEvent, all: readonly DeploymentEvent[]): void {

@@ -65,6 +65,7 @@ const IDENTIFIERS = [
   'sha256',
   'state',
   'sub',
+  'target',
   'token',
 ] as const;
 /** The details in which releases up to 0.5 logged lists as text. Do not add to them: log new lists in `change`. */

@@ -180,7 +180,6 @@ ${sets('510s', 6, 'eve', '', ', actor: user/eve')}
 ${TEXT}
 > ~ policy version=7 setBy=restore ... yaml={"rules":[],"admins":["ann"]}
 > withdrawn: policy: restored version 6, which user/root set at 110s, as version 7
-> undecided: user/eve may have used ...
 
 # an intruder's policy gives way to the snapshot's
 110s user.removed user/eve
@@ -191,7 +190,6 @@ ${TEXT}
 > - users/eve
 > withdrawn: policy: went back to version 5 of the snapshot, as version 7
 > withdrawn: user/eve: removed
-> undecided: user/eve may have used ...
 
 # a rightful change does not vouch for the intruder's policy on which it builds
 ${sets('110s', 6, 'ann')}

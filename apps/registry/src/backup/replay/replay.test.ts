@@ -68,7 +68,7 @@ saved identities/proxy/p1 {issuedAtMs: 99s}
 # a failed change of labels concerns every user
 saved users/bob
 110s labels.changed berlin {outcome: failed}
-110s token.removed t1 {outcome: failed}
+110s token.removed t1 {outcome: failed, actor: registry/r1}
 > undecided: ... labels.changed of berlin at 110s was reported as failed... may gain access: user/bob...
 > undecided: ... token.removed of t1 at 110s was reported as failed...
 `);
@@ -77,35 +77,35 @@ saved users/bob
 testRestores(`
 saved fleet/tokens/t1
 
-# a change that failed is not replayed, but reported
-110s token.removed t1
-110s token.removed t1 {outcome: failed}
+# a registry's own change that failed is not replayed, but reported
+110s token.removed t1 {actor: registry/r1}
+110s token.removed t1 {outcome: failed, actor: registry/r1}
 > undecided: ... token.removed of t1 at 110s was reported as failed...
 
 # a change that failed and was repeated is replayed
-110s token.removed t1
-111s token.removed t1 {outcome: failed}
-111s token.removed t1
+110s token.removed t1 {actor: registry/r1}
+111s token.removed t1 {outcome: failed, actor: registry/r1}
+111s token.removed t1 {actor: registry/r1}
 > - fleet/tokens/t1
 > withdrawn: fleet token t1: removed
 
 # a change that failed twice is reported twice
-110s token.removed t1
-111s token.removed t1
-112s token.removed t1 {outcome: failed}
-113s token.removed t1 {outcome: failed}
+110s token.removed t1 {actor: registry/r1}
+111s token.removed t1 {actor: registry/r1}
+112s token.removed t1 {outcome: failed, actor: registry/r1}
+113s token.removed t1 {outcome: failed, actor: registry/r1}
 > undecided: ... token.removed of t1 at 112s was reported as failed...
 > undecided: ... token.removed of t1 at 113s was reported as failed...
 
 # a failure does not cancel the change of another registry, a different change or a later one
 saved fleet/tokens/t2
 saved fleet/tokens/t3
-110s token.removed t1 {instance: r2}
-111s token.removed t1 {outcome: failed}
-115s token.removed t3 {change: {other: true}}
-116s token.removed t3 {outcome: failed}
-120s token.removed t2 {outcome: failed}
-121s token.removed t2
+110s token.removed t1 {instance: r2, actor: registry/r1}
+111s token.removed t1 {outcome: failed, actor: registry/r1}
+115s token.removed t3 {change: {other: true}, actor: registry/r1}
+116s token.removed t3 {outcome: failed, actor: registry/r1}
+120s token.removed t2 {outcome: failed, actor: registry/r1}
+121s token.removed t2 {actor: registry/r1}
 > - fleet/tokens/t1
 > - fleet/tokens/t2
 > - fleet/tokens/t3
@@ -116,16 +116,16 @@ saved fleet/tokens/t3
 > undecided: ... token.removed of t3 at 116s was reported as failed...
 
 # a failure is reported if only a cancelled attempt follows it
-110s token.removed t1 {outcome: failed}
-111s token.removed t1
-112s token.removed t1 {outcome: failed}
+110s token.removed t1 {outcome: failed, actor: registry/r1}
+111s token.removed t1 {actor: registry/r1}
+112s token.removed t1 {outcome: failed, actor: registry/r1}
 > undecided: ... token.removed of t1 at 110s was reported as failed...
 > undecided: ... token.removed of t1 at 112s was reported as failed...
 
 # a log that is given twice counts once
 with {logs: twice}
-110s token.removed t1
-111s token.removed t1 {outcome: failed}
+110s token.removed t1 {actor: registry/r1}
+111s token.removed t1 {outcome: failed, actor: registry/r1}
 > undecided: ... token.removed of t1 at 111s was reported as failed...
 
 # refused changes, failures before the backup and events from long before it are ignored

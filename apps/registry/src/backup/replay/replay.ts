@@ -17,6 +17,7 @@ import type { UnprovenPolicy } from '../policy-review.ts';
 import { replayDeployment } from './deployment.ts';
 import { readChangedLabels, readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
+import { replayFailedChanges } from './failed-changes.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
 import { listUnverifiedGrants, replayGrants } from './publications-and-requests.ts';
 import { replayLabels } from './labels.ts';
@@ -100,11 +101,12 @@ export async function prepareBackup(
   replayOpenIdClients(store, selectEvents(logged, 'openid'), misused);
   replayReturns(store, selectEvents(history, 'returns'));
   replayLabels(store, selectEvents(history, 'labels'), policy);
+  const failed = replayFailedChanges(store, history.failed, trust, policy);
   if (misuses !== undefined) reverseMisuses(store, misuses, policy);
   const unprovenPolicy = policies.finish();
   invalidateSingleUseSecrets(store);
   cancelUnfinishedApply(store);
-  reportUncertainty(store, history);
+  reportUncertainty(store, { ...history, failed });
   store.delete(ROLLBACK_KEY);
   store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
 

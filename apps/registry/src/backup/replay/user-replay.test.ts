@@ -142,10 +142,11 @@ saved factors/cid {totp: {lastStep: 2}, recoveryCodes: [sha(code)]}
 # if the log shows only that there are fewer passkeys, all are removed
 110s user.passkeys user/bob {passkeys: 3}
 120s user.passkeys user/bob {passkeys: 2}
+> + factors/bob totp{...addedAtMs=1000s}
 > ~ users/bob passkeys{-phone -laptop}
 > withdrawn: user/bob: removed the passkey laptop
 > withdrawn: user/bob: removed the passkey phone
-> undecided: user/bob had a passkey but now has no second factor, so anyone with their password can enrol one => xylem users reset bob
+> lost: user/bob added a passkey that cannot be restored => xylem users reset-mfa bob
 
 # if the log shows no fewer passkeys, all stay
 110s user.passkeys user/bob {passkeys: 2}

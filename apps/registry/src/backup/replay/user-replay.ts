@@ -42,6 +42,7 @@ export class UserReplay {
   #passkeyCount: number;
   #revokedBeforeMs = 0;
   #needsPassword = false;
+  #isPasskeyLost = false;
   #mayHaveOtherKeys = false;
 
   constructor(store: RestoredStore, policy: Policy, saved: UserRecord) {
@@ -165,6 +166,10 @@ export class UserReplay {
       const sinceMs = Math.ceil(this.#revokedBeforeMs / 1_000) * 1_000;
       user.published = user.published.map((each) => ({ ...each, sinceMs: Math.max(each.sinceMs, sinceMs) }));
     }
+    // Without a second factor, anyone with the user's password could enrol one.
+    const hasFactor = user.passkeys.length > 0 || this.#factors?.totp !== undefined;
+    this.#isPasskeyLost = this.#passkeyCount > 0 && !hasFactor && usesMfa(this.#policy);
+    if (this.#isPasskeyLost) this.#replaceApp(store.nowMs);
     store.put(userKey(name), encodeUser(user));
     if (this.#factors === undefined) store.delete(factorKey(name));
     else store.put(factorKey(name), JSON.stringify(this.#factors));
@@ -354,7 +359,7 @@ export class UserReplay {
 
   #reportCredentials(): void {
     const [store, user] = [this.#store, this.#user];
-    const { name, sshKeys, passkeys } = user;
+    const { name, sshKeys } = user;
     const totp = this.#factors?.totp;
     const isAppLost = totp !== undefined && totp.secret !== this.#savedFactors?.totp?.secret;
     if (this.#needsPassword) {
@@ -362,11 +367,8 @@ export class UserReplay {
       const recovery = needsReset ? 'reset' : choosePasswordRecovery(store, user);
       store.lost.push(describeRecovery(store, user, 'got a new password or link', recovery));
     } else if (isAppLost) {
-      const problem = 'added an authenticator app that cannot be restored';
+      const problem = `added ${this.#isPasskeyLost ? 'a passkey' : 'an authenticator app'} that cannot be restored`;
       store.lost.push(describeRecovery(store, user, problem, 'reset-mfa'));
-    } else if (this.#passkeyCount > 0 && passkeys.length === 0 && totp === undefined && usesMfa(this.#policy)) {
-      const problem = 'had a passkey but now has no second factor, so anyone with their password can enrol one';
-      store.undecided.push(describeRecovery(store, user, problem, 'reset'));
     }
     if (this.#mayHaveOtherKeys && sshKeys.length > 0) {
       const command = xylem('users', 'set', name, '--remove-ssh-key', 'FINGERPRINT');
