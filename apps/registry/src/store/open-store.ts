@@ -6,8 +6,10 @@ import {
   openEtcdStore,
   findUnauthenticatedEndpoints,
   migrateEmbeddedStoreToEtcd,
+  StoreFileDamagedError,
 } from '@xylem/store';
 import type { EtcdTls, RecordStore } from '@xylem/store';
+import { findRestoreAdvice } from '../backup/restore-advice.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 
@@ -19,12 +21,24 @@ type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }
  */
 export async function openStore(settings: RegistrySettings): Promise<RecordStore> {
   const { store } = settings;
-  if (store.kind === 'embedded') return openEmbeddedStore({ dataDir: store.dataDir });
+  if (store.kind === 'embedded') return openStoreFile(settings, store.dataDir);
   const etcd = await loadEtcdOptions(store);
   await migrateEmbeddedStoreToEtcd(getRegistryDataDir(settings), etcd).catch((error: unknown) => {
     throw new OperatingError(`store: ${errorMessage(error)}`, { cause: error });
   });
   return openEtcdStore(etcd);
+}
+
+async function openStoreFile(settings: RegistrySettings, dataDir: string): Promise<RecordStore> {
+  try {
+    return openEmbeddedStore({ dataDir });
+  } catch (error) {
+    const advice = error instanceof StoreFileDamagedError ? await findRestoreAdvice(settings, '--force') : undefined;
+    if (advice === undefined) throw error;
+    throw new OperatingError(`${errorMessage(error)}; to restore the newest backup: ${advice.command}`, {
+      cause: error,
+    });
+  }
 }
 
 /** Builds the etcd client options from the TLS files. Rejects if etcd accepts clients without a certificate. */

@@ -16,3 +16,4 @@ export { RangeCursor } from './range-cursor.ts';
 export { readSnapshot } from './snapshot.ts';
 export type { Snapshot, SnapshotRecord } from './snapshot.ts';
 export { migrateEmbeddedStoreToEtcd } from './migrate-to-etcd.ts';
+export { StoreFileDamagedError } from './embedded/file-check.ts';

@@ -8,6 +8,9 @@ export class StoreFileError extends Error {}
 /** The store file is open in this process or in another one. */
 export class StoreFileInUseError extends StoreFileError {}
 
+/** The contents of the store file are damaged. */
+export class StoreFileDamagedError extends StoreFileError {}
+
 /** The SQLite application ID ("xylm"), which distinguishes a store from other databases. */
 export const APPLICATION_ID = 0x78796c6d;
 export const SCHEMA_VERSION = 1;
@@ -78,7 +81,7 @@ export function fileExists(path: string): boolean {
 
 export function corruptFileError(path: string, what: string): StoreFileError {
   const oneLine = what.replaceAll(/\s+/g, ' ').replace('*** in database main *** ', '');
-  return new StoreFileError(
+  return new StoreFileDamagedError(
     `${path} is damaged (${oneLine}); restore it from a backup, or move it away to start with an empty store`,
   );
 }
