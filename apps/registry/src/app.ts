@@ -21,6 +21,7 @@ import type { RegistrySettings } from './config.ts';
 import { AuditHealth } from './cluster/health/audit-health.ts';
 import { withGapMarks } from './cluster/health/default-audit-log.ts';
 import { RegistryMaintenance } from './cluster/health/maintenance.ts';
+import { findNeededLogAge } from './cluster/health/restorable-log.ts';
 import { ReplicaObserver } from './cluster/membership/observer.ts';
 import { scanClaimsAfterRestore } from './machines/inventory/unknown-agents.ts';
 import { openServices } from './open-services.ts';
@@ -112,13 +113,14 @@ async function openContext({
   readonly sharedStore: RecordStore | undefined;
 }): Promise<Context> {
   const hooks = auditHooks(telemetry);
-  const auditHealth = new AuditHealth(settings.audit.file, hooks.onAlarm, settings.audit.isDefault);
+  const auditHealth = new AuditHealth(settings, hooks.onAlarm);
   closers.push(() => auditHealth.close());
   const storage = openBucketStorage('registry', settings, telemetry);
   closers.push(() => storage?.close());
   const log = await openAuditLog(settings, {
     ...hooks,
     onAlarm: auditHealth.onAlarm,
+    neededForMs: findNeededLogAge(settings),
     onOpened: storage?.uploadAudit,
   });
   closers.push(() => log.close());

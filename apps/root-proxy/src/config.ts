@@ -68,7 +68,6 @@ const MIN_BYTES_PER_SECOND = 65_536;
 /** Below the 5 s after which ssh-keyscan gives up, and the public port closes a silent connection. */
 const MAX_GREETING_DELAY_MS = 4_500;
 
-const RECORDINGS_BYTES = 1_073_741_824;
 const MIN_RECORDINGS_BYTES = 1_048_576;
 
 function share(defaults: {
@@ -219,10 +218,10 @@ const keys = z.strictObject({
         .int()
         .min(MIN_RECORDINGS_BYTES)
         .max(Number.MAX_SAFE_INTEGER)
-        .default(RECORDINGS_BYTES)
+        .optional()
         .describe(
           'maximum total size of the recordings on this root proxy; when space is needed, recordings older than ' +
-            'three days are deleted first, starting with the oldest recording of the user who uses the most storage',
+            'three days are deleted first, starting with the oldest recording of the user who uses the most storage (default: until the disk is nearly full)',
         ),
     })
     .prefault({})

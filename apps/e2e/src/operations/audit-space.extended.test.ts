@@ -1,6 +1,6 @@
 /** Tests the audit log of a server on a nearly full disk, and searches in one whose oldest files have been deleted. */
 import assert from 'node:assert/strict';
-import { readFileSync, statfsSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync, statfsSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -57,6 +57,49 @@ test('with 3 MiB free, users can log in and be disabled after 3,000 visits to a 
       .reduce((sum, count) => sum + count, 0);
   await eventually('the totals include every visit', () => countVisits() === VISITS, LONG_WAIT);
   assert.match(await machine.run(['audit']), /logged visitors only as totals .* the disk is low on space/);
+});
+
+test('a server starts with its audit files on a read-only disk, and reports that', async (t) => {
+  const machine = new Machine(t);
+  const [dir, disk] = [join(machine.home, 'server'), join(machine.home, 'disk')];
+  mkdirSync(disk);
+  const script = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
+  const wrapper = ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, disk];
+  const server = await machine.server(
+    dir,
+    { audit: {} },
+    { wrapper, proxyKeys: { audit: { file: join(disk, 'p1') } } },
+  );
+  await machine.agent(dir, 'web');
+  await machine.waitUntilReachable('web');
+  assert.match(await machine.run(['doctor']), /^fail +audit: root proxy p1: cannot write its audit file/m);
+  await server.stop();
+
+  // A directory in its place keeps the registry from opening its default file.
+  const file = join(dir, 'registry-r1.audit');
+  renameSync(file, `${file}-moved`);
+  mkdirSync(file);
+  await machine.start(['server', '--dir', dir], { wrapper }).until(/audit\.failed/);
+  await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
+  await machine.waitUntilReachable('web');
+  assert.match(await machine.run(['doctor']), /^warn +audit space: registry r1: cannot open the audit file/m);
+  assert.ok(existsSync(`${file}.incomplete`));
+});
+
+test('without audit settings, a restore keeps a user disabled', async (t) => {
+  const machine = new Machine(t);
+  const dir = join(machine.home, 'server');
+  const admin = ['--admin-dir', join(dir, 'admin')];
+  const server = await machine.server(dir, { audit: {} }, { proxyKeys: { audit: {} } });
+  assert.match(await machine.run(['users', 'add', 'bob', '--password-file', 'password', ...admin]), /^0 /);
+  assert.match(await machine.run(['backup', 'saved', '--unencrypted', ...admin]), /^0 /);
+  assert.match(await machine.run(['users', 'disable', 'bob', ...admin]), /^0 /);
+  assert.match(await machine.run(['audit', '--require-complete']), /^0 .*bob/s);
+  await server.stop();
+  const report = await machine.run(['restore', 'saved', '--config', join(dir, 'registry.yaml'), '--force']);
+  assert.match(report, /^0 .*registry-r1\.audit: registry r1.*user\/bob: /s);
+  assert.doesNotMatch(report, /incomplete|no audit log/);
+  assert.ok(existsSync(join(dir, 'p1', 'root-proxy-p1.audit')));
 });
 
 test('a search of a deleted period is incomplete, and one of a retained period is not', async (t) => {

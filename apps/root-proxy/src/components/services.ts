@@ -96,7 +96,7 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
   const retention = {
     hasAuditFile: config.audit.file !== undefined,
     hasBucket: storage !== undefined,
-    recordingsMaxBytes: BigInt(config.recordings.maxBytes),
+    recordingsMaxBytes: BigInt(config.recordings.maxBytes ?? 0),
   };
   const overview = new DeploymentOverview({
     ...context,

@@ -120,12 +120,13 @@ export class DeploymentOverview {
   }
 
   #warnings(): access.Warnings | undefined {
-    const { recorder, registryMonitor, peers, lanePool } = this.#deps;
+    const { recorder, registryMonitor, peers, lanePool, features } = this.#deps;
     const entries = [
       ...recorder.overloads.describe(),
       ...registryMonitor.listWarnings(),
       ...peers.listWarnings(),
       ...this.#listSiteWarnings(),
+      ...features.flatMap((feature) => feature.listWarnings?.() ?? []),
       ...lanePool.listFailures().map((detail) => ({ component: 'capacity', detail })),
     ];
     const audit = this.#deps.audit.warning;

@@ -95,7 +95,7 @@ test('a partial line left by a crash is terminated before the next write', async
 });
 
 test('rotates a full file, retains the newest rotated files and records the deletion of the others', async () => {
-  const log = await opened({ maxFileBytes: 1 });
+  const log = await opened({ maxFileBytes: 1, maxBytes: 64 });
   for (let index = 0; index < 70; index += 1) await log.commit(dial(`web-${index}.berlin:80`));
   await log.close();
   const removed = subjects().filter((subject) => subject.startsWith(path));
@@ -120,7 +120,7 @@ test('keeps a rotated file until its deletion is on record', async (t) => {
   await written(1);
   for (const file of rotated) writeFileSync(file, '');
   const alarmed = Promise.withResolvers<AuditError | undefined>();
-  const log = await opened({ maxFileBytes: 1, retryMs: 0, onAlarm: alarmed.resolve });
+  const log = await opened({ maxFileBytes: 1, maxBytes: 64, retryMs: 0, onAlarm: alarmed.resolve });
   const append = t.mock.method(AuditFile.prototype, 'append');
   append.mock.mockImplementationOnce(() => Promise.reject(new Error('no space left on device')), 1);
   await log.commit(dial('one.berlin:1'));

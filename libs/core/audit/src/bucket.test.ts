@@ -35,7 +35,13 @@ async function setUp(t: TestContext, maxFileBytes = 1_000_000, timeoutMs = 30_00
     committedBytes = read;
     return { hasCopyOf: (path: string) => uploader?.hasCopyOf(path) === true };
   };
-  const log = await openAuditLog({ ...writer, maxFileBytes, onOpened, onAlarm: () => undefined });
+  const log = await openAuditLog({
+    ...writer,
+    maxFileBytes,
+    maxBytes: 64 * maxFileBytes,
+    onOpened,
+    onAlarm: () => undefined,
+  });
   t.after(async () => {
     await log.close();
     mock.close();

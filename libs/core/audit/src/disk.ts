@@ -1,4 +1,14 @@
-/** The free space that audit events of visitors must leave on a disk, which usually holds the store too. */
+/**
+ * The free space that audit logs and recordings leave on a disk, which usually holds the store too. Several processes
+ * share the disk without talking to each other, so each acts at its own level of free space, in multiples of the reserve:
+ *
+ * | free        | what happens                                                                          |
+ * |-------------|---------------------------------------------------------------------------------------|
+ * | 2 and more  | a warning, which comes earlier for a large log, at up to a fifth of the disk more     |
+ * | 2 to 1.5    | a log or the recordings replace their oldest files; the largest of them starts first  |
+ * | 1.25        | a registry also replaces the files that a restore needs                               |
+ * | 1           | visitors are only counted                                                             |
+ */
 import { statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { errorCode } from '@xylem/base';
@@ -32,9 +42,38 @@ export function findReserveBytes({ totalBytes }: DiskSpace): number {
   return Math.min(MAX_RESERVE_BYTES, Math.max(MIN_RESERVE_BYTES, totalBytes / 10));
 }
 
-/** Returns a warning with its remedy if less than twice the reserve is free. */
-export function describeLowDisk(file: string, disk = measureDisk(file)): string | undefined {
-  if (disk === undefined || disk.freeBytes >= 2 * findReserveBytes(disk)) return undefined;
-  const [free, reserve] = [disk.freeBytes, findReserveBytes(disk)].map((bytes) => Math.floor(bytes / MIB));
-  return `the disk that holds ${file} has only ${free} MiB free, and below ${reserve} MiB visitors are logged only as totals; free space on that disk, or lower audit.maxBytes`;
+/**
+ * Returns the free space below which a log or the recordings replace their oldest files.
+ *
+ * @param hasCopies Whether a bucket has the files. Nothing is lost then, so they go before the warning is due.
+ */
+export function findDeletionLevel(disk: DiskSpace, ownBytes: number, hasCopies: boolean): number {
+  return findReserveBytes(disk) * ((hasCopies ? 3 : 1.5) + Math.min(1, ownBytes / disk.totalBytes) / 2);
+}
+
+/** Like `findDeletionLevel`, for the files that a restore needs. */
+export function findLastDeletionLevel(disk: DiskSpace): number {
+  return findReserveBytes(disk) * 1.25;
+}
+
+/** @param ownBytes The size of the files that a lack of space would cause to be lost. */
+export function isDiskLow(disk: DiskSpace, ownBytes = 0): boolean {
+  return disk.freeBytes < 2 * findReserveBytes(disk) + Math.min(ownBytes, disk.totalBytes / 5);
+}
+
+export function formatMebibytes(bytes: number): string {
+  return `${Math.floor(bytes / MIB)} MiB`;
+}
+
+/**
+ * Returns a warning with its remedy if the disk of an audit file is low on space.
+ *
+ * @param ownBytes The size of the log, if a lack of space would cause its oldest events to be lost.
+ */
+export function describeLowDisk(file: string, disk = measureDisk(file), ownBytes?: number): string | undefined {
+  if (disk === undefined || !isDiskLow(disk, ownBytes)) return undefined;
+  const problem = `the disk that holds ${file} has only ${formatMebibytes(disk.freeBytes)} free`;
+  if (ownBytes === undefined)
+    return `${problem}, and below ${formatMebibytes(findReserveBytes(disk))} visitors are logged only as totals; free space on that disk`;
+  return `${problem}, and below ${formatMebibytes(findDeletionLevel(disk, ownBytes, false))} the oldest events are deleted; enlarge that disk, free space on it, or set audit.maxBytes`;
 }

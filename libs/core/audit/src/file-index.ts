@@ -52,6 +52,8 @@ export interface IndexedLog {
 export const END_OF_TIME_MS = 253_402_300_800_000;
 
 const BLOCK_BYTES = 64 * 1024;
+/** Files beyond the newest get larger blocks, so that the index of a log that fills a large disk stays small. */
+const OLD_FILES = { after: 64, blockBytes: 4 * 1024 * 1024 } as const;
 const READ_BYTES = 512 * 1024;
 const ANCHOR_BYTES = 80;
 const MAX_USERS = 10_000;
@@ -130,6 +132,8 @@ class AuditIndex {
     // never skip it.
     await add(this.#path);
     for (const path of (await listRotatedFiles(this.#path)).toReversed()) await add(path);
+    for (const [index, file] of files.entries())
+      if (index > OLD_FILES.after) files[index] = { ...file, blocks: mergeBlocks(file.blocks) };
     this.#known = new Map(files.map(({ path, ino: _ino, ...summary }) => [basename(path), summary]));
     if (isSaveDue) await this.#save(JSON.stringify([...this.#known]));
     return { files, problems };
@@ -178,6 +182,20 @@ async function indexFile(path: string, earlier: FileSummary | undefined): Promis
   const hasAllUsers = users.size <= MAX_USERS && (kept === undefined || kept.users !== undefined);
   const names = hasAllUsers ? ['', ...users, ''].join('"').toLowerCase() : undefined;
   return { path, ino, size, mtimeMs, blocks, anchor: await readAnchor(blocks), users: names, isContinuation };
+}
+
+function mergeBlocks(blocks: readonly Block[]): readonly Block[] {
+  const merged: Block[] = [];
+  for (const block of blocks) {
+    const last = merged.at(-1);
+    if (last === undefined || block[1] - last[0] > OLD_FILES.blockBytes) {
+      merged.push(block);
+      continue;
+    }
+    const least = (field: 2 | 4 | 5): number => Math.min(last[field], block[field]);
+    merged[merged.length - 1] = [last[0], block[1], least(2), Math.max(last[3], block[3]), least(4), least(5)];
+  }
+  return merged;
 }
 
 function* splitIntoBlocks(text: string, offset: number): Generator<Block> {

@@ -12,7 +12,17 @@ export { openAudit } from './log.ts';
 export type { AuditSettings } from './log.ts';
 export { findAuditLogs, readAuditLog } from './read-logs.ts';
 export type { AuditLogFiles, AuditLogSummary, LocatedAuditLine } from './read-logs.ts';
-export { describeLowDisk } from './disk.ts';
+export {
+  describeLowDisk,
+  findDeletionLevel,
+  findLastDeletionLevel,
+  formatMebibytes,
+  isDiskLow,
+  measureDisk,
+} from './disk.ts';
+export type { DiskSpace } from './disk.ts';
+export { listRotatedFiles } from './file.ts';
+export { parseRotationTime } from './retention.ts';
 export { findAuditIndex } from './file-index.ts';
 export { hasGapMark, putGapMark, removeGapMark } from './gap-mark.ts';
 export { mergeAuditResults, MergedSearch } from './merge.ts';

@@ -8,6 +8,8 @@ import { indexAuditLog } from './file-index.ts';
 import { AuditFile } from './file.ts';
 import type { AuditDirectoryOwner } from './file.ts';
 import { formatAuditLines } from './line.ts';
+import { selectForSpace } from './retention.ts';
+import type { RotatedFile } from './retention.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
 import { isVisitorEntry, VisitorTotals } from './visitors.ts';
@@ -30,8 +32,10 @@ export interface AuditLogOptions {
   readonly now?: () => number;
   /** Size at which the file is rotated, without the lines of visitors. Defaults to 64 MiB. */
   readonly maxFileBytes?: number;
-  /** Size of the rotated files that are retained, without the lines of visitors. Defaults to 64 files. */
+  /** Size of the rotated files that are retained, without the lines of visitors. By default, the disk decides. */
   readonly maxBytes?: number | undefined;
+  /** The age up to which a restore needs the events. They are deleted last when the disk is low on space. */
+  readonly neededForMs?: number | undefined;
   /** Whether the index for searches is kept up to date. Otherwise, the next search updates it. */
   readonly isIndexed?: boolean | undefined;
   readonly measureDisk?: (path: string) => DiskSpace | undefined;
@@ -54,6 +58,7 @@ export interface AuditLogOptions {
 }
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
+/** Without `maxBytes`, the share of visitors is that of a log with this many files, or with a quarter of the disk. */
 const RETAINED_FILES = 64;
 /**
  * What visitors may add to one file and to the whole log, as fractions of `maxBytes`. Their lines do not count towards
@@ -128,7 +133,10 @@ class FileAuditLog implements AuditLog {
   /** The entry that summarizes the lines without a hash at the end of the file. It is written before any other line. */
   #gapLine: QueuedEntry | undefined;
   readonly #fileBytes: number;
-  readonly #maxBytes: number;
+  /** The rotated files when they were last measured, oldest first. */
+  #rotated: readonly RotatedFile[] = [];
+  /** Whether a rotation has not been followed by a deletion for space yet. */
+  #isSpaceDue = false;
   /** The bytes that visitors may have in the current file. Undefined until the rotated files have been measured. */
   #visitorShare: number | undefined;
   #totals: VisitorTotals | undefined;
@@ -143,7 +151,6 @@ class FileAuditLog implements AuditLog {
     this.#options = options;
     this.#now = options.now ?? Date.now;
     this.#fileBytes = options.maxFileBytes ?? MAX_FILE_BYTES;
-    this.#maxBytes = options.maxBytes ?? RETAINED_FILES * this.#fileBytes;
   }
 
   async open(): Promise<void> {
@@ -178,7 +185,9 @@ class FileAuditLog implements AuditLog {
   get warning(): string | undefined {
     const { path } = this.#file;
     const space = this.#measureDisk();
-    const lowDisk = space && describeLowDisk(path, space);
+    const isAtRisk = this.#options.maxBytes === undefined && this.#copies === undefined;
+    const ownBytes = this.#rotated.reduce((sum, { bytes }) => sum + bytes, this.#file.size);
+    const lowDisk = space && describeLowDisk(path, space, isAtRisk ? ownBytes : undefined);
     if (lowDisk !== undefined || !this.#isCounting() || !this.#isShareUsed(VISITS_SHARE)) return lowDisk;
     return `visitors have used their share of ${path}, and are logged only as totals; to log more of them, raise audit.maxBytes`;
   }
@@ -252,10 +261,12 @@ class FileAuditLog implements AuditLog {
   async #measureShares(): Promise<void> {
     try {
       if (this.#visitorShare === undefined) {
-        const files = await Promise.all((await this.#file.listRotated()).map((path) => stat(path)));
-        const used = files.reduce((sum, { size }) => sum + Math.max(0, size - this.#fileBytes), 0);
+        const quarterOfDisk = (this.#measureDisk()?.totalBytes ?? Infinity) / 4;
+        const logBytes = this.#options.maxBytes ?? Math.min(RETAINED_FILES * this.#fileBytes, quarterOfDisk);
+        const files = (await this.#measureRotated()).slice(-Math.ceil(logBytes / this.#fileBytes));
+        const used = files.reduce((sum, { bytes }) => sum + Math.max(0, bytes - this.#fileBytes), 0);
         const { ofFile, ofLog } = VISITOR_SHARE;
-        this.#visitorShare = Math.min(this.#maxBytes * ofFile, this.#maxBytes * ofLog - used);
+        this.#visitorShare = Math.min(logBytes * ofFile, logBytes * ofLog - used);
       }
       if (this.#file.size >= Math.min(this.#fileBytes, this.#visitorShare * VISITS_SHARE))
         await this.#file.countVisitors();
@@ -361,9 +372,10 @@ class FileAuditLog implements AuditLog {
     if (!(isFull || this.#isRemovalDue) || performance.now() < this.#rotateAgainAt) return;
     try {
       if (isFull) await this.#file.rotate(this.#options.owner);
+      this.#isSpaceDue ||= isFull;
       this.#isRemovalDue = true;
       await this.#removeExpired();
-      this.#isRemovalDue = false;
+      this.#isRemovalDue = this.#isSpaceDue = false;
       this.#visitorShare = undefined;
       await this.#measureShares();
       if (this.#rotateAgainAt > 0) this.#options.onAlarm(undefined);
@@ -377,8 +389,7 @@ class FileAuditLog implements AuditLog {
 
   /** Deletes the rotated files that exceed the retention limit. Each deletion is written to the log first. */
   async #removeExpired(): Promise<void> {
-    const retained = Math.max(1, Math.floor(this.#maxBytes / this.#fileBytes));
-    for (const path of (await this.#file.listRotated()).slice(0, -retained)) {
+    for (const path of await this.#listExpired()) {
       if (this.#copies?.hasCopyOf(path) === false) continue;
       const line = this.#createLogEntry('log.removed', { uploaded: this.#copies !== undefined }, path);
       try {
@@ -391,6 +402,27 @@ class FileAuditLog implements AuditLog {
       await (this.#options.owner?.remove(path) ?? rm(path, { force: true }));
       this.#condemned.delete(path);
     }
+  }
+
+  async #listExpired(): Promise<readonly string[]> {
+    const { maxBytes, neededForMs } = this.#options;
+    if (maxBytes !== undefined)
+      return (await this.#file.listRotated()).slice(0, -Math.max(1, Math.floor(maxBytes / this.#fileBytes)));
+    this.#disk = undefined;
+    const [disk, copies] = [this.#measureDisk(), this.#copies];
+    if (disk === undefined || (!this.#isSpaceDue && copies === undefined)) return [];
+    return selectForSpace(await this.#measureRotated(), {
+      disk,
+      hasCopyOf: copies && ((path) => copies.hasCopyOf(path)),
+      neededSinceMs: neededForMs === undefined ? undefined : Date.now() - neededForMs,
+    });
+  }
+
+  async #measureRotated(): Promise<readonly RotatedFile[]> {
+    const known = new Map(this.#rotated.map((file) => [file.path, file]));
+    const measure = async (path: string): Promise<RotatedFile> =>
+      known.get(path) ?? { path, bytes: (await stat(path)).size };
+    return (this.#rotated = await Promise.all((await this.#file.listRotated()).map(measure)));
   }
 
   /** Creates an entry about the log itself. */
@@ -466,6 +498,7 @@ export interface AuditSettings {
   /** Whether `commit` makes do with the regular log while the default file is unwritable. */
   readonly isOptional?: boolean;
   readonly maxBytes?: AuditLogOptions['maxBytes'];
+  readonly neededForMs?: AuditLogOptions['neededForMs'];
   readonly isIndexed?: AuditLogOptions['isIndexed'];
   readonly owner?: AuditLogOptions['owner'];
   readonly service: string;

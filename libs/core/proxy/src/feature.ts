@@ -75,6 +75,8 @@ export interface ProxyFeature {
   readonly gateway?: Gateway;
   /** Returns the feature's health problems, which `xylem status` shows to administrators. */
   readonly listProblems?: () => access.ProxyStatus['problems'];
+  /** Returns what will become a problem unless an administrator acts. */
+  readonly listWarnings?: () => access.ProxyStatus['problems'];
   /** Called after all connections have closed. */
   readonly close?: () => Promise<void>;
 }

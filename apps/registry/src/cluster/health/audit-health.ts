@@ -1,5 +1,7 @@
 import { dirname } from 'node:path';
 import { diskProblem } from '@xylem/store';
+import type { RegistrySettings } from '../../config.ts';
+import { describeShortLog } from './restorable-log.ts';
 
 const INTERVAL_MS = 2_000;
 
@@ -12,14 +14,19 @@ export class AuditHealth {
   readonly #isRequired: boolean;
   readonly #onChange: (problem: Error | undefined) => void;
   readonly #timer: NodeJS.Timeout;
+  #shortLog: string | undefined;
   #logProblem: string | undefined;
   #problem: string | undefined;
 
-  constructor(file: string | undefined, onChange: (problem: Error | undefined) => void, isDefault = false) {
+  constructor(settings: RegistrySettings, onChange: (problem: Error | undefined) => void) {
+    const { file, isDefault } = settings.audit;
     this.#file = file;
-    this.#isRequired = !isDefault;
+    this.#isRequired = isDefault !== true;
     this.#onChange = onChange;
-    this.#timer = setInterval(() => this.#check(), INTERVAL_MS).unref();
+    this.#timer = setInterval(() => {
+      this.#check();
+      void describeShortLog(settings).then((warning) => (this.#shortLog = warning));
+    }, INTERVAL_MS).unref();
   }
 
   /** While the log makes the registry refuse logins and changes: one line with the cause and the remedy. */
@@ -30,6 +37,11 @@ export class AuditHealth {
   /** Like `problem`, for the default log, without which the registry goes on. */
   get warning(): string | undefined {
     return this.#isRequired ? undefined : this.#problem;
+  }
+
+  /** Set while the next events that a lack of space would cost are those that a restore needs. */
+  get shortLog(): string | undefined {
+    return this.#shortLog;
   }
 
   /** Pass this as the audit log's `onAlarm` callback. */

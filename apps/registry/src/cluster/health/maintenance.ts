@@ -138,9 +138,14 @@ export class RegistryMaintenance {
       detail: `the etcd member at ${address} does not serve requests; start it or check its log, and replace it only if its data is lost`,
     }));
     const copy = this.#deps.settings.drill === true ? DRILL_WARNING : this.#findOriginal()?.warning;
+    const { shortLog } = this.#deps.auditHealth;
+    // With a subject of its own, this is notified even if the disk has been low on space for long.
+    const subject = `${this.#deps.settings.id} (log since the oldest backup)`;
+    const log = shortLog === undefined ? [] : [{ component: 'audit space', subject, detail: shortLog }];
     const others = Object.entries({ copy, compaction: this.#monitor.compactionWarning });
     return [
       ...members,
+      ...log,
       ...others.flatMap(([component, detail]) => (detail === undefined ? [] : { component, detail })),
     ];
   }

@@ -67,7 +67,7 @@ export function commonKeys(options: { readonly opsListen: string }) {
           .optional()
           .describe(
             'total size of the rotated audit files above which the oldest is deleted, in steps of 64 MiB; ' +
-              'events of visitors can add a quarter (default: 4 GiB)',
+              'events of visitors can add a quarter (default: files are kept until the disk is nearly full)',
           ),
         required: z
           .boolean()

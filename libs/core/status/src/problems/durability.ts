@@ -36,10 +36,11 @@ function checkRetention({ proxy, retention, problems }: access.ProxyStatus): Fin
       remedy: 'remove audit.enabled from root-proxy.yaml, or upgrade the root proxy',
     });
   if (!retention.hasBucket) {
-    const limit = `recordings beyond ${formatSize(Number(retention.recordingsMaxBytes))} are deleted`;
+    const bytes = Number(retention.recordingsMaxBytes);
+    const limit = bytes === 0 ? '' : `, and recordings beyond ${formatSize(bytes)} are deleted`;
     return found('evidence-at-risk', {
       what,
-      cause: `its audit log and recordings are only on its disk, and ${limit}`,
+      cause: `its audit log and recordings are only on its disk${limit}`,
     });
   }
   const problem = problems.find(({ component }) => ['audit', 'recordings', 'storage'].includes(component));

@@ -16,7 +16,7 @@ export { RecordingIntake };
 /** The keys of the root proxy's configuration that concern recordings. */
 interface RecordingsConfig {
   readonly identity: { readonly dir: string };
-  readonly recordings: { readonly dir?: string | undefined; readonly maxBytes: number };
+  readonly recordings: { readonly dir?: string | undefined; readonly maxBytes?: number | undefined };
 }
 
 interface RecordingsFeature extends ProxyFeature {
@@ -54,6 +54,7 @@ export function startRecordings(host: FeatureHost, config: RecordingsConfig): Re
         ? []
         : [{ component: 'recordings', detail: `refuses recorded sessions: ${problem}` }];
     },
+    listWarnings: () => (store.warning === undefined ? [] : [{ component: 'audit space', detail: store.warning }]),
     close: () => intake.close().then(() => store.close()),
   };
 }
@@ -63,7 +64,7 @@ function openStore(
   { proxy, storage, audit, telemetry: { log, metrics } }: FeatureHost,
   { identity, recordings }: RecordingsConfig,
 ): RecordingStore {
-  const quotas = new QuotaWatch(recordings.maxBytes, (detail) => log.warn(EVENT.recordingQuotaLow, { detail }));
+  const quotas = new QuotaWatch((detail) => log.warn(EVENT.recordingQuotaLow, { detail }));
   const store = new RecordingStore({
     directory: recordings.dir ?? join(identity.dir, 'recordings'),
     maxBytes: recordings.maxBytes,
@@ -71,7 +72,7 @@ function openStore(
     onProblem: (detail) => log.error(EVENT.recordingFailed, { detail }),
     onRecovered: () => log.info(EVENT.recordingRecovered),
     onLost: (detail) => storage?.reportLoss('recordings', detail),
-    onChecked: (kept) => quotas.update(kept),
+    onChecked: (kept, limits) => quotas.update(kept, limits),
     auditRemoval: (id, { user, address, partOf }, uploaded) => {
       const details = { of: user, address, uploaded, ...(partOf && { part: id }) };
       return audit.commit({

@@ -1,3 +1,4 @@
+import type { Limits } from './capacity.ts';
 import { listQuotaUsage } from './retention.ts';
 import type { RetainedRecording } from './retention.ts';
 
@@ -10,18 +11,16 @@ const WARNING_FRACTION = 0.8;
 export class QuotaWatch {
   /** The used fraction of the fullest quota. */
   highest = 0;
-  readonly #maxBytes: number;
   readonly #warn: (detail: string) => void;
   #warned: ReadonlySet<string> = new Set();
 
-  constructor(maxBytes: number, warn: (detail: string) => void) {
-    this.#maxBytes = maxBytes;
+  constructor(warn: (detail: string) => void) {
     this.#warn = warn;
   }
 
   /** Warns once each time that a user or site passes the threshold. */
-  update(kept: Iterable<RetainedRecording>): void {
-    const usage = listQuotaUsage(kept, this.#maxBytes);
+  update(kept: Iterable<RetainedRecording>, limits: Limits): void {
+    const usage = listQuotaUsage(kept, limits);
     this.highest = usage.reduce((highest, { fraction }) => Math.max(highest, fraction), 0);
     const low = usage.filter(({ fraction }) => fraction >= WARNING_FRACTION);
     for (const { holder, fraction, remedy } of low.filter((each) => !this.#warned.has(each.holder)))

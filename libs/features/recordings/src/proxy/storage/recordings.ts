@@ -7,12 +7,14 @@ import { makeDirectoryAsync, syncDirectoryAsync } from '@xylem/platform';
 import { createRecordingId, RECORDING_ID, timeOfId } from '../../index.ts';
 import type { TerminalSize, TextQuery } from '../../index.ts';
 import type { RecordingMetadata } from '../messages.ts';
+import { MIN_RECORDINGS, RecordingCapacity } from './capacity.ts';
+import type { Amount, CapacityOptions, Limits } from './capacity.ts';
 import { onDisk, probeDisk } from './disk.ts';
 import { isOwnedBy } from './ownership.ts';
 import type { RecordingOwner } from './ownership.ts';
 import { PartFile } from './part-file.ts';
-import { assertQuota, isRecent, MAX_RECORDINGS, QuotaError, selectExpired } from './retention.ts';
-import type { Excess, RetainedRecording } from './retention.ts';
+import { assertQuota, isRecent, QuotaError, selectExpired } from './retention.ts';
+import type { RetainedRecording } from './retention.ts';
 import { BLOCK_BYTES, SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
@@ -27,9 +29,7 @@ interface RecordedShell {
   readonly address: string;
 }
 
-export interface RecordingStoreOptions {
-  readonly directory: string;
-  readonly maxBytes: number;
+export interface RecordingStoreOptions extends Omit<CapacityOptions, 'hasBucket'> {
   /** The location of the bucket to which recordings are uploaded, if there is one. */
   readonly uploadsTo?: string | undefined;
   /** Called when the disk becomes unwritable, and when a shell is refused or closed because it cannot be recorded. */
@@ -39,7 +39,7 @@ export interface RecordingStoreOptions {
   /** Called when another program has deleted a recording that was waiting for its upload. */
   readonly onLost?: (detail: string) => void;
   /** Called with the recent recordings after each periodic check of the disk. */
-  readonly onChecked?: (kept: Iterable<RetainedRecording>) => void;
+  readonly onChecked?: (kept: Iterable<RetainedRecording>, limits: Limits) => void;
   /** Writes the deletion of a recording to the audit log. The recording is deleted only if this resolves. */
   readonly auditRemoval: (id: string, shell: OwnedShell, isUploaded: boolean) => Promise<void>;
 }
@@ -83,9 +83,8 @@ const RECHECK_MS = 5_000;
 /** Interval of routine disk checks, which detect a failure before any session is refused. */
 const MONITOR_MS = 30_000;
 const AUDIT_TIMEOUT_MS = 30_000;
-const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some, or raise recordings.maxBytes';
-const FULL_OF_PENDING =
-  'the recording storage is full of recordings that are not in the bucket yet; fix the uploads, or raise recordings.maxBytes';
+const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some';
+const FULL_OF_PENDING = 'the recording storage is full of recordings that are not in the bucket yet; fix the uploads';
 const FULL_UNAUDITED = 'the recording storage is full, and the deletion of old recordings cannot be audited';
 /** Number of files that are checked at the same time after a start. */
 const SCAN_BATCH = 32;
@@ -99,6 +98,8 @@ const CHECKED_FIRST = 512;
  * until then, so this bounds the excess. A session that needs more waits.
  */
 const SCAN_ALLOWANCE = 0.01;
+/** A large store deletes one in this many recordings at a time. */
+const LARGE_STORE_BATCH = 1_000;
 const LOST_FILE = { user: '', login: '', address: '', durationMs: 0, bytes: 0, isRunning: false, isLost: true };
 const EXTENSION = '.cast';
 /** The subdirectory with each recording's search index and upload marker. Both can be deleted without loss. */
@@ -115,6 +116,7 @@ const MS_PER_SECOND = 1_000;
 export class RecordingStore implements SearchableRecordings {
   readonly searchConcurrency = 4;
   readonly #options: RecordingStoreOptions;
+  readonly #capacity: RecordingCapacity;
   /** Recordings by ID, oldest first. Loaded from the directory on first use. */
   #stored: Promise<Map<string, StoredRecording>> | undefined;
   /**
@@ -128,7 +130,7 @@ export class RecordingStore implements SearchableRecordings {
   /** Set during the scan, which checks the files of earlier processes: the batch that is being checked. */
   #scanStep: Promise<unknown> | undefined;
   /** How much of SCAN_ALLOWANCE is used. `site` is set if an agent used any, so that its limits on deleting apply. */
-  #borrowed: Excess & { readonly site?: string | undefined } = { bytes: 0, recordings: 0 };
+  #borrowed: Amount & { readonly site?: string | undefined } = { bytes: 0, recordings: 0 };
   /** The number of changes that the cache of summaries lacks. */
   #unsaved = 0;
   #saving: Promise<void> = Promise.resolve();
@@ -144,6 +146,7 @@ export class RecordingStore implements SearchableRecordings {
 
   constructor(options: RecordingStoreOptions) {
     this.#options = options;
+    this.#capacity = new RecordingCapacity({ ...options, hasBucket: options.uploadsTo !== undefined });
     this.#monitor = setInterval(() => void this.#inTurn(() => this.#checkDisk()), MONITOR_MS).unref();
   }
 
@@ -152,9 +155,14 @@ export class RecordingStore implements SearchableRecordings {
     return this.#alarm?.detail;
   }
 
+  /** While recordings are about to be deleted for lack of space, a message with the remedy. */
+  get warning(): string | undefined {
+    return this.#capacity.warning;
+  }
+
   /** Creates a file for segments, and resolves once its header is on disk. Rejects with a user-facing message. */
   async start(shell: OwnedShell, size: TerminalSize): Promise<PartFile> {
-    const { onProblem, maxBytes } = this.#options;
+    const { onProblem } = this.#options;
     const earlierAlarm = this.#alarm;
     try {
       const [id, recording] = await this.#inTurn(async () => {
@@ -165,7 +173,8 @@ export class RecordingStore implements SearchableRecordings {
         if (!this.#borrow(0, 1, shell.site))
           await this.#waitForScan().catch((error: unknown) => this.#raiseAndThrow(error, 0));
         // Check the quota before making room, so that a user who is over quota cannot cause deletions.
-        assertQuota(this.#recent.values(), shell, 'recording', maxBytes);
+        await this.#measure(kept).catch((error: unknown) => this.#raiseAndThrow(error, 0));
+        assertQuota(this.#recent.values(), shell, 'recording', this.#capacity.limits);
         await this.#assertWritable(shell.site);
         return this.#create(kept, shell, size);
       });
@@ -228,8 +237,10 @@ export class RecordingStore implements SearchableRecordings {
    */
   async list(owner?: RecordingOwner, only?: string): Promise<readonly RecordingMetadata[]> {
     const isWanted = (id: string): boolean => only === undefined || id === only;
-    const listed = [...(await this.#all())]
+    const listed = (await this.#all())
+      .entries()
       .filter(([id, entry]) => isWanted(id) && (owner === undefined || isOwnedBy(entry, owner)))
+      .toArray()
       .map(([id, entry]) => {
         const { partOf, isEncrypted, login, address, startedAtMs, bytes } = entry;
         const [durationMs, { isRunning }] = [durationOf(entry), entry.recording];
@@ -474,7 +485,8 @@ export class RecordingStore implements SearchableRecordings {
       recordings: before.recordings + recordings,
       site: site ?? before.site,
     };
-    const share = Math.max(after.bytes / this.#options.maxBytes, after.recordings / MAX_RECORDINGS);
+    const { limits } = this.#capacity;
+    const share = Math.max(after.bytes / limits.bytes, after.recordings / limits.recordings);
     if (this.#scanStep === undefined || share > SCAN_ALLOWANCE) return false;
     this.#borrowed = after;
     return true;
@@ -493,15 +505,25 @@ export class RecordingStore implements SearchableRecordings {
 
   async #reserve(kept: Map<string, StoredRecording>, id: string, bytes: number): Promise<void> {
     const entry = kept.get(id);
-    const { maxBytes } = this.#options;
     const isBorrowed = this.#borrow(bytes, 0, entry?.site);
     if (!isBorrowed && this.#scanStep !== undefined) await this.#waitForScan();
-    if (entry !== undefined) assertQuota(this.#recent.values(), entry, bytes, maxBytes);
-    if (isBorrowed || this.#bytes + bytes <= maxBytes) return this.#account(entry, bytes);
+    if (entry !== undefined) assertQuota(this.#recent.values(), entry, bytes, this.#capacity.limits);
+    this.#capacity.noteWritten(bytes);
+    if (isBorrowed || this.#bytes + bytes <= this.#capacity.limits.bytes) return this.#account(entry, bytes);
     await this.#inTurn(async () => {
       await this.#makeRoom(kept, bytes, 0, entry?.site).catch((error: unknown) => this.#raiseAndThrow(error, bytes));
       this.#account(entry, bytes);
     });
+  }
+
+  #measure(kept: ReadonlyMap<string, StoredRecording>): Promise<void> {
+    return onDisk(
+      this.#capacity.measure(() => ({
+        bytes: this.#bytes,
+        recordings: kept.size,
+        isWhole: this.#scanStep === undefined,
+      })),
+    );
   }
 
   #add(kept: Map<string, StoredRecording>, id: string, entry: StoredRecording): void {
@@ -561,7 +583,8 @@ export class RecordingStore implements SearchableRecordings {
       if (this.#scanStep !== undefined) return;
       await this.#forgetMissing(kept);
       this.#recent = new Set([...kept.values()].filter(isRecent));
-      this.#options.onChecked?.(this.#recent.values());
+      await this.#measure(kept);
+      this.#options.onChecked?.(this.#recent.values(), this.#capacity.limits);
       if (this.#unsaved >= CHECKED_FIRST) void this.#save(kept);
     } catch (error) {
       this.#raise(errorMessage(error), 0);
@@ -605,13 +628,15 @@ export class RecordingStore implements SearchableRecordings {
     recordings: number,
     site: string | undefined,
   ): Promise<void> {
-    const { maxBytes, uploadsTo, auditRemoval } = this.#options;
+    const { uploadsTo, auditRemoval } = this.#options;
+    await this.#measure(kept);
+    const { limits } = this.#capacity;
     const mayDelete = ({ recording, isUploaded }: StoredRecording): boolean =>
       recording.extent.isClosed && (uploadsTo === undefined || isUploaded);
-    const findExcess = (): Excess | undefined => {
+    const findExcess = (): Amount | undefined => {
       const excess = {
-        bytes: this.#bytes + bytes - maxBytes,
-        recordings: kept.size + recordings - MAX_RECORDINGS,
+        bytes: this.#bytes + bytes - limits.bytes,
+        recordings: kept.size + recordings - limits.recordings,
       };
       return excess.bytes > 0 || excess.recordings > 0 ? excess : undefined;
     };
@@ -619,12 +644,17 @@ export class RecordingStore implements SearchableRecordings {
     if (findExcess() !== undefined) await this.#forgetMissing(kept);
     // Loop, because other sessions may use up the freed space during the deletions.
     for (let excess = findExcess(); excess !== undefined; excess = findExcess()) {
-      const expired = selectExpired(kept, mayDelete, excess, maxBytes, site);
-      if (expired === undefined && site !== undefined && selectExpired(kept, mayDelete, excess, maxBytes) !== undefined)
+      // A selection reads every entry, so in a large store it makes room for more than one recording.
+      const batch = { ...excess, recordings: Math.max(excess.recordings, Math.floor(kept.size / LARGE_STORE_BATCH)) };
+      const expired =
+        (kept.size > MIN_RECORDINGS ? selectExpired(kept, mayDelete, batch, limits, site) : undefined) ??
+        selectExpired(kept, mayDelete, excess, limits, site);
+      if (expired === undefined && site !== undefined && selectExpired(kept, mayDelete, excess, limits) !== undefined)
         throw new QuotaError(
-          `the recording storage is full, and site ${site} has no old recordings that can be deleted; raise recordings.maxBytes`,
+          `the recording storage is full, and site ${site} has no old recordings that can be deleted; ${limits.remedy}`,
         );
-      if (expired === undefined) throw new Error(uploadsTo === undefined ? FULL_OF_OPEN : FULL_OF_PENDING);
+      if (expired === undefined)
+        throw new Error(`${uploadsTo === undefined ? FULL_OF_OPEN : FULL_OF_PENDING}, or ${limits.remedy}`);
       const removals = [...expired].map(async ([id, entry]) => {
         await withDeadline(auditRemoval(id, entry, entry.isUploaded), AUDIT_TIMEOUT_MS, () => {
           throw new Error('the audit log does not respond; check the disk that holds audit.file');

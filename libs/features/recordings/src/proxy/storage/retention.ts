@@ -1,4 +1,5 @@
 /** Decides which recordings a root proxy deletes to stay within its limits. */
+import type { Amount, Limits } from './capacity.ts';
 import { isOwnedBy } from './ownership.ts';
 
 /** The fields of a recording on which quota and retention decisions depend. */
@@ -14,14 +15,6 @@ export interface RetainedRecording {
   readonly isUploaded: boolean;
 }
 
-/** By how much the limits would be exceeded. */
-export interface Excess {
-  readonly bytes: number;
-  readonly recordings: number;
-}
-
-/** Maximum number of stored recordings. Each uses a file and a few hundred bytes of memory. */
-export const MAX_RECORDINGS = 50_000;
 /**
  * Age below which a recording counts as recent, long enough to cover a long weekend. Users cannot evict their recent
  * recordings by producing more output.
@@ -62,18 +55,18 @@ class Usage {
   }
 
   /** Adds another usage, capped at `share` of the storage limits. */
-  addUpTo({ bytes, recordings }: Usage, share: number, maxBytes: number): this {
-    return this.add(Math.min(bytes, share * maxBytes), Math.min(recordings, share * MAX_RECORDINGS));
+  addUpTo({ bytes, recordings }: Usage, share: number, limits: Limits): this {
+    return this.add(Math.min(bytes, share * limits.bytes), Math.min(recordings, share * limits.recordings));
   }
 
-  shareOf(maxBytes: number): number {
-    return Math.max(this.bytes / maxBytes, this.recordings / MAX_RECORDINGS);
+  shareOf(limits: Limits): number {
+    return Math.max(this.bytes / limits.bytes, this.recordings / limits.recordings);
   }
 
-  suggestRemedy(maxBytes: number): string {
-    return this.recordings / MAX_RECORDINGS > this.bytes / maxBytes
+  suggestRemedy(limits: Limits): string {
+    return this.recordings / limits.recordings > this.bytes / limits.bytes
       ? ` with ${this.recordings} recordings; an administrator can configure a bucket, or move finished recordings out of recordings.dir`
-      : '; an administrator can raise recordings.maxBytes';
+      : `; an administrator can ${limits.remedy}`;
   }
 }
 
@@ -85,7 +78,7 @@ export function assertQuota(
   kept: Iterable<RetainedRecording>,
   { user, userId, site, isDatabase = false }: Pick<RetainedRecording, 'user' | 'userId' | 'site' | 'isDatabase'>,
   needed: number | 'recording',
-  maxBytes: number,
+  limits: Limits,
 ): void {
   const owner = { user, userId, userCreatedAtMs: 0 };
   const [ofKind, ofSite, ofUser, ofSiteOtherKind] = [new Usage(), new Usage(), new Usage(), new Usage()];
@@ -101,17 +94,17 @@ export function assertQuota(
     else elsewhere.set(entry.site, (elsewhere.get(entry.site) ?? new Usage()).add(entry.bytes));
   }
   const check = (usage: Usage, share: number, problem: string): void => {
-    const bytes = usage.bytes + (needed === 'recording' ? maxBytes / MAX_RECORDINGS : needed);
-    if (bytes > share * maxBytes || (needed === 'recording' && usage.recordings >= share * MAX_RECORDINGS))
-      throw new QuotaError(problem + usage.suggestRemedy(maxBytes));
+    const bytes = usage.bytes + (needed === 'recording' ? limits.bytes / limits.recordings : needed);
+    if (bytes > share * limits.bytes || (needed === 'recording' && usage.recordings >= share * limits.recordings))
+      throw new QuotaError(problem + usage.suggestRemedy(limits));
   };
   const sessions = `${isDatabase ? 'database ' : ''}sessions of the last three days`;
-  ofSite.addUpTo(ofSiteOtherKind, SITE_SHARE * KIND_SHARE, maxBytes);
+  ofSite.addUpTo(ofSiteOtherKind, SITE_SHARE * KIND_SHARE, limits);
   if (site !== undefined) check(ofSite, SITE_SHARE, `the ${sessions} at site ${site} have used up its recording quota`);
   if (isDatabase) check(ofKind, KIND_SHARE, `the ${sessions} have used up the recording quota of all databases`);
   // An agent can attribute recordings to any user, so the usage at each of the other sites is capped at half of the
   // user's quota.
-  for (const used of elsewhere.values()) ofUser.addUpTo(used, USER_SHARE / 2, maxBytes);
+  for (const used of elsewhere.values()) ofUser.addUpTo(used, USER_SHARE / 2, limits);
   check(ofUser, USER_SHARE, `your ${sessions} have used up your recording quota`);
 }
 
@@ -123,14 +116,14 @@ export interface QuotaUsage {
   readonly remedy: string;
 }
 
-export function listQuotaUsage(kept: Iterable<RetainedRecording>, maxBytes: number): readonly QuotaUsage[] {
+export function listQuotaUsage(kept: Iterable<RetainedRecording>, limits: Limits): readonly QuotaUsage[] {
   const recent = [...kept].filter((entry) => !entry.isUploaded && isRecent(entry));
   const measure = (share: number, holderOf: (entry: RetainedRecording) => string | undefined): QuotaUsage[] =>
     [...Map.groupBy(recent, holderOf)].flatMap(([holder, entries]) => {
       const usage = entries.reduce((sum, { bytes }) => sum.add(bytes), new Usage());
       return holder === undefined
         ? []
-        : { holder, fraction: usage.shareOf(maxBytes) / share, remedy: usage.suggestRemedy(maxBytes) };
+        : { holder, fraction: usage.shareOf(limits) / share, remedy: usage.suggestRemedy(limits) };
     });
   return [
     ...measure(USER_SHARE, ({ user, isDatabase }) => `user ${user}${isDatabase === true ? ' on databases' : ''}`),
@@ -143,9 +136,9 @@ export function isRecent({ startedAtMs }: RetainedRecording): boolean {
   return Date.now() - startedAtMs < RECENT_MS;
 }
 
-/** Returns a recording's cost in bytes: its size, plus a fixed charge for using one of the MAX_RECORDINGS slots. */
-function chargeOf({ bytes }: RetainedRecording, maxBytes: number): number {
-  return bytes + maxBytes / MAX_RECORDINGS;
+/** Returns a recording's cost in bytes: its size, plus a fixed charge for using one of the limited slots. */
+function chargeOf({ bytes }: RetainedRecording, limits: Limits): number {
+  return bytes + limits.bytes / limits.recordings;
 }
 
 /**
@@ -159,21 +152,21 @@ function chargeOf({ bytes }: RetainedRecording, maxBytes: number): number {
 export function selectExpired<Entry extends RetainedRecording>(
   kept: ReadonlyMap<string, Entry>,
   mayDelete: (entry: Entry) => boolean,
-  excess: Excess,
-  maxBytes: number,
+  excess: Amount,
+  limits: Limits,
   site?: string,
 ): ReadonlyMap<string, Entry> | undefined {
   const charges = new Map<string, number>();
   const chargeTo = (user: string): number => charges.get(user) ?? 0;
   let ofSite = 0;
   for (const entry of kept.values()) {
-    charges.set(entry.user, chargeTo(entry.user) + chargeOf(entry, maxBytes));
-    if (entry.site === site) ofSite += chargeOf(entry, maxBytes);
+    charges.set(entry.user, chargeTo(entry.user) + chargeOf(entry, limits));
+    if (entry.site === site) ofSite += chargeOf(entry, limits);
   }
   const mayDisplace = (entry: Entry): boolean =>
     site === undefined ||
     entry.isUploaded ||
-    (!isRecent(entry) && (entry.site === site || ofSite <= maxBytes * DISPLACING_SHARE));
+    (!isRecent(entry) && (entry.site === site || ofSite <= limits.bytes * DISPLACING_SHARE));
   const byUser = Map.groupBy(
     [...kept].filter(([, entry]) => mayDelete(entry) && mayDisplace(entry)),
     ([, { user }]) => user,
@@ -188,7 +181,7 @@ export function selectExpired<Entry extends RetainedRecording>(
     if (next === undefined) return undefined;
     const [id, entry] = next;
     byUser.get(entry.user)?.shift();
-    charges.set(entry.user, chargeTo(entry.user) - chargeOf(entry, maxBytes));
+    charges.set(entry.user, chargeTo(entry.user) - chargeOf(entry, limits));
     expired.set(id, entry);
     freed += entry.bytes;
   }

@@ -483,7 +483,7 @@ export interface Warnings {
 export interface Retention {
   hasAuditFile: boolean;
   hasBucket: boolean;
-  /** The size above which the oldest recordings on its disk are deleted. */
+  /** The size above which the oldest recordings on its disk are deleted, or 0 if they are kept until it is nearly full. */
   recordingsMaxBytes: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
