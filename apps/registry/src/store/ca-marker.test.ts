@@ -44,7 +44,7 @@ for (const place of ['the data directory', 'backup.dir']) {
     const backup = place === 'backup.dir' ? { dir, intervalMs: 1_000, keep: 1, unencrypted: true } : undefined;
     await assert.rejects(
       startRegistryWithCa(t, 'r1', await embedded(t), { dataDir, backup }),
-      new RegExp(`refusing to create a new CA.*xylem restore ${dir}/xylem-r1-20200102T000000Z\\.backup;`),
+      new RegExp(`refusing to create a new CA.*xylem restore --config FILE ${dir}/xylem-r1-20200102T000000Z\\.backup$`),
     );
   });
 }

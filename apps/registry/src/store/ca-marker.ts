@@ -13,8 +13,8 @@ const MAX_NAMED = 5;
 /** Where a registry would find the traces of an earlier CA. */
 export interface CaTraces {
   readonly dataDir: string;
-  /** Returns the path of the newest backup. The backups of a new CA would replace the earlier ones. */
-  readonly findBackup: () => Promise<string | undefined>;
+  /** Returns the newest backup, which the backups of a new CA would replace, and the command that restores it. */
+  readonly findBackup: () => Promise<Readonly<Record<'backup' | 'command', string>> | undefined>;
 }
 
 /**
@@ -25,7 +25,7 @@ export async function assertNoEarlierCa(store: RegistryStore, { dataDir, findBac
   // Check the files before listing the store. A registry stores a new CA before it writes these files, so if another
   // registry has just written them, the listing includes its CA.
   const files = findCaFiles(dataDir);
-  const backup = await findBackup();
+  const { backup, command } = (await findBackup()) ?? {};
   const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
   // Another registry has just created the CA.
   if (keys.includes(TRUST_KEY)) return;
@@ -33,8 +33,8 @@ export async function assertNoEarlierCa(store: RegistryStore, { dataDir, findBac
   if (traces.length === 0) return;
   throw new OperatingError(
     `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${listFirst(traces, MAX_NAMED)}; ` +
-      `check the store settings, or run xylem restore ${backup ?? 'with a backup'}; to start over, so that every machine must join again, ` +
-      `use an empty data directory and an empty store${backup === undefined ? '' : ', and move the backups away'}`,
+      `to start over, so that every machine must join again, use an empty data directory and an empty store${backup === undefined ? '' : ', and move the backups away'}; ` +
+      `otherwise check the store settings, or ${command === undefined ? 'run xylem restore with a backup' : `restore the newest backup: ${command}`}`,
   );
 }
 

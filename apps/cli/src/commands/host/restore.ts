@@ -30,7 +30,7 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
       append,
     )
     .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
-    .option('--policy <file>', "restore with this policy instead of the backup's")
+    .option('--policy <file>', 'restore with this policy instead of the latest one in the audit logs')
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
     .option(
       '--check',

@@ -4,7 +4,7 @@ import { localHostFor, readHostPort } from '@xylem/net';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import { findNewestBackup } from '../../backup/destinations.ts';
+import { findRestoreAdvice } from '../../backup/restore-advice.ts';
 import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { migrateStore } from '../../store/migration/migrate.ts';
@@ -34,7 +34,7 @@ export async function openCaService(
   const migration = { store: recordStore, records: store, dataDir, authorityDir, log: telemetry.log };
   await awaitStore(() => migrateStore(migration), onAwaited);
   const caService = await CaService.open({
-    findBackup: () => findNewestBackup(getRegistryDataDir(settings), settings.id, settings.backup),
+    findBackup: () => findRestoreAdvice(settings),
     domain: settings.domain,
     registry: settings.id,
     adminDirectory: getAdminDirectory(dataDir),
