@@ -24,6 +24,6 @@ for (const [name, failure, onLine, isUnknown] of [
     t.after(() => Reflect.deleteProperty(globalThis, 'localStorage'));
     const { mock } = t.mock.method(globalThis, 'fetch', FAILURES[failure]);
     const method = { path: `/S/${name}`, requestSerialize: () => new Uint8Array(), responseDeserialize: () => ({}) };
-    const message = await call(method, {}).catch(String);
-    assert.deepEqual([/the outcome is unknown/.test(String(message)), mock.callCount()], [isUnknown, 1]);
+    const message = await call(method, {}).then(() => '', String);
+    assert.deepEqual([/the outcome is unknown/.test(message), mock.callCount()], [isUnknown, 1]);
   });

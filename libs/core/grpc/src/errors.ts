@@ -1,5 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
-import { UNANSWERED, describeUnknownOutcome, findOutcomeCheck } from '@xylem/base';
+import { describeUnknownOutcome, findOutcomeCheck } from '@xylem/base';
 
 /** The trailer that carries `StatusError.reason` in a unary call. */
 export const REASON_TRAILER = 'xylem-reason';
@@ -23,6 +23,11 @@ export class StatusError extends Error {
     this.detail = detail;
     this.reason = options?.reason;
   }
+
+  /** Whether the request was sent and may have been executed. */
+  get isUnanswered(): boolean {
+    return this.reason === 'unanswered';
+  }
 }
 
 /** The reason code of a change that may or may not have been made. */
@@ -30,7 +35,7 @@ export const OUTCOME_UNKNOWN = 'outcome-unknown';
 
 /** Says that the outcome is unknown if a change was not answered. Any other error is returned as it is. */
 export function explainUnanswered(error: unknown, path: string, request: unknown): unknown {
-  if (!(error instanceof StatusError && error.reason === UNANSWERED)) return error;
+  if (!(error instanceof StatusError && error.isUnanswered)) return error;
   const check = findOutcomeCheck(path, request);
   if (check === undefined) return error;
   const detail = `${error.detail || 'the connection was lost'}; ${describeUnknownOutcome(check)}`;

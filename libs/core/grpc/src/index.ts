@@ -5,7 +5,7 @@
 export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './types.ts';
 export { ArrivalWatch } from './arrivals.ts';
 export { GrpcChannel, TIMEOUT_HEADER } from './channel.ts';
-export { OUTCOME_UNKNOWN, StatusError, explainUnanswered } from './errors.ts';
+export { StatusError, explainUnanswered } from './errors.ts';
 export {
   decodeRequest,
   encodedMethod,

@@ -1,5 +1,5 @@
-import { UNANSWERED, escapeUnprintable } from '@xylem/base';
-import { OUTCOME_UNKNOWN, StatusError } from '@xylem/grpc';
+import { escapeUnprintable } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
 /** Exit status for each gRPC status code. Other codes map to `failed`. */
@@ -25,13 +25,13 @@ const DEADLINE_EXCEEDED = 4;
 /** Converts a gRPC error to a CommandError with the server's message and a matching exit status. */
 export function fromGrpcError(who: string, error: StatusError, remedy = ''): CommandError {
   const { code } = error;
-  if (error.reason === OUTCOME_UNKNOWN)
+  if (error.reason === 'outcome-unknown')
     return new CommandError(STATUS.temporary, `${who}: ${escapeUnprintable(error.detail)}`, { cause: error });
   if (code === UNIMPLEMENTED && remedy !== '') {
     return new CommandError(STATUS.failed, `${who} does not support this request; ${remedy}`, { cause: error });
   }
   // A lost connection has one of several codes.
-  const isLost = error.reason === UNANSWERED && code !== DEADLINE_EXCEEDED;
+  const isLost = error.isUnanswered && code !== DEADLINE_EXCEEDED;
   const status = isLost ? STATUS.unavailable : (STATUS_OF_CODE.get(code) ?? STATUS.failed);
   const answer = status === STATUS.denied ? `denied the request: ${error.detail}` : `returned ${error.message}`;
   const message = PLAIN.has(code) ? escapeUnprintable(error.detail) : `${who} ${escapeUnprintable(answer)}`;

@@ -115,7 +115,7 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
 function refusalOf(error: unknown): HttpStatusError | undefined {
   if (error instanceof HttpStatusError) return error;
   if (!(error instanceof StatusError)) return undefined;
-  const Refusal = error.reason === UNANSWERED ? UnansweredRequestError : HttpStatusError;
+  const Refusal = error.isUnanswered ? UnansweredRequestError : HttpStatusError;
   return new Refusal(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
 }
 
