@@ -78,6 +78,8 @@ test('a store that is not accepted after a rollback is not backed up', async (t)
   rmSync(join(dataDir, 'backups'), { recursive: true });
   const rolledBack = await start(copy);
   await eventually(() => rolledBack.services.rollbacks.problems().length > 0);
+  // A registry that starts later has had time for its backup.
+  await waitForLog(await startRegistryWithCa(t, 'r1', await embedded(t)), /"event":"backup\.created"/);
   await rolledBack.kill();
   assert.equal(existsSync(join(dataDir, 'backups')), false);
 });
