@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { AuditError, findAuditLogs, openAudit, readAuditLog } from '@xylem/audit';
 import type { AuditEntry, AuditKind } from '@xylem/audit';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { loadRegistryConfig } from '../../config.ts';
 import { listUnloggedRegistries, UNLOGGED_PREFIX } from '../../store/records/unlogged-record.ts';
@@ -30,6 +31,16 @@ async function openBench(t: TestContext) {
       t.after(() => audit.close());
       await audit.commit(entry('user.put'));
       return audit;
+    },
+    /** Stores a change as a process that has no audit file. */
+    async changeAs(registry: string) {
+      const store = openRegistryStore(backend, () => undefined, registry);
+      const at = Date.now();
+      await eventually(() => Date.now() > at);
+      await store.commit({ compares: [], steps: [{ type: 'delete', key: `${AUTHORITY_PREFIX}none` }] });
+      const done = Date.now();
+      await eventually(() => Date.now() > done);
+      store.close();
     },
     /** Writes fail while the file is not in its place. */
     breakLog: () => renameSync(file, join(directory, 'away')),
@@ -86,6 +97,19 @@ test('if only the store can be marked, logins and renewals go on, and other chan
   bench.repairLog();
   await bench.start();
   await eventually(() => readFileSync(bench.file, 'utf8'), /"log\.dropped"/);
+});
+
+test('a run without the log, as after a rollback to 0.8, is a gap, and a change by another registry is none', async (t) => {
+  for (const registry of ['r1', 'r2']) {
+    const bench = await openBench(t);
+    const first = await bench.start();
+    await first.close();
+    await bench.changeAs(registry);
+    const second = await bench.start();
+    await eventually(() => !existsSync(join(bench.file, '..', 'log-closed-r1')));
+    await second.close();
+    assert.equal(readFileSync(bench.file, 'utf8').includes('"log.dropped"'), registry === 'r1');
+  }
 });
 
 test('a registry whose default log cannot be created refuses nothing', async (t) => {

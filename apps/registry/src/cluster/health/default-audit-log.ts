@@ -14,13 +14,14 @@ import { openRegistryStore } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { planDeletion } from '../../store/transaction.ts';
 import type { AuditHealth } from './audit-health.ts';
+import { PauseFile } from './pause-file.ts';
 
 interface DefaultAuditLogDeps {
   readonly log: AuditLog;
   readonly file: string;
   readonly registry: string;
   /** Closed with the log. */
-  readonly store: Pick<RegistryStore, 'read' | 'commit' | 'close'>;
+  readonly store: Pick<RegistryStore, 'read' | 'list' | 'commit' | 'close'>;
   readonly describeProblem: () => string | undefined;
   readonly putMark?: typeof putGapMark;
 }
@@ -57,6 +58,7 @@ export function withGapMarks(
 export class DefaultAuditLog implements AuditLog {
   readonly #deps: DefaultAuditLogDeps;
   readonly #key: string;
+  readonly #pause: PauseFile;
   readonly #timer: NodeJS.Timeout;
   /** Whether an earlier process has left a mark. Undefined until both places have been read. */
   #hasOldGap: boolean | undefined;
@@ -69,6 +71,7 @@ export class DefaultAuditLog implements AuditLog {
   constructor(deps: DefaultAuditLogDeps) {
     this.#deps = deps;
     this.#key = UNLOGGED_PREFIX + deps.registry;
+    this.#pause = new PauseFile(deps.file, deps.registry);
     this.#timer = setInterval(() => void this.settle(), SETTLE_INTERVAL_MS).unref();
     void this.settle();
   }
@@ -112,6 +115,7 @@ export class DefaultAuditLog implements AuditLog {
     this.#deps.store.close();
     await this.#turn;
     await this.#deps.log.close();
+    await this.#pause.write();
   }
 
   /** @param refusal Thrown if the log cannot be marked. */
@@ -141,8 +145,12 @@ export class DefaultAuditLog implements AuditLog {
   }
 
   async #findOldGap(): Promise<boolean> {
+    if (this.#hasOldGap !== undefined) return this.#hasOldGap;
     const { file, store } = this.#deps;
-    this.#hasOldGap ??= (await hasGapMark(file)) || (await store.read(this.#key, String)).record !== undefined;
+    const wasBypassed = await this.#pause.hasUnloggedWrite(store);
+    if (!wasBypassed || (await putGapMark(file))) await this.#pause.remove();
+    this.#hasOldGap =
+      wasBypassed || (await hasGapMark(file)) || (await store.read(this.#key, String)).record !== undefined;
     return this.#hasOldGap;
   }
 

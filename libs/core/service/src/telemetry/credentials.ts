@@ -71,7 +71,7 @@ export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metri
   };
 }
 
-/** Returns hooks that log audit entries (when there is no audit file), chain heads and audit write failures. */
+/** Returns hooks that log audit entries (unless `audit.file` is set), chain heads and audit write failures. */
 export function auditHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
   readonly onEntry: (entry: object) => void;
   readonly onHead: (head: { readonly sequence: number; readonly chain: string }) => void;
