@@ -17,7 +17,14 @@ const REGISTRY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
   ['storage', 'registry-failure'],
   ['rollback', 'registry-failure'],
 ]);
-const ROOT_PROXY_WARNINGS = ['descriptors', 'capacity', 'clock', 'membership'];
+/** Like REGISTRY_PROBLEMS. Any unlisted component is a failure. */
+const ROOT_PROXY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
+  ['audit space', 'evidence-space-low'],
+  ['descriptors', 'root-proxy-warning'],
+  ['capacity', 'root-proxy-warning'],
+  ['clock', 'root-proxy-warning'],
+  ['membership', 'root-proxy-warning'],
+]);
 const CONSEQUENCE = '; logins, joins, renewals and revocations fail until this is fixed';
 
 function listWarnings(warnings: access.Warnings | undefined): readonly access.HealthProblem[] {
@@ -41,8 +48,7 @@ export function checkRegistryHealth({
 }
 
 function describeRootProxyProblem(name: string, { component, detail }: access.HealthProblem): Finding {
-  const other = ROOT_PROXY_WARNINGS.includes(component) ? 'root-proxy-warning' : 'root-proxy-failure';
-  return found(component === 'audit space' ? 'evidence-space-low' : other, {
+  return found(ROOT_PROXY_PROBLEMS.get(component) ?? 'root-proxy-failure', {
     what: component,
     cause: `root proxy ${name}: ${detail}`,
     remedy: '',
