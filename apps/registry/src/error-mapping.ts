@@ -4,6 +4,7 @@ import { AuditError } from '@xylem/audit';
 import { UNANSWERED } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { LabelError } from '@xylem/policy/labels';
 import { RecordError, StoreDownError, UnknownCommitError } from './store/registry-store.ts';
 
 /** Returns the error to send to an HTTP client, who may be anonymous, or undefined for an internal error. */
@@ -24,6 +25,7 @@ export function toStatusError(error: unknown): unknown {
     const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
     return new StatusError(error.grpcStatus, detail, { cause: error, reason: error.reason });
   }
+  if (error instanceof LabelError) return new StatusError(Status.INVALID_ARGUMENT, error.message, { cause: error });
   if (error instanceof UnknownCommitError)
     return new StatusError(Status.UNAVAILABLE, error.message, { cause: error, reason: UNANSWERED });
   if (error instanceof StoreDownError || error instanceof AuditError)

@@ -80,10 +80,13 @@ async function restoreFile(file: string, flags: RestoreFlags, terminal: Terminal
   const backup = await readBackup(file, name, flags, terminal);
   const prepared = await prepare(backup, name, flags);
   if (flags.check === true) return [`${name}: valid ${describeBackup(backup)}`, ...formatReport(prepared, file, flags)];
+  if (flags.drill !== true) {
+    refuseDrill(backup, name, flags.config === undefined ? serverDirectory(flags) : undefined);
+    stopWithoutLog(prepared, file, flags);
+  }
   await stopForReview(prepared, file, flags);
   const restored = `restored the ${describeBackup(backup)}`;
   if (flags.drill === true) return [restored, ...(await writeDrill(prepared, file, flags))];
-  refuseDrill(backup, name, flags.config === undefined ? serverDirectory(flags) : undefined);
   const original = await findOriginal(backup);
   const lines = await write(rememberOriginal(prepared), file, flags, original.length > 0);
   const warning = `warning: the original still answers at ${original.join(', ')}; stop it before you start this copy, or test the backup with xylem restore --drill instead`;
@@ -117,6 +120,7 @@ async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
   const state = `its state of ${new Date(prepared.createdAtMs).toISOString()}`;
   if (flags.check === true)
     return [`the store would be treated as rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
+  stopWithoutLog(prepared, undefined, flags);
   await stopForReview(prepared, undefined, flags);
   const file = await saveRolledBackStore(settings, backup);
   const lines = await write(prepared, file, { ...flags, force: true }).catch((error: unknown) => {
@@ -146,6 +150,16 @@ async function prepare(backup: Backup, name: string, flags: RestoreFlags): Promi
   readBackupRootCertificate(backup, name);
   const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
   return prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
+}
+
+/** Without a log, everything that was withdrawn returns. The operator accepts that with `--no-replay` or `--policy`. */
+function stopWithoutLog({ report }: PreparedBackup, file: string | undefined, flags: RestoreFlags): void {
+  if (report.logs.length > 0 || flags.replay === false || flags.policy !== undefined) return;
+  const problem =
+    "nothing was restored, because no registry's audit log was found, so all access that was withdrawn since would return";
+  const withLog = formatRepeatedRestore(file, flags, 'audit-log');
+  const withoutLog = formatRepeatedRestore(file, { ...flags, auditLog: [], replay: false });
+  throw new CommandError(STATUS.usage, `${problem}; run: ${withLog}; or, if every log is lost: ${withoutLog}`);
 }
 
 /** If the logs do not prove the latest policy, saves its text and rejects with the command that completes the restore. */

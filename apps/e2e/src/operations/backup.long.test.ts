@@ -121,7 +121,14 @@ test('xylem server is restored on an empty machine, and no agent has to enrol ag
 
   const restore = ['restore', file, '--dir', fresh];
   assert.match(await machine.run(restore), /^2 .*is encrypted; provide its passphrase/);
-  assert.match(await machine.run([...restore, ...passphrase]), /^0 restored the backup.*everyone must log in again/s);
+  assert.match(
+    await machine.run([...restore, ...passphrase]),
+    /^2 .*no registry's audit log.*--audit-log PATH.*--no-replay/,
+  );
+  assert.match(
+    await machine.run([...restore, ...passphrase, '--no-replay']),
+    /^0 restored the backup.*everyone must log in again/s,
+  );
   await machine.start(['server', '--dir', fresh]).until(/more machines/);
   await eventually(() => machine.run(['ls']), /^77 .*a backup was restored; log in again: xylem login/, LONG_WAIT);
   assert.match(await machine.logIn(), /^0 /);
@@ -177,7 +184,7 @@ test('a registry is restored into an empty etcd while its root proxy and agent k
   setConfigKeys(config, { dataDir: fresh, audit: {} });
   writeFileSync(`${file}.cut`, readFileSync(file).subarray(0, -10));
   assert.match(await machine.run(['restore', `${file}.cut`, '--config', config]), /^2 .*is truncated or corrupt/);
-  assert.match(await machine.run(['restore', file, '--config', config]), /^0 restored the backup/);
+  assert.match(await machine.run(['restore', file, '--config', config, '--no-replay']), /^0 restored the backup/);
   await machine.start(['registry', '--config', config, '--log-level', 'info']).until(/member\.registered/);
   await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
   await Promise.all([machine.waitUntilReachable('early'), waitForRenewal(machine, 'early')]);

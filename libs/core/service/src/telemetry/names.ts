@@ -503,7 +503,7 @@ export const EVENT = {
   identityUnsaved: 'identity.unsaved',
   /** The certificate was written to the identity directory after an earlier failure. */
   identitySaved: 'identity.saved',
-  /** An audit event, written to the service log because no audit file is configured. */
+  /** An audit event, written to the service log because `audit.file` is not set. */
   audit: 'audit',
   /** The latest sequence number and hash of the audit chain, logged so that truncation can be detected. */
   auditHead: 'audit.head',
