@@ -53,6 +53,8 @@ export interface RunningRegistry extends RunningService {
 
 const CLOSE_LIMIT_MS = 1_000;
 const LOAD_LIMIT_MS = 4_000;
+/** A longer replay of the audit log continues while the registry listens, and holds the store. */
+const REPLAY_LIMIT_MS = 20_000;
 
 /** Starts one registry replica. The CA is loaded from the store, so this rejects if the store is down for a minute. */
 export async function start(settings: RegistrySettings, overrides: RegistryOverrides = {}): Promise<RunningRegistry> {
@@ -73,6 +75,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     await context.maintenance.start(store, () => services.rollbacks.problems().length > 0);
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
+    await withDeadline(services.rollbackResolver.settle(), REPLAY_LIMIT_MS);
     const ports = await listen(services, servers, closers);
     await services.roster.join(ports.port);
     observer.attach(replica, store.mirror);

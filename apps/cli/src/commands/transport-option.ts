@@ -15,7 +15,8 @@ export function addTransportOption(program: Command): void {
   addToConnectingCommands(program);
   program.hook('preAction', (_, command) => {
     // The services of `xylem server` connect only to each other.
-    if (command.name() === 'server' || command.name() === 'restore') return setClientTransport(undefined);
+    const isOffline = command.name() === 'restore' && command.getOptionValue('online') !== true;
+    if (command.name() === 'server' || isOffline) return setClientTransport(undefined);
     setClientTransport(() => {
       const settings = loadTransportSettings(connectionFlags(command));
       const redirect = (given: readonly string[]): DialRedirect =>

@@ -1,4 +1,4 @@
-import { createReadStream, existsSync, readFileSync, rmSync } from 'node:fs';
+import { createReadStream, existsSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
@@ -32,7 +32,7 @@ import { serverFiles, writeDrillFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import { unlockBackup } from './backup-keys.ts';
 import { describeBackup } from './create-backup.ts';
-import { formatRepeatedRestore } from './restore-command.ts';
+import { formatRepeatedRestore, readPolicyFile } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
 import { formatRestoreReport } from './restore-report.ts';
 
@@ -214,16 +214,6 @@ function listOwnAuditFiles({ server }: Backup, flags: RestoreFlags): readonly st
     outcome.kind === 'loaded' ? outcome.config.audit.file : undefined,
     ...directories.map((each) => join(each, 'registry.audit')),
   ].filter((file): file is string => file !== undefined && existsSync(file));
-}
-
-function readPolicyFile(path: string | undefined): { readonly path: string; readonly yaml: string } | undefined {
-  try {
-    return path === undefined ? undefined : { path, yaml: readFileSync(path, 'utf8') };
-  } catch (error) {
-    throw new CommandError(STATUS.usage, `cannot read ${path}: ${errorMessage(error).split(',', 1)[0]}`, {
-      cause: error,
-    });
-  }
 }
 
 export function serverDirectory({ dir, drill }: RestoreFlags): string {

@@ -1,4 +1,7 @@
+import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatXylemCommand } from '@xylem/registry/backup';
 import type { RestoreInput } from '@xylem/registry/backup';
 
@@ -17,6 +20,16 @@ export interface RestoreFlags {
   readonly drill?: boolean;
   readonly address?: string;
   readonly port?: string;
+}
+
+export function readPolicyFile(path: string | undefined): { readonly path: string; readonly yaml: string } | undefined {
+  try {
+    return path === undefined ? undefined : { path, yaml: readFileSync(path, 'utf8') };
+  } catch (error) {
+    throw new CommandError(STATUS.usage, `cannot read ${path}: ${errorMessage(error).split(',', 1)[0]}`, {
+      cause: error,
+    });
+  }
 }
 
 /**

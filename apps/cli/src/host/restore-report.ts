@@ -11,7 +11,7 @@ const MAX_IGNORED_LOGS = 5;
  * @param repeat Returns the command that repeats this restore with another input.
  */
 export function formatRestoreReport(
-  { report, createdAtMs, unprovenPolicy }: PreparedBackup,
+  { report, createdAtMs, unprovenPolicy }: Pick<PreparedBackup, 'report' | 'createdAtMs' | 'unprovenPolicy'>,
   isPreview: boolean,
   repeat: (input: RestoreInput) => string,
 ): readonly string[] {

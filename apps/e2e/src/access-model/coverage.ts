@@ -111,6 +111,7 @@ export const ADMIN_METHODS: Readonly<
   listReceivers: READS,
   addReceiver: RECEIVER,
   removeReceiver: RECEIVER,
+  acceptRollback: { unmodelled: 'runs the replay of a restore, as the automatic acceptance does' },
   removeRegistry: { unmodelled: 'changes no access' },
   testReceiver: RECEIVER,
   removeToken: ENROLS,

@@ -1,5 +1,6 @@
 /** Decides which operations run while a rollback has not been accepted. `CallerChecker` decides for whom. */
 import { CA_HANDOVERS_PATH, RENEW_PATH } from '@xylem/api';
+import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Operation } from './services.ts';
 
@@ -14,5 +15,7 @@ export function isServedDuringHold({ kind, caller, path }: Operation, isAcceptin
     return path === RENEW_PATH ? !isAccepting : path === CA_HANDOVERS_PATH || LOGIN_OR_SSH.test(path);
   if (caller === 'root-proxy') return !REFUSED_RELAYS.includes(path);
   // A change would be based on outdated records. The only stream is a backup.
-  return kind === 'stream' || (caller !== 'admin' && caller !== 'local-admin');
+  return (
+    kind === 'stream' || path === AdminService.acceptRollback.path || (caller !== 'admin' && caller !== 'local-admin')
+  );
 }

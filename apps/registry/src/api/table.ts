@@ -13,6 +13,7 @@ import { LABEL_OPERATIONS } from '../machines/labels/operations.ts';
 import { DEVICE_LOGIN_OPERATIONS } from '../accounts/login/device-operations.ts';
 import { LOGIN_OPERATIONS } from '../accounts/login/operations.ts';
 import { ADDRESS_OPERATIONS } from '../cluster/addresses/operations.ts';
+import { ACCEPT_ROLLBACK } from '../cluster/health/rollback-operations.ts';
 import { ROOT_PROXY_OPERATIONS } from '../cluster/root-proxy-operations.ts';
 import { SESSION } from '../cluster/membership/session-operations.ts';
 import { SITE_OPERATIONS } from '../machines/site-operations.ts';
@@ -37,6 +38,7 @@ export const OPERATIONS: readonly Operation[] = [
   GET_ACCESS_REPORT,
   ...ACCESS_REQUEST_OPERATIONS,
   BACKUP,
+  ACCEPT_ROLLBACK,
   ...IDENTITY_OPERATIONS,
   ...CA_OPERATIONS,
   JOIN_FLEET,

@@ -1,8 +1,7 @@
 /** Compares a registry's own audit log with its store and its checkpoint. */
-import { findAuditLogs, readAuditLog, searchAudit } from '@xylem/audit';
+import { findAuditLogs, searchAudit } from '@xylem/audit';
 import type { AuditLog, AuditLogFiles } from '@xylem/audit';
-import { errorMessage, parseJson } from '@xylem/base';
-import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import { parseJson } from '@xylem/base';
 import type { SnapshotRecord } from '@xylem/store';
 import { access } from '@xylem/wire/access';
 import * as z from 'zod';
@@ -54,36 +53,20 @@ export class OwnLog {
     return this.#latest ?? this.#findEarlierChange(this.#saved !== undefined);
   }
 
-  /** Returns no files if the log cannot be opened. `findGap` then gives the cause. */
+  /** Returns no files if the log cannot be opened. */
   open(): Promise<readonly AuditLogFiles[]> {
     const { file } = this.#settings.audit;
     return findAuditLogs(file === undefined ? [] : [file]).catch(() => []);
   }
 
-  /**
-   * Returns why the log may lack a change that was made after `sinceMs`. The hash chain does not show a log that was
-   * cut short, deleted or rolled back, so this also looks for the last change that the checkpoint file knows of.
-   */
-  async findGap(sinceMs: number, stamps: readonly SnapshotRecord[]): Promise<string | undefined> {
-    const { id, audit } = this.#settings;
-    if (audit.file === undefined) return `registry ${id} keeps no audit file`;
-    const isOwn = ({ value }: SnapshotRecord): boolean => Object(parseJson(value)).registry === id;
-    const hasRun = this.#saved !== undefined || findLastWrite(stamps.filter(isOwn), this.#startedAtMs) !== undefined;
-    let missing = [this.#findEarlierChange(hasRun), this.lastChange].filter(([, toMs]) => toMs > sinceMs);
-    const onEvent = ({ kind, atMs }: { kind: string; atMs: number }): void => {
-      if (!kind.startsWith('log.')) missing = missing.filter(([fromMs, toMs]) => atMs < fromMs || atMs > toMs);
-    };
-    let gap: string | undefined;
-    try {
-      for (const files of await findAuditLogs([audit.file])) {
-        const log = await readAuditLog(files, { service: 'registry', sinceMs: sinceMs - CLOCK_TOLERANCE_MS, onEvent });
-        gap ??= log?.gaps[0];
-      }
-    } catch (error) {
-      gap = errorMessage(error);
-    }
-    gap ??= missing[0] && `${audit.file} lacks the changes until ${new Date(missing[0][1]).toISOString()}`;
-    return gap && `the audit log of registry ${id} is incomplete (${gap})`;
+  /** Returns the changes that a complete log has: the last one before this process started, and the latest one. */
+  listKnownChanges(records: readonly SnapshotRecord[]): NonNullable<RollbackRecord['logged']> {
+    const { id } = this.#settings;
+    const own = records.filter(
+      ({ key, value }) => key.startsWith(STAMPS_PREFIX) && Object(parseJson(value)).registry === id,
+    );
+    const hasRun = this.#saved !== undefined || findLastWrite(own, this.#startedAtMs) !== undefined;
+    return [this.#findEarlierChange(hasRun), this.lastChange].map((at) => ({ registry: id, at }));
   }
 
   /**

@@ -42,7 +42,7 @@ export async function readRolledBackStore(
     throw new BackupError(
       isRestored
         ? 'this store has already been restored; start or restart every registry'
-        : 'no registry has recorded a rollback in this store; if you restored it from a snapshot and have started no registry since, ' +
+        : 'this store has no rollback to accept, or its registry has accepted it already; if you restored it from a snapshot and have started no registry since, ' +
             'add --force; otherwise give the time of the snapshot with --snapshot-time',
     );
   // Use the earlier time, because a time that is too late would skip withdrawals.
@@ -52,7 +52,8 @@ export async function readRolledBackStore(
       'the snapshot is from a release that did not record the time of its writes; give the time of the snapshot with --snapshot-time',
     );
   const declared = { lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
-  return withRollback(backup, { ...(recorded ?? declared), sinceMs });
+  const logged = seen?.logged && [{ registry: settings.id, at: seen.logged }];
+  return withRollback(backup, { ...(recorded ?? declared), sinceMs, logged });
 }
 
 /** Returns the backup whose restore accepts the rollback. */

@@ -45,6 +45,8 @@ const rollback = z.object({
   repeatsRevisions: z.boolean(),
   /** When the rollback was detected. Changes made after this time are in the store. */
   detectedAtMs: z.int(),
+  /** Changes that the audit logs must have. Only the copy of the record that is replayed lists them. */
+  logged: z.array(z.object({ registry: z.string(), at: timeRange })).optional(),
 });
 
 /** A stamp as of one revision. */

@@ -5,7 +5,7 @@ import type { SnapshotRecord } from '@xylem/store';
 import type { RegistryStore } from './registry-store.ts';
 
 /** A record to write, or a key to delete. */
-export type RecordChange = SnapshotRecord | { readonly key: string; readonly value?: undefined };
+type RecordChange = SnapshotRecord | { readonly key: string; readonly value?: undefined };
 
 /** Both stores limit the steps and the size of a transaction. */
 const MAX_STEPS = 100;

@@ -31,6 +31,8 @@ export interface RollbackHold {
   /** The only users who are served, besides the local administrators. */
   readonly admins: readonly string[];
   readonly revoked: readonly string[];
+  /** Whether other registries, with logs of their own, may have written to the store. */
+  readonly isShared: boolean;
   /** Why a registry vouches for no administrator, one clause each. */
   readonly doubts: readonly string[];
 }
@@ -52,6 +54,7 @@ export function readHold(
     rollback,
     admins: verdicts.map(({ admins }) => admins).reduce((a, b) => a.filter((name) => b.includes(name))),
     revoked: [...new Set(verdicts.flatMap(({ revoked }) => revoked))],
+    isShared: registries.size > 1,
     doubts: verdicts.flatMap(({ gap }) => gap ?? []),
   };
 }

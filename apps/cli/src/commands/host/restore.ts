@@ -1,12 +1,14 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { append } from '@xylem/client/options/common';
+import { append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { RestoreFlags } from '../../host/restore-command.ts';
 
+const ONLINE_OPTIONS = ['profile', 'root', 'identityDir', 'adminDir', 'registry'];
+
 /** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */
 export function addRestoreCommand(program: Command, terminal: Terminal): void {
-  program
+  const restore = program
     .command('restore')
     .description('restore a backup while xylem server or the registries are stopped')
     .argument('[file]', 'file written by xylem backup, or - for standard input')
@@ -51,14 +53,40 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
         'with --accept-rollback, when the snapshot was taken (default: the time of the last write in the snapshot)',
       ).implies({ acceptRollback: true }),
     )
-    .action(async (file: string | undefined, _: unknown, self: Command) => {
-      if (file === undefined && self.getOptionValue('acceptRollback') !== true)
-        self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
-      const flags = self.optsWithGlobals<RestoreFlags>();
-      const { runRestore, serverDirectory } = await import('../../host/restore-backup.ts');
-      await runRestore(file, flags, terminal);
-      if (flags.drill !== true) return;
-      const { runServer } = await import('./run-server.ts');
-      await runServer({ dir: serverDirectory(flags) }, process.stderr.isTTY, (text) => terminal.note(text));
-    });
+    .addOption(
+      new Option(
+        '--online',
+        'with --accept-rollback, let the only registry accept it while it runs; the options below select that registry',
+      )
+        .implies({ acceptRollback: true })
+        .conflicts([
+          'dir',
+          'config',
+          'passphraseFile',
+          'identity',
+          'auditLog',
+          'replay',
+          'force',
+          'drill',
+          'snapshotTime',
+        ]),
+    );
+  withAdminOptions(restore).action(async (file: string | undefined, _: unknown, self: Command) => {
+    if (file === undefined && self.getOptionValue('acceptRollback') !== true)
+      self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
+    const flags = self.optsWithGlobals<RestoreFlags>();
+    if (self.getOptionValue('online') === true) {
+      if (file !== undefined) self.error('error: --online takes no backup file');
+      const { acceptRollbackOnline } = await import('../../host/accept-rollback-online.ts');
+      return printFromRegistry(terminal, self, (registry) => acceptRollbackOnline(registry, flags));
+    }
+    // Otherwise the command would rewrite the store on this machine, although the user has named another.
+    if (ONLINE_OPTIONS.some((name) => self.getOptionValue(name) !== undefined))
+      self.error('error: --profile, --root, --identity-dir, --admin-dir and --registry need --online');
+    const { runRestore, serverDirectory } = await import('../../host/restore-backup.ts');
+    await runRestore(file, flags, terminal);
+    if (flags.drill !== true) return;
+    const { runServer } = await import('./run-server.ts');
+    await runServer({ dir: serverDirectory(flags) }, process.stderr.isTTY, (text) => terminal.note(text));
+  });
 }

@@ -196,7 +196,10 @@ export function readChangedLabels({ change }: Pick<LoggedChange, 'change'>): rea
  * clocks of registries differ.
  */
 export async function readHistory(files: readonly AuditLogFiles[], backup: Backup): Promise<History> {
-  const changes = new ChangeList(findRollback(backup.records) !== undefined);
+  const rollback = findRollback(backup.records);
+  // The hash chain does not show a log that was cut short, deleted or rolled back.
+  let unseen = (rollback?.logged ?? []).filter(({ at }) => at[1] >= backup.createdAtMs);
+  const changes = new ChangeList(rollback !== undefined);
   const context = new ChangeList(false);
   const unknown: LoggedChange[] = [];
   const failedPolicies: LoggedChange[] = [];
@@ -204,6 +207,10 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const ignoredLogs: string[] = [];
   const onEvent = (event: LocatedAuditLine): void => {
     const topics = TOPICS_BY_KIND.get(event.kind);
+    if (unseen.length > 0 && !event.kind.startsWith('log.'))
+      unseen = unseen.filter(
+        ({ registry, at }) => registry !== event.instance || event.atMs < at[0] || event.atMs > at[1],
+      );
     if (event.kind === 'policy.set' && event.outcome === 'failed') failedPolicies.push(toLoggedChange(event));
     if (topics === undefined) unknown.push(toLoggedChange(event));
     else if (topics.length > 0) (topics.includes('context') ? context : changes).add(event);
@@ -218,8 +225,11 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const dropped = events
     .filter(({ kind }) => kind === 'log.dropped')
     .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
+  const cut = unseen.map(
+    ({ registry, at }) => `the log of registry ${registry} lacks the changes until ${new Date(at[1]).toISOString()}`,
+  );
   const damage = [...logs.flatMap((log) => log.gaps), ...dropped];
-  const gaps = logs.length === 0 ? [] : [...damage, ...findMissingLogs({ events, logs }, backup)];
+  const gaps = logs.length === 0 ? [] : [...damage, ...new Set(cut), ...findMissingLogs({ events, logs }, backup)];
   const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
   const found = { events, context: context.finish().events, failed: failed.filter(isRecent), unknown };
   return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage };

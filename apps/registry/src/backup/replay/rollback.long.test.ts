@@ -173,4 +173,5 @@ test("a cluster admits only the administrators whom no registry's log shows as w
       [200, 503, 503, 503],
     );
   }
+  await assert.rejects(r1.call(AdminService.acceptRollback, { checkOnly: false }), /other registries' audit logs/);
 });

@@ -254,9 +254,10 @@ export class RollbackDetector {
     const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
     const problem = `the store was rolled back to ${state}, so logins and changes are refused`;
     if (this.#mustStop(rollback)) return `${problem}; ${ROLLBACK_REMEDY}`;
-    const { admins = [], doubts = [] } = this.#hold ?? {};
+    const { admins = [], doubts = [], isShared } = this.#hold ?? {};
     const exception = admins.length === 0 ? '' : `, except for the logins of ${admins.join(', ')}`;
-    return [problem + exception, ...doubts, this.#explanation ?? [], ROLLBACK_REMEDY].flat().join('; ');
+    const remedy = isShared === false ? 'run xylem restore --accept-rollback --online' : ROLLBACK_REMEDY;
+    return [problem + exception, ...doubts, this.#explanation ?? [], remedy].flat().join('; ');
   }
 }
 

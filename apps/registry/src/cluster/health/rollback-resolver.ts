@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, REVOCATIONS_PREFIX } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
@@ -10,17 +11,17 @@ import type { Backup } from '../../backup/archive.ts';
 import type { OwnLog } from '../../backup/own-log.ts';
 import { readHistory } from '../../backup/replay/events.ts';
 import { prepareBackup } from '../../backup/replay/replay.ts';
+import type { PolicyFile } from '../../backup/replay/policy.ts';
 import type { PreparedBackup } from '../../backup/replay/replay.ts';
-import { RESTORE_NOTICE_KEY, auditRestore, restoreNotice } from '../../backup/restore-notice.ts';
+import { auditRestore, restoreNotice } from '../../backup/restore-notice.ts';
 import { listLastingAdmins, listRevokedUsers, selectUrgent } from '../../backup/rollback-verdict.ts';
 import { withRollback } from '../../backup/rollback.ts';
 import { buildBackup } from '../../backup/take.ts';
 import type { RegistrySettings } from '../../config.ts';
-import { ACCEPTED_STAMP_KEY, ROLLBACK_KEY, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
+import { ACCEPTED_STAMP_KEY, ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { diffRecords, rewriteRecords } from '../../store/rewrite.ts';
-import type { RecordChange } from '../../store/rewrite.ts';
 import { VERDICTS_PREFIX } from '../../store/rollback-hold.ts';
 import type { Verdict } from '../../store/rollback-hold.ts';
 import { retryOnConflict } from '../../store/transaction.ts';
@@ -73,6 +74,20 @@ export class RollbackResolver {
     await this.#work;
   }
 
+  /**
+   * Accepts the rollback with this registry's log alone. Writes nothing if the result has an `unprovenPolicy`. Rejects
+   * with a BackupError if the policy is invalid.
+   */
+  accept(actor: string, policyFile: PolicyFile | undefined, isCheck: boolean): Promise<PreparedBackup> {
+    const attempt = async (): Promise<PreparedBackup | undefined> => {
+      const replay = await this.#replay(policyFile);
+      if (replay === undefined) throw new RegistryRequestError('invalid', 'the store has no rollback to accept');
+      const isDone = isCheck || replay.prepared.unprovenPolicy !== undefined || (await this.#commit(replay, actor));
+      return isDone ? replay.prepared : undefined;
+    };
+    return this.#enqueue(() => retryOnConflict(attempt));
+  }
+
   close(): Promise<void> {
     this.#closing.abort();
     return this.settle();
@@ -113,18 +128,19 @@ export class RollbackResolver {
   }
 
   /** Returns undefined if the store is no longer held. */
-  async #replay(): Promise<Replay | undefined> {
+  async #replay(policyFile?: PolicyFile): Promise<Replay | undefined> {
     const { settings, backend, ownLog, detector } = this.#deps;
     if (detector.hold === undefined || this.#closing.signal.aborted) return undefined;
     await detector.save();
     const snapshot = await readSnapshot(backend);
     const rollback = findRollback(snapshot.records);
     if (rollback === undefined) return undefined;
-    const backup = withRollback(buildBackup(settings, snapshot, backend.name), this.#limitToOwnLog(rollback));
-    const stamps = snapshot.records.filter(({ key }) => key.startsWith(STAMPS_PREFIX));
-    const ownGap = await ownLog.findGap(rollback.sinceMs ?? 0, stamps);
-    const prepared = await prepareBackup(backup, await ownLog.open());
-    return { rollback, before: snapshot.records, backup, prepared, gap: ownGap ?? prepared.report.gaps[0] };
+    const own = { ...this.#limitToOwnLog(rollback), logged: ownLog.listKnownChanges(snapshot.records) };
+    const backup = withRollback(buildBackup(settings, snapshot, backend.name), own);
+    const prepared = await prepareBackup(backup, await ownLog.open(), policyFile);
+    const cause = prepared.report.logs.length === 0 ? 'it cannot be read, or is turned off' : prepared.report.gaps[0];
+    const gap = cause && `the audit log of registry ${settings.id} is incomplete (${cause})`;
+    return { rollback, before: snapshot.records, backup, prepared, gap };
   }
 
   /** A replay expects its logs to cover the lost write, but another registry's write is not in this log. */
@@ -158,22 +174,22 @@ export class RollbackResolver {
   /** The store stays held until the last write, and a replay that was interrupted before it is repeated. */
   async #commit({ before, prepared }: Replay, actor: string): Promise<true | undefined> {
     const { settings, telemetry, store, ownLog } = this.#deps;
-    const after = [
-      ...prepared.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY).map(markHistoryInterrupted),
-      restoreNotice(prepared, 'the store', actor),
-    ];
-    const { changed, deleted } = diffRecords(before, after);
+    const { changed, deleted } = diffRecords(before, prepared.records.map(markHistoryInterrupted));
     // A repeated replay needs the old user records to find their revocations, and the old policy to judge groups.
-    const rank = ({ key, value }: RecordChange): number =>
-      key === POLICY_KEY ? 3 : value === undefined ? 2 : key.startsWith(REVOCATIONS_PREFIX) ? 0 : 1;
-    const changes = [...changed, ...deleted]
-      .filter(({ key }) => key !== ROLLBACK_KEY)
-      .sort((a, b) => rank(a) - rank(b));
+    const {
+      revocations = [],
+      edits = [],
+      policy = [],
+    } = Object.groupBy(changed, ({ key }) =>
+      key.startsWith(REVOCATIONS_PREFIX) ? 'revocations' : key === POLICY_KEY ? 'policy' : 'edits',
+    );
+    const changes = [...revocations, ...edits, ...deleted.filter(({ key }) => key !== ROLLBACK_KEY)];
     const accepted = { key: ACCEPTED_STAMP_KEY, value: JSON.stringify({ registry: settings.id, atMs: Date.now() }) };
+    const last = [...policy, accepted, { key: ROLLBACK_KEY }, restoreNotice(prepared, 'the store', actor)];
     this.#isAccepting = true;
     try {
       if (!(await rewriteRecords(store, before, changes))) return undefined;
-      if (!(await rewriteRecords(store, before, [accepted, { key: ROLLBACK_KEY }]))) return undefined;
+      if (!(await rewriteRecords(store, before, last))) return undefined;
     } finally {
       this.#isAccepting = false;
     }

@@ -6,13 +6,16 @@ import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LOGINS_PATH, LOGOUT_PATH, PUBLISH_PATH, renewIdentity } from '@xylem/api';
 import { API_KEY_LOGIN_PATH } from '@xylem/api/workloads';
-import { createCsr, generatePrivateKey, signRequest } from '@xylem/pki';
+import { findAuditLogs } from '@xylem/audit';
+import { GrpcChannel } from '@xylem/grpc';
+import { createCsr, generatePrivateKey, memoryTlsSource, signRequest, userKey } from '@xylem/pki';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
-import { readRolledBackStore, restoreBackup } from '../../backup/index.ts';
-import { CHECKPOINT_FILE, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
-import { openRegistryStore } from '../../store/registry-store.ts';
-import { enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
+import { prepareBackup, readRolledBackStore, restoreBackup } from '../../backup/index.ts';
+import { CHECKPOINT_FILE, ROLLBACK_KEY, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
+import { StoreDownError, openRegistryStore } from '../../store/registry-store.ts';
+import { DOMAIN, enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { PASSWORD, startBenchRegistry } from '../../testing/restore-bench.ts';
 import type { BenchRegistry } from '../../testing/restore-bench.ts';
 import { STORES, createTempDir, createTestSettings } from '../../testing/world.ts';
@@ -129,16 +132,19 @@ for (const [name, spoil] of [
       const backup = await readRolledBackStore(settings, { force: false, snapshotAtMs: Date.now() });
       // A time that is too late would skip withdrawals.
       assert.ok(findRollback(backup.records).sinceMs < disabledAtMs);
-      await restoreBackup(backup, { target: settings, force: true, file: 'store', actor: 'tester' });
+      const prepared = await prepareBackup(backup, await findAuditLogs([log]), { path: 'policy', yaml: POLICY });
+      assert.match(prepared.report.undecided[0].text, /the audit log is incomplete/);
+      await restoreBackup(prepared, { target: settings, force: true, file: 'store', actor: 'tester' });
     });
     assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada')], [undefined, [200]]);
   });
 }
 
-test('a policy that the log does not prove holds the store for all but the lasting administrators', async (t) => {
-  let [agent, revoked, token, carol] = [];
+test('a policy that the log does not prove holds the store until a lasting administrator accepts', async (t) => {
+  let [agent, revoked, token, carol, eve] = [];
   const { first, rollBack } = await openLoneRegistry(t, async (at) => {
     await at.putUser('eve', { password: PASSWORD, groups: ['admins'] });
+    eve = await at.logIn('eve');
     await at.putUser('carol');
     carol = await at.logIn('carol');
     const signer = { ca: '', cert: carol.certificate, key: carol.key };
@@ -168,7 +174,53 @@ test('a policy that the log does not prove holds the store for all but the lasti
   broadcaster.subscribe(({ kind }) => (sent = kind.value))();
   assert.deepEqual(sent.published, []);
   assert.deepEqual(sent.revocations.map(({ identity }) => identity).sort(), ['leaf/rome/agent/a1', 'user/bob']);
+
+  const accept = async (login, policy?: string, checkOnly = false) => {
+    const tls = memoryTlsSource({
+      ca: at.registry.authority.tls.current().ca,
+      cert: login.certificate,
+      key: login.key,
+    });
+    const channel = new GrpcChannel({
+      address: `127.0.0.1:${at.registry.port}`,
+      tls,
+      serverName: `registry.${DOMAIN}`,
+    });
+    t.after(() => channel.close());
+    return channel.unary(AdminService.acceptRollback, { policy, checkOnly }, WAIT_MS);
+  };
+  const ada = await at.logIn('ada');
+  await assert.rejects(accept(eve, POLICY), /the store was rolled back/);
+  await assert.rejects(accept(ada, 'rules: 1'), /INVALID_ARGUMENT: invalid policy/);
+  const { logged } = (await accept(ada)).unprovenPolicy;
+  await accept(ada, logged, true);
+  assert.deepEqual(await logInAll(at, 'carol'), [503]);
+  assert.ok((await accept(ada, logged)).withdrawn.includes('user/eve: removed the group admins'));
+  assert.deepEqual([await describeRollback(at), await logInAll(at, 'bob', 'carol')], [undefined, [403, 200]]);
+  await eventually(() => activePolicy.rules.canonical, /everyone.*"db/s);
+  await assert.rejects(accept(ada), /no rollback to accept/);
 });
+
+for (const failsAt of [1, 2, 3]) {
+  test(`a replay whose write ${failsAt} fails leaves the store held, and the next start completes it`, async (t) => {
+    const { first, restart, rollBack } = await openLoneRegistry(t);
+    await setPolicy(first, 'admins: [group:admins]\nrules: []\n', 1n);
+    const prototype = Object.getPrototypeOf(first.registry.services.store);
+    const { commit } = prototype;
+    let writes = 0;
+    const failing = t.mock.method(prototype, 'commit', function (plan) {
+      const isOfRollback = plan.steps.some(({ key }) => key === ROLLBACK_KEY || key === userKey('bob'));
+      if (isOfRollback && ++writes >= failsAt) return Promise.reject(new StoreDownError('the disk is full'));
+      return commit.call(this, plan);
+    });
+    let at = await rollBack();
+    assert.match(await describeRollback(at), /the replay of the audit log failed .*the disk is full/);
+    assert.notEqual((await at.logIn('bob')).status, 200);
+    at = await restart(() => failing.mock.restore());
+    assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada', 'bob')], [undefined, [200, 403]]);
+    assert.deepEqual(at.registry.services.activePolicy.rules.policy.rules, []);
+  });
+}
 
 /** Logs a change of the policy as release 0.8 does. */
 function logUnsignedPolicy({ registry }: BenchRegistry, yaml: string) {

@@ -124,6 +124,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   AddAddress: { fields: () => ({ address: '127.0.0.1:1' }) },
   RemoveAddress: { fields: () => ({ address: '127.0.0.1:2' }) },
   AddReceiver: { allowedAs: ABSENT },
+  AcceptRollback: { allowedAs: ABSENT },
   RemoveReceiver: { fields: nobody },
   RemoveRegistry: { fields: nobody },
   TestReceiver: { fields: nobody },

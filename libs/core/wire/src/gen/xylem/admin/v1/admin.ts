@@ -1297,6 +1297,52 @@ export interface RemoveRegistryResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface AcceptRollbackRequest {
+  /** The policy to put into effect. By default, the latest policy that the audit log proves. */
+  policy?:
+    | string
+    | undefined;
+  /** Reports the result, and changes nothing. */
+  checkOnly: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AcceptRollbackResponse {
+  /** The time to which the store was rolled back, in Unix milliseconds. */
+  sinceMs: bigint;
+  /** The withdrawals that were repeated, one line each. */
+  withdrawn: string[];
+  /** Access that an administrator must grant again. */
+  lost: RollbackItem[];
+  /** The reasons why the audit log may lack events. */
+  gaps: string[];
+  /** Withdrawn access that may be back. */
+  undecided: RollbackItem[];
+  /** If this is set, nothing was changed. Review the policy, and repeat the call with it. */
+  unprovenPolicy?: UnprovenPolicy | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RollbackItem {
+  text: string;
+  /** The command that deals with it, if there is one. */
+  command: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Both texts lack the values of request headers. */
+export interface UnprovenPolicy {
+  /** Why the audit log does not prove the latest policy. */
+  cause: string;
+  /** The latest policy in the log, if it has the text. */
+  logged?:
+    | string
+    | undefined;
+  /** The policy in the store. */
+  saved: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface UnlockRequest {
   identity: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -12956,6 +13002,411 @@ export const RemoveRegistryResponse: MessageFns<RemoveRegistryResponse> = {
   },
 };
 
+function createBaseAcceptRollbackRequest(): AcceptRollbackRequest {
+  return { policy: undefined, checkOnly: false, _unknownFields: {} };
+}
+
+export const AcceptRollbackRequest: MessageFns<AcceptRollbackRequest> = {
+  encode(message: AcceptRollbackRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.policy !== undefined) {
+      writer.uint32(10).string(message.policy);
+    }
+    if (message.checkOnly !== false) {
+      writer.uint32(16).bool(message.checkOnly);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcceptRollbackRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcceptRollbackRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.policy = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.checkOnly = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AcceptRollbackRequest>, I>>(base?: I): AcceptRollbackRequest {
+    return AcceptRollbackRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AcceptRollbackRequest>, I>>(object: I): AcceptRollbackRequest {
+    const message = createBaseAcceptRollbackRequest();
+    message.policy = object.policy ?? undefined;
+    message.checkOnly = object.checkOnly ?? false;
+    return message;
+  },
+};
+
+function createBaseAcceptRollbackResponse(): AcceptRollbackResponse {
+  return {
+    sinceMs: 0n,
+    withdrawn: [],
+    lost: [],
+    gaps: [],
+    undecided: [],
+    unprovenPolicy: undefined,
+    _unknownFields: {},
+  };
+}
+
+export const AcceptRollbackResponse: MessageFns<AcceptRollbackResponse> = {
+  encode(message: AcceptRollbackResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sinceMs !== 0n) {
+      if (BigInt.asUintN(64, message.sinceMs) !== message.sinceMs) {
+        throw new globalThis.Error("value provided for field message.sinceMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.sinceMs);
+    }
+    for (const v of message.withdrawn) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.lost) {
+      RollbackItem.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.gaps) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.undecided) {
+      RollbackItem.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.unprovenPolicy !== undefined) {
+      UnprovenPolicy.encode(message.unprovenPolicy, writer.uint32(50).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcceptRollbackResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcceptRollbackResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sinceMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.withdrawn.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.lost.push(RollbackItem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.gaps.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.undecided.push(RollbackItem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.unprovenPolicy = UnprovenPolicy.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AcceptRollbackResponse>, I>>(base?: I): AcceptRollbackResponse {
+    return AcceptRollbackResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AcceptRollbackResponse>, I>>(object: I): AcceptRollbackResponse {
+    const message = createBaseAcceptRollbackResponse();
+    message.sinceMs = (object.sinceMs !== undefined && object.sinceMs !== null) ? BigInt(object.sinceMs) : 0n;
+    message.withdrawn = object.withdrawn?.map((e) => e) || [];
+    message.lost = object.lost?.map((e) => RollbackItem.fromPartial(e)) || [];
+    message.gaps = object.gaps?.map((e) => e) || [];
+    message.undecided = object.undecided?.map((e) => RollbackItem.fromPartial(e)) || [];
+    message.unprovenPolicy = (object.unprovenPolicy !== undefined && object.unprovenPolicy !== null)
+      ? UnprovenPolicy.fromPartial(object.unprovenPolicy)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRollbackItem(): RollbackItem {
+  return { text: "", command: "", _unknownFields: {} };
+}
+
+export const RollbackItem: MessageFns<RollbackItem> = {
+  encode(message: RollbackItem, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.text !== "") {
+      writer.uint32(10).string(message.text);
+    }
+    if (message.command !== "") {
+      writer.uint32(18).string(message.command);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RollbackItem {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRollbackItem();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.command = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RollbackItem>, I>>(base?: I): RollbackItem {
+    return RollbackItem.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RollbackItem>, I>>(object: I): RollbackItem {
+    const message = createBaseRollbackItem();
+    message.text = object.text ?? "";
+    message.command = object.command ?? "";
+    return message;
+  },
+};
+
+function createBaseUnprovenPolicy(): UnprovenPolicy {
+  return { cause: "", logged: undefined, saved: "", _unknownFields: {} };
+}
+
+export const UnprovenPolicy: MessageFns<UnprovenPolicy> = {
+  encode(message: UnprovenPolicy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.cause !== "") {
+      writer.uint32(10).string(message.cause);
+    }
+    if (message.logged !== undefined) {
+      writer.uint32(18).string(message.logged);
+    }
+    if (message.saved !== "") {
+      writer.uint32(26).string(message.saved);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnprovenPolicy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnprovenPolicy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.logged = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.saved = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UnprovenPolicy>, I>>(base?: I): UnprovenPolicy {
+    return UnprovenPolicy.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UnprovenPolicy>, I>>(object: I): UnprovenPolicy {
+    const message = createBaseUnprovenPolicy();
+    message.cause = object.cause ?? "";
+    message.logged = object.logged ?? undefined;
+    message.saved = object.saved ?? "";
+    return message;
+  },
+};
+
 function createBaseUnlockRequest(): UnlockRequest {
   return { identity: "", _unknownFields: {} };
 }
@@ -17631,6 +18082,21 @@ export const AdminServiceService = {
     responseSerialize: (value: BackupResponse): Buffer => Buffer.from(BackupResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): BackupResponse => BackupResponse.decode(value),
   },
+  /**
+   * Accepts a rollback of the store while its only registry runs, and repeats the withdrawals in that registry's audit log.
+   * It is refused to an administrator whom the log shows as withdrawn. Added in 0.9.
+   */
+  acceptRollback: {
+    path: "/xylem.admin.v1.AdminService/AcceptRollback" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AcceptRollbackRequest): Buffer =>
+      Buffer.from(AcceptRollbackRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AcceptRollbackRequest => AcceptRollbackRequest.decode(value),
+    responseSerialize: (value: AcceptRollbackResponse): Buffer =>
+      Buffer.from(AcceptRollbackResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AcceptRollbackResponse => AcceptRollbackResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServiceServer extends UntypedServiceImplementation {
@@ -17768,6 +18234,11 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * administrator may call this.
    */
   backup: handleBidiStreamingCall<BackupRequest, BackupResponse>;
+  /**
+   * Accepts a rollback of the store while its only registry runs, and repeats the withdrawals in that registry's audit log.
+   * It is refused to an administrator whom the log shows as withdrawn. Added in 0.9.
+   */
+  acceptRollback: handleUnaryCall<AcceptRollbackRequest, AcceptRollbackResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
