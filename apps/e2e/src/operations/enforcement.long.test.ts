@@ -69,6 +69,35 @@ test('revocations on a real etcd', async (t) => {
     await second.stop(5_000);
   });
 
+  await t.test('a held store serves only its administrators, until one accepts the rollback', async () => {
+    await administer('identities', 'rm', 'registry/r2');
+    // Debian's etcd cannot restore a snapshot with a higher revision, so store the record that this would cause.
+    const hold = (nowMs = Date.now()) => {
+      const record = { sinceMs: nowMs, detectedAtMs: nowMs, isFromRootProxy: false, repeatsRevisions: false };
+      return etcdctl(deployment.storeEndpoint, ['put', '/xylem/authority/v1/rollback', JSON.stringify(record)]);
+    };
+    writeFileSync(path('admin.yaml'), POLICY.replace('admins: [', 'admins: [tester, '));
+    await administer('policy', 'set', path('admin.yaml'));
+    await hold();
+    await eventually(
+      () => administer('doctor'),
+      /^1 .*except for the logins of tester, you; run xylem restore/s,
+      LONG_WAIT,
+    );
+    await proxy.service.stop(10_000);
+    deployment.startFromFile('p1', 'root-proxy');
+    await eventually('the administrator connects', connects, LONG_WAIT);
+    assert.match(await administer('policy', 'set', path('deny.yaml')), /^69 .*--accept-rollback --online/s);
+    const login = ['--root', proxy.addresses.public, '--identity-dir', deployment.adminDir];
+    assert.match(await run('restore', '--accept-rollback', '--online', ...login), /^0 accepted the rollback/);
+
+    assert.match(await administer('policy', 'set', path('allow.yaml')), /^0 /);
+    await hold();
+    await eventually('the member is refused', async () => !(await connects()), LONG_WAIT);
+    assert.match(await administer('restore', '--accept-rollback', '--online'), /^0 accepted the rollback/);
+    await eventually('the member connects', connects, LONG_WAIT);
+  });
+
   for (const witness of ['the registry', 'only a root proxy']) {
     await t.test(`a rollback that ${witness} knows of stops changes until it is accepted`, async () => {
       await etcdctl(deployment.storeEndpoint, ['snapshot', 'save', path('snapshot.db')]);
