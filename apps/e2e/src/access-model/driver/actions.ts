@@ -18,7 +18,6 @@ import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { createdLoginOf } from '../oracle/machine.ts';
-import { listIntruders } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
 import { UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
@@ -103,20 +102,13 @@ async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: 
   await deployment.startAgent('tokyo');
 }
 
-/** Serves the rolled-back store, and uses the withdrawn credentials on it. Leaves the registry stopped. */
-async function intrude(deployment: ModelDeployment, action: Actions['restore'], state: State): Promise<void> {
+/** Starts the registry on a rolled-back store, and stops it again unless it accepts the rollback by itself. */
+async function startsWithoutHold(deployment: ModelDeployment): Promise<boolean> {
   await deployment.startRegistry(false);
-  for (const { name, kind } of listIntruders(state, action)) {
-    const login = `${name}/intruder`;
-    const logIn = () =>
-      eventually(`${login} to log in`, () => PERFORMERS.logIn(deployment, { login }, state), { retryErrors: true });
-    deployment.people.revertSecrets(name);
-    await logIn();
-    if (kind !== 'password') continue;
-    await PERFORMERS.passwd(deployment, { login }, state);
-    await logIn();
-  }
-  await deployment.registry.stop();
+  const { problems } = await deployment.registry.call(AdminService.getHealth, {});
+  const isHeld = problems.some(({ component }) => component === 'rollback');
+  if (isHeld) await deployment.registry.stop();
+  return !isHeld;
 }
 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
@@ -382,18 +374,18 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     rmSync(join(deployment.directory, 'model.backup'), { force: true });
     if (!isSnapshot)
       return administer(deployment, 'backup', '--unencrypted', join(deployment.directory, 'model.backup'));
-    deployment.people.saveSecrets();
     await deployment.registry.takeSnapshot();
     return deployment.startRegistry(false);
   },
   async restore(deployment, action, state) {
     const { registry, programs, people, directory } = deployment;
-    const { noReplay, withPolicy } = action;
+    const { noReplay, withPolicy, isAutomatic } = action;
     await registry.stop();
     const backup = join(directory, 'model.backup');
     if (!existsSync(backup)) {
       registry.rollBack();
-      await (action.hasIntruders ? intrude(deployment, action, state) : registry.confirmRefusal());
+      if (!isAutomatic) await registry.confirmRefusal();
+      else if (await startsWithoutHold(deployment)) return people.discardRecoveryCodes();
     }
     const source = existsSync(backup) ? ['--force', backup] : ['--accept-rollback'];
     const flags = ['--config', registry.configFile, ...(noReplay ? ['--no-replay'] : [])];

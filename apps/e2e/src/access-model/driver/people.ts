@@ -55,7 +55,6 @@ const MIN_RECOVERY_CODES = 2;
 export class People {
   readonly #persons = new Map<string, Person>();
   readonly #sessions = new Map<string, Session>();
-  #saved = new Map<string, Person>();
   readonly #directory: string;
   readonly #root: string;
   readonly #trust: () => string;
@@ -80,16 +79,6 @@ export class People {
     const password = randomBytes(12).toString('hex');
     await set(password);
     this.person(name).password = password;
-  }
-
-  saveSecrets(): void {
-    this.#saved = structuredClone(this.#persons);
-  }
-
-  /** Makes a user go back to the password and API key from the last call of `saveSecrets`. */
-  revertSecrets(name: string): void {
-    const { password, apiKey } = this.#saved.get(name) ?? this.person(name);
-    Object.assign(this.person(name), { password, apiKey });
   }
 
   session(login: string): Session {

@@ -332,8 +332,8 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
   if (action.do === 'logIn' && [login, ...earlierLogins].includes(action.login)) return 'unknown';
   if (state.logins.get(login ?? '')?.isOrphaned || connection.issuedIn === 'retired') return 'unknown';
-  // Connections are judged by the rolled-back state for as long as it is served.
-  if (action.do === 'restore' && action.hasIntruders) return 'unknown';
+  // A registry that holds the store for a decision takes published ports off meanwhile.
+  if (action.do === 'restore' && action.isAutomatic) return 'unknown';
   // "When something fails" in docs/operate/site-proxy.md. Until the hour is over, withdrawn access may last.
   if (state.uplink !== 'up' && usesSiteProxy(path, login)) {
     if (state.uplink === 'cut for an hour') return 'closed';

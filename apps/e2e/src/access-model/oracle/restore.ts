@@ -9,7 +9,6 @@ import {
   mustPresentFactor,
   names,
 } from './rules.ts';
-import { holderOf } from './state.ts';
 import type { Labelled, Labels, Policy, Rule, SinceBackup, State, User } from './state.ts';
 import type { Actions } from './steps.ts';
 import { DATABASES, HOSTS, TARGETS, keysOf } from './world.ts';
@@ -110,23 +109,9 @@ function listCutOff({ backup, users }: State): readonly User[] {
   return saved.filter(({ name, id, epoch }) => users.get(name)?.id !== id || users.get(name)?.epoch !== epoch);
 }
 
-/** Returns the users for whom a withdrawn password or API key is enough to log in to the rolled-back store. */
-export function listIntruders(state: State, { hasIntruders }: Actions['restore']): readonly User[] {
-  const rolledBack = { ...state, ...state.backup?.saved };
-  return (hasIntruders ? listCutOff(state) : []).filter(
-    (user) => user.hasSecret && !user.isDisabled && !user.hasFactor && !mustPresentFactor(rolledBack, user),
-  );
-}
-
 export function restore(state: State, action: Actions['restore']): void {
   const [since, { noReplay }] = [state.backup, action];
   if (since === undefined) return;
-  for (const user of listIntruders(state, action)) {
-    const flags = { isVerified: false, isLoggedOut: false, hasOldLink: false };
-    const login = { ...holderOf(user), ...flags, age: 'current', signedWith: undefined, issuedIn: 'steady' } as const;
-    state.logins.set(`${user.name}/intruder`, { ...login, usedFiles: [] });
-    if (user.kind === 'password') since.newPasswords.push(user.name);
-  }
   for (const { name } of listCutOff(state)) {
     const user = state.users.get(name);
     if (user !== undefined) user.epoch += 1;

@@ -196,10 +196,9 @@ export interface Actions {
   backUp: { readonly isSnapshot?: true };
   /**
    * Restores the backup, and replays the audit log unless told not to. `withPolicy` passes the latest policy. With
-   * `hasIntruders`, a snapshot is served before it is accepted. Each withdrawn password and API key then creates the
-   * login `NAME/intruder`, and each password is changed.
+   * `isAutomatic`, the registry starts on a snapshot, and replays its own log.
    */
-  restore: { readonly noReplay?: true; readonly withPolicy?: true; readonly hasIntruders?: true };
+  restore: { readonly noReplay?: true; readonly withPolicy?: true; readonly isAutomatic?: true };
   /** The client closes a connection. */
   close: { readonly connection: string };
 }

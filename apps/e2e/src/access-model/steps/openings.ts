@@ -500,13 +500,9 @@ const IDENTITY_OPENINGS = {
     { do: 'resetUser', user: 'bob' },
     { do: 'revokeUser', user: 'dave' },
     { do: 'removeApiKey', user: 'ci' },
-    { do: 'restore', hasIntruders: true },
+    { do: 'restore', isAutomatic: true },
     echo(ALICE),
-    ...[BOB, CI, 'dave/laptop'].flatMap((login): Step[] => [
-      echo(login.replace(/\/.*/, '/intruder')),
-      { do: 'logIn', login },
-    ]),
-    { check: 'changePasskeys', login: 'bob/intruder' },
+    ...[BOB, CI, 'dave/laptop'].flatMap((login): Step[] => [echo(login), { do: 'logIn', login }]),
   ],
   handover: [
     policy([EVERYTHING, CLUSTER, DEPLOY]),

@@ -293,10 +293,16 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   applyOldFiles: [slow(2), none],
   restore: [
     10,
-    ({ random, state, index }) => ({
-      ...random.pick<Actions['restore']>([{}, {}, { withPolicy: true }, { withPolicy: true }, { noReplay: true }]),
-      ...(index >= FIRST_SLOW_STEP && state.backup?.isSnapshot === true && { hasIntruders: true }),
-    }),
+    ({ random, state }) => {
+      const plain = state.backup?.isSnapshot === true ? ({ isAutomatic: true } as const) : {};
+      return random.pick<Actions['restore']>([
+        plain,
+        plain,
+        { withPolicy: true },
+        { withPolicy: true },
+        { noReplay: true },
+      ]);
+    },
   ],
   close: [
     ({ state }) => (state.connections.size < MAX_CONNECTIONS ? 0 : 25),
