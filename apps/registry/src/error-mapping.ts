@@ -6,6 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError } from '@xylem/policy/labels';
 import { RecordError, StoreDownError, UnknownCommitError } from './store/registry-store.ts';
+import { currentRequest } from './store/request-progress.ts';
 
 /** Returns the error to send to an HTTP client, who may be anonymous, or undefined for an internal error. */
 export function toRequestError(error: unknown): RegistryRequestError | undefined {
@@ -31,4 +32,24 @@ export function toStatusError(error: unknown): unknown {
   if (error instanceof StoreDownError || error instanceof AuditError)
     return new StatusError(Status.UNAVAILABLE, error.message, { cause: error });
   return error instanceof RecordError ? new StatusError(Status.INTERNAL, error.message, { cause: error }) : error;
+}
+
+/**
+ * Runs a handler. An outage that follows one of its changes gets the reason `unanswered`, because the request is then
+ * partly or wholly done.
+ *
+ * @param maxWaitMs Returns 0 once the caller has stopped waiting.
+ */
+export async function trackRequest<Result>(
+  handle: () => Result | Promise<Result>,
+  maxWaitMs?: () => number,
+): Promise<Result> {
+  const request = { hasChanged: false, maxWaitMs };
+  try {
+    return await currentRequest.run(request, handle);
+  } catch (cause) {
+    const known = toRequestError(cause);
+    if (!request.hasChanged || known?.code !== 'unavailable') throw cause;
+    throw new RegistryRequestError('unavailable', known.message, '', { cause, reason: UNANSWERED });
+  }
 }

@@ -1,8 +1,8 @@
 /** Turns the options of `xylem backup` and `xylem restore` into the keys that encrypt and decrypt a backup. */
 import { parseAgeRecipient } from '@xylem/policy';
 import type { Secret } from '@xylem/pki';
-import { readIdentityFile } from '@xylem/recordings/cli';
-import { decryptBackup, isEncrypted, needsPassphrase } from '@xylem/registry/backup';
+import { readIdentityFile } from '@xylem/client/options/identity-file';
+import { decryptBackup, isAgeIdentity, isEncrypted, needsPassphrase } from '@xylem/registry/backup';
 import type { Protection } from '@xylem/registry/backup';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import {
@@ -81,7 +81,8 @@ export async function unlockBackup(bytes: Buffer, name: string, flags: KeyFlags,
   if (!needsPassphrase(bytes)) {
     if (identity === undefined)
       throw refuse('is encrypted for an age key; provide the private key with --identity FILE');
-    return decryptBackup(bytes, { identities: (await Promise.all(identity.map(readIdentityFile))).flat() }, name);
+    const identities = await Promise.all(identity.map((file) => readIdentityFile(file, isAgeIdentity)));
+    return decryptBackup(bytes, { identities: identities.flat() }, name);
   }
   if (identity !== undefined) throw refuse('is encrypted with a passphrase; omit --identity');
   if (passphraseFile === undefined && !canPromptSecret())

@@ -47,6 +47,11 @@ export async function encryptBackup(plain: Buffer, protection: Protection): Prom
   return buffer(await encrypter.encrypt(ReadableStream.from(splitIntoChunks(plain))));
 }
 
+export async function isAgeIdentity(text: string): Promise<boolean> {
+  const { identityToRecipient } = await import('age-encryption');
+  return identityToRecipient(text).then(Boolean, () => false);
+}
+
 /** Decrypts a backup. Rejects with a BackupError if the key is wrong or the file is corrupt. */
 export async function decryptBackup(bytes: Buffer, key: BackupKey, name: string): Promise<Uint8Array> {
   const { Decrypter } = await import('age-encryption');

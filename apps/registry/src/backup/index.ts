@@ -3,7 +3,7 @@ export { RestoreRefusedError } from '@xylem/store';
 export { BackupError, decodeBackup } from './archive.ts';
 export type { Backup } from './archive.ts';
 export { isolateForDrill } from './drill.ts';
-export { decryptBackup, encryptBackup, isEncrypted, needsPassphrase } from './encryption.ts';
+export { decryptBackup, encryptBackup, isAgeIdentity, isEncrypted, needsPassphrase } from './encryption.ts';
 export type { Protection } from './encryption.ts';
 export { backupFileName, writeBackupFile } from './file.ts';
 export { findOriginal, rememberOriginal } from './original.ts';

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { quoteShellWord } from '@xylem/base';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { findNewestBackup } from './destinations.ts';
-import { xylem } from './replay/restored-store.ts';
 
 export interface RestoreAdvice {
   readonly backup: string;
@@ -20,5 +20,5 @@ export async function findRestoreAdvice(
   if (backup === undefined) return undefined;
   const isServer = ['registry.yaml', 'root-proxy.yaml'].every((name) => existsSync(join(directory, name)));
   const target = isServer ? ['--dir', directory] : ['--config', 'FILE'];
-  return { backup, command: xylem('restore', ...flags, ...target, backup) };
+  return { backup, command: ['xylem', 'restore', ...flags, ...target, backup].map(quoteShellWord).join(' ') };
 }

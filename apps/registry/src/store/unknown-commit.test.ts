@@ -4,7 +4,8 @@ import type { StoreOperation, StoreOutcome } from '@xylem/store/types';
 import { toRequestError } from '../error-mapping.ts';
 import { embedded } from '../testing/world.ts';
 import { StoreDownError, openRegistryStore } from './registry-store.ts';
-import { noteChange, trackRequest } from './request-progress.ts';
+import { trackRequest } from '../error-mapping.ts';
+import { noteChange } from './request-progress.ts';
 import { planWrite } from './transaction.ts';
 
 const KEY = '/test/key';

@@ -5,7 +5,7 @@ import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { seemsInteractive } from '@xylem/client/terminal/confirm';
+import { seemsInteractive } from '@xylem/client/options/interactive';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';

@@ -7,11 +7,7 @@ import type { YamlText } from '@xylem/service/yaml-text';
 import type { admin } from '@xylem/wire/admin';
 import type * as z from 'zod';
 import { findRule, normalizeSubject, setList } from '../policy/rule-edits.ts';
-
-/** Returns the app's YAML key as the policy spells it. The key may contain upper-case letters. */
-export function findAppKey(policy: YamlText, host: string): string | undefined {
-  return Object.keys(policy.get(['apps']) ?? {}).find((key) => key.toLowerCase() === host);
-}
+import { findAppKey } from '../policy/app-key.ts';
 
 /** Throws a RegistryRequestError if the request is invalid. */
 export function putApp(

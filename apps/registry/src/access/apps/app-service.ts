@@ -21,7 +21,8 @@ import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { findAppKey, listOwnSubjects, makeExclusive, putApp, removeApp } from './app-edits.ts';
+import { findAppKey } from '../policy/app-key.ts';
+import { listOwnSubjects, makeExclusive, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
 import {
   describePublishedHost,

@@ -5,7 +5,7 @@ import { evaluatePolicy, listClosedUpstreams, listExposedApps, readPolicy } from
 import type { AppsChange } from '@xylem/policy';
 import { YamlText } from '@xylem/service/yaml-text';
 import type { StoreMirror } from '../../store/mirror.ts';
-import { findAppKey } from '../apps/app-edits.ts';
+import { findAppKey } from './app-key.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import { findReportedPorts, findSiteFacts } from './listed-nodes.ts';
 

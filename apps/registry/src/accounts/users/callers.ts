@@ -73,11 +73,11 @@ export class CallerChecker {
   /** Like `refusal`, for clients that discard a refused login. Throws instead of a temporary refusal. */
   finalRefusal(identity: string, issuedAtMs: number): LoginRefusal | undefined {
     if (this.#deps.mirror.revision === 0n) throw new StoreDownError('the users are not loaded');
-    const detail = this.refusal(identity, issuedAtMs);
-    if (detail === ROLLED_BACK) throw rolledBackError();
-    return detail === undefined
+    const refusal = this.refusal(identity, issuedAtMs);
+    if (refusal === ROLLED_BACK) throw rolledBackError();
+    return refusal === undefined
       ? undefined
-      : { detail, remedy: this.isDeactivated(identity) ? ASK_ADMINISTRATOR : LOG_IN };
+      : { detail: refusal, remedy: this.isDeactivated(identity) ? ASK_ADMINISTRATOR : LOG_IN };
   }
 
   /** Whether the identity is a user who is known to be disabled or removed, so that a new login cannot help. */

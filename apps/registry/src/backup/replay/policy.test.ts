@@ -201,7 +201,9 @@ ${sets('520s', 7, 'eve')}
 const app = (settings: string, port = 80): string =>
   `{apps: {A.example: {upstream: 'web.berlin:${port}', ${settings}}}}`;
 const HIDDEN = "requestHeaders: {X-Key: '(hidden from auditors)'}";
-const turnedOff = (source: string): string => `${TEXT}{name=restore-1 deny=[everyone] apps=[a.example]}... requestHeaders{X-Key=}}}
+const turnedOff = (
+  source: string,
+): string => `${TEXT}{name=restore-1 deny=[everyone] apps=[a.example]}... requestHeaders{X-Key=}}}
 > ~ policy version=... setBy=restore ...
 > withdrawn: policy: ${source}
 > lost: the app a.example is off, because the backup lacks the values of these requestHeaders: x-key...rule restore-1 => xylem policy set FILE`;

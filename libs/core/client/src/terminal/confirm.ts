@@ -1,6 +1,5 @@
-import { isCiJob } from '../profiles/config.ts';
 import { CommandError, STATUS } from './exit.ts';
-import { UNATTENDED_SECONDS, canPrompt, isBackgroundJob, promptYesNo, promptYesNoIfAttended } from './prompt.ts';
+import { UNATTENDED_SECONDS, canPrompt, promptYesNo, promptYesNoIfAttended } from './prompt.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Asks before a destructive change. Rejects with a CommandError unless the user agrees or `--yes` was given. */
@@ -10,15 +9,6 @@ export async function confirmOrCancel(question: string, yes: boolean | undefined
     throw new CommandError(STATUS.usage, 'cannot ask for confirmation without a terminal; add --yes to proceed');
   if (await promptYesNo(question, (text) => terminal.note(text))) return;
   throw new CommandError(STATUS.failed, 'cancelled; nothing was changed');
-}
-
-/**
- * Reports whether a command that scripts run without `--yes` may ask a question.
- *
- * @param readsInput Whether the command has a file piped to it. The question can then still use the terminal.
- */
-export function seemsInteractive(readsInput = false): boolean {
-  return !isCiJob() && (process.stdin.isTTY || readsInput) && canPrompt() && !isBackgroundJob();
 }
 
 /** Like `confirmOrCancel`, for a terminal at which nobody may sit. Silence means no. */

@@ -2,6 +2,4 @@
 import type { CliFeature } from '@xylem/client/feature';
 import { addRecordingsCommand } from './commands.ts';
 
-export { readIdentityFile } from './keys.ts';
-
 export const FEATURE: CliFeature = { addCommands: addRecordingsCommand, listedAfter: { access: ['recordings'] } };
