@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import { requirePackages } from '@xylem/testkit';
 import { findObstacle, runProgram } from '../lifecycle-model/isolation.ts';
 
-test('the cluster survives a restore, and names the machines that vanish', { skip: findObstacle() }, async (t) => {
+test('the cluster survives a restore and a rollback, and names lost machines', { skip: findObstacle() }, async (t) => {
   await requirePackages('etcd-server', 'etcd-client', 'haproxy', 'nftables', 'openssh-server');
-  const args = ['--sticky', '--script', 'restore; vanish r3, vanish p2'];
+  const args = ['--sticky', '--script', 'restore, roll back; vanish r3, vanish p2'];
   assert.match(await runProgram(`${import.meta.dirname}/main.ts`, t.signal, args), /^0 /);
 });

@@ -2,7 +2,7 @@
 import { execFileSync, spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, openSync, writeFileSync } from 'node:fs';
+import { appendFileSync, openSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
@@ -10,7 +10,7 @@ import type { Command } from '@xylem/harness';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { Computer } from '../lifecycle-model/computer.ts';
-import { installSshd, sshDirectory, startServices } from '../lifecycle-model/services.ts';
+import { NODE_PORT, installSshd, sshDirectory, startServices } from '../lifecycle-model/services.ts';
 
 /** The test's own address, where the user and the node are. */
 const OWN_ADDRESS = '10.0.0.1';
@@ -80,10 +80,12 @@ export class Host extends Computer {
 
   /** Runs the manual's `etcdctl` command that starts with these words, and returns its output. */
   runDocumentedEtcdctl(words: string): string {
-    const lines = this.#manual
-      .split('\n')
-      .filter((line) => line.startsWith('export ETCDCTL_') || line.startsWith(`etcdctl ${words}`));
-    return shell(lines.join('\n').replaceAll('/etc/etcd', this.home));
+    return this.runEtcdctl(new RegExp(`^etcdctl (${words}.*)`, 'm').exec(this.#manual)?.[1] ?? words);
+  }
+
+  runEtcdctl(args: string): string {
+    const variables = this.#manual.match(/^export ETCDCTL_.*/gm)?.join('\n') ?? '';
+    return shell(`${variables.replaceAll('/etc/etcd', this.home)}\netcdctl ${args}`);
   }
 
   /** Writes the manual's file with this name into the home directory, and returns its path. */
@@ -110,13 +112,18 @@ export class Host extends Computer {
     });
   }
 
-  /** @param variables Assignments to add to the manual's. */
-  startEtcd(variables = ''): void {
-    this.startDaemon(`. ${this.writeDocumentedFile('etcd')}; ${variables} exec etcd`);
+  /** @param prelude Shell commands that run first, with the manual's variables. */
+  startEtcd(prelude = ':'): void {
+    this.startDaemon(`. ${this.writeDocumentedFile('etcd')}; ${prelude}; exec etcd`);
   }
 
   async killDaemon(): Promise<void> {
     if (this.daemon?.kill('SIGKILL') === true) await once(this.daemon, 'exit');
+  }
+
+  async loseEtcd(): Promise<void> {
+    await this.killDaemon();
+    rmSync(join(this.home, 'xylem'), { recursive: true });
   }
 
   #nft(command: string): void {
@@ -130,7 +137,11 @@ export class Deployment {
   readonly proxies: readonly Host[];
   readonly agents: readonly Host[];
   readonly laptop: Computer;
+  readonly guestLaptop: Computer;
   readonly recipe: Recipe;
+  readonly passwordFile = join(process.cwd(), 'password');
+  /** The arguments of `xylem login`, without the user. */
+  login: readonly string[] = [];
 
   constructor(recipe: Recipe) {
     this.recipe = recipe;
@@ -143,6 +154,7 @@ export class Deployment {
     // `balance source` sends every odd address to p2, as it would send a whole site behind NAT to one root proxy.
     this.agents = [host('a1', 31), host('a2', 33)];
     this.laptop = new Computer(join(process.cwd(), 'laptop'), recipe.program, 0);
+    this.guestLaptop = new Computer(join(process.cwd(), 'guests'), recipe.program, 0);
   }
 
   async install(): Promise<void> {
@@ -164,7 +176,7 @@ export class Deployment {
     this.balancer.startDaemon(`sed -i s/roundrobin/${this.recipe.balance}/ ${config}; exec haproxy -db -f ${config}`);
     // A connection to `via-p1` stands out in the audit log.
     const echoes = ['echo', 'via-p1', 'via-p2'].map((name) => `--node=${name}=${OWN_ADDRESS}:${PORTS.node}`);
-    const nodes = [...echoes, `--node=shell=${OWN_ADDRESS}:22`];
+    const nodes = [...echoes, `--node=shell=${OWN_ADDRESS}:22`, `--node=node=${OWN_ADDRESS}:${NODE_PORT}`];
     for (const host of this.agents) {
       const token = await this.#addToken(host, '--site', 'berlin');
       await succeed(host, ['join', '--name', host.name, ...nodes, '--dir', host.dir, '--no-start'], token);
@@ -189,11 +201,12 @@ export class Deployment {
       '  - { name: recorded, record: [everyone], sites: [berlin], nodes: [shell] }',
     ];
     appendFileSync(policy, `${recorded.join('\n')}\nadmins: [user:alice]\n`);
-    const password = ['--password-file', join(process.cwd(), 'password')];
-    writeFileSync('password', 'a long enough password', { mode: 0o600 });
+    const password = ['--password-file', this.passwordFile];
+    writeFileSync(this.passwordFile, 'a long enough password', { mode: 0o600 });
     const added = await this.registries[0].administer('users', 'add', 'alice', '--group', 'team', ...password);
     await this.registries[0].administer('policy', 'set', policy);
-    await succeed(this.laptop, [...(/login --root .*/.exec(added)?.[0].split(' ') ?? []), ...password]);
+    this.login = [...(/login --root .*/.exec(added)?.[0].replace(' --user alice', '').split(' ') ?? []), ...password];
+    await succeed(this.laptop, [...this.login, '--user', 'alice']);
   }
 
   async #addToken({ name }: Host, ...flags: readonly string[]): Promise<string> {

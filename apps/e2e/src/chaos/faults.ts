@@ -7,6 +7,9 @@ import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { PORTS } from './deployment.ts';
 import type { Deployment, Host } from './deployment.ts';
 
+/** Lets dials fail for this long from now. */
+export type Forgive = (allowanceMs: number) => void;
+
 export interface Fault {
   readonly name: string;
   readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors' | 'operator';
@@ -24,7 +27,7 @@ export interface Fault {
   readonly silences?: Host;
   /** Replaces the usual check of `xylem status` and `xylem doctor`. */
   checkReports?(): Promise<void>;
-  set(isActive: boolean): unknown;
+  set(isActive: boolean, forgive: Forgive): unknown;
 }
 
 /** How long the manual lets dials fail. The paths are under docs/. */

@@ -24,14 +24,13 @@ const FAULT_MS = 40_000;
 const CHANCES = { registry: 0.6, proxy: 0.7, agent: 0.6, visitors: 0.2, operator: 0 } as const;
 
 const count = z.coerce.number().int().min(1);
-const release = z.enum(readReleases().map(({ name }) => name)).optional();
+const releases = readReleases().map(({ name }) => name);
 const schema = z.strictObject({
   seed: count.max(0xffff_ffff).default(1).describe('seed of the random sequence'),
   minutes: count.default(15).describe('start new rounds for this long'),
   script: z.string().optional().describe('run these rounds instead, as a failure prints them'),
   sticky: z.boolean().default(false).describe('balance by source address'),
-  release: release.describe('install this release instead of the checkout'),
-  manual: release.describe("follow this release's manual instead of the checkout's"),
+  release: z.enum(releases).optional().describe('install this release, by its own manual, instead of the checkout'),
 });
 const flags = readModelFlags('chaos', 'Injects faults into a highly available deployment.', schema);
 
@@ -69,7 +68,7 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
   const load = new Load();
   const change = async (changed: readonly Fault[], isActive: boolean): Promise<void> => {
     if (changed.length > 0) load.forgive(findAllowanceMs(deployment, changed));
-    const set = async (fault: Fault): Promise<unknown> => fault.set(isActive);
+    const set = async (fault: Fault): Promise<unknown> => fault.set(isActive, (ms) => load.forgive(ms));
     for (const fault of changed) await check(fault.name, set(fault));
   };
   await change(faults, true);
@@ -91,8 +90,8 @@ async function runRound(deployment: Deployment, faults: readonly Fault[]): Promi
 
 function readManual(page: string): string {
   const path = `docs/operate/${page}.md`;
-  if (flags.manual === undefined) return readFileSync(join(REPOSITORY, path), 'utf8');
-  return execFileSync('git', ['show', `${findRelease(flags.manual).ref}:${path}`], {
+  if (flags.release === undefined) return readFileSync(join(REPOSITORY, path), 'utf8');
+  return execFileSync('git', ['show', `${findRelease(flags.release).ref}:${path}`], {
     cwd: REPOSITORY,
     encoding: 'utf8',
   });

@@ -52,7 +52,7 @@ async function rehearseMove(world: World, start: typeof startRestored): Promise<
 
 async function startRestored(world: World, address: string): Promise<Computer> {
   const copy = world.create(Computer, 'copy');
-  assert.match(await copy.run(['restore', '--dir', copy.dir, await takeBackup(world, copy)]), /^0 /);
+  assert.match(await copy.run(['restore', '--dir', copy.dir, ...(await takeBackup(world, copy))]), /^0 /);
   // All computers share one network, so the copy needs ports of its own.
   const free = async (): Promise<{ listen: string }> => ({ listen: await freeAddress() });
   const { listen } = await free();
@@ -66,12 +66,14 @@ async function startRestored(world: World, address: string): Promise<Computer> {
 
 async function startDrill(world: World, address: string): Promise<Computer> {
   const copy = world.create(Computer, 'drill');
-  copy.start(['restore', '--drill', '--address', address, await takeBackup(world, copy)]);
+  copy.start(['restore', '--drill', '--address', address, ...(await takeBackup(world, copy))]);
   await eventually(() => copy.service?.output ?? '', /the drill is running/, LONG_WAIT);
   return copy;
 }
 
-async function takeBackup(world: World, { home }: Computer): Promise<string> {
-  await world.admin(['backup', join(home, 'backup')]);
-  return join(home, 'backup');
+/** Returns the arguments with which `xylem restore` reads the backup. */
+async function takeBackup(world: World, { home }: Computer): Promise<readonly string[]> {
+  const args = [...world.passphrase, join(home, 'backup')];
+  await world.admin(['backup', ...args]);
+  return args;
 }

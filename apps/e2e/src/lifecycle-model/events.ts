@@ -4,23 +4,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseDocument } from 'yaml';
-import { Computer } from './computer.ts';
 import { COPY_EVENTS } from './copies.ts';
 import { Device } from './device.ts';
 import { trustByHand } from './entry.ts';
 import { awaitFollowers, checkLastingly, checkProperty } from './property.ts';
-import { CERTIFICATE_TTL_MS } from './world.ts';
-import type { Machine, World } from './world.ts';
-
-export interface LifeEvent<Subject> {
-  readonly weight: number;
-  /** Whether the event runs commands that can be killed. */
-  readonly isCommand?: true;
-  /** The values of its argument. */
-  readonly values?: readonly number[];
-  readonly when?: (subject: Subject, world: World) => boolean;
-  readonly run: (subject: Subject, world: World, value: number) => unknown;
-}
+import { STORE_EVENTS, restore, takeBackup } from './store.ts';
+import { CERTIFICATE_TTL_MS, CLOCK_NOTICED_MS } from './world.ts';
+import type { LifeEvent, Machine, World } from './world.ts';
 
 const MAX_MACHINES = 5;
 const YEAR_HOURS = 365 * 24;
@@ -28,15 +18,12 @@ const YEAR_HOURS = 365 * 24;
 const CLOCK_ERRORS = [-2, 2, YEAR_HOURS, -20 * YEAR_HOURS, 11 * YEAR_HOURS];
 /** Longer than `authority.absenceMs`. */
 const LONG_ABSENCE_HOURS = 40 * 24;
-/** libfaketime and the services each read the clock once a second. */
-const CLOCK_NOTICED_MS = 3_000;
 /** Long enough to notice a silent tunnel, and then to remove an ephemeral machine. */
 const OUTAGE_MS = 120_000;
 
 const countMembers = ({ machines }: World): number => machines.filter(({ isRemoved }) => !isRemoved).length;
 const isCurrent = (world: World): boolean => !world.isDowngraded(world.server);
 const hasRoom = (world: World): boolean => isCurrent(world) && countMembers(world) < MAX_MACHINES;
-const backupFile = (world: World): string => join(world.options.directory, 'backup');
 const isCommand = true;
 
 export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
@@ -62,9 +49,7 @@ export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
   },
   'new-name': { weight: 2, isCommand, when: isCurrent, run: changeName },
   'new-server': { weight: 2, isCommand, when: isCurrent, run: moveToNewServer },
-  backup: { weight: 3, isCommand, run: takeBackup },
-  // A backup from before a CA rotation is an exception.
-  restore: { weight: 4, isCommand, when: (world) => isCurrent(world) && world.caStepsSinceBackup < 2, run: restore },
+  ...STORE_EVENTS,
   'rotate-ca': { weight: 5, isCommand, run: (world) => stepCa(world, 'rotate', /^0 /) },
   'roll-back-ca': { weight: 1, isCommand, run: (world) => stepCa(world, 'rollback', /^0 |no .*rotation/) },
   // This is only scripted, because it rightly strands a machine that is switched off.
@@ -79,13 +64,13 @@ export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
     when: isCurrent,
     run: (world, _, hours) => upsetServerClock(world, hours),
   },
-  'weeks-pass': { weight: 1, run: (world) => passTime(world, LONG_ABSENCE_HOURS) },
+  'weeks-pass': { weight: 1, run: (world) => world.passTime(LONG_ABSENCE_HOURS) },
   // A random life is shorter than two years, because a machine that is away for longer is an exception.
   'days-pass': {
     weight: 1,
     values: [100, 370],
     when: ({ elapsedHours }) => elapsedHours < YEAR_HOURS / 2,
-    run: (world, _, days) => passTime(world, days * 24),
+    run: (world, _, days) => world.passTime(days * 24),
   },
 };
 
@@ -181,27 +166,12 @@ async function moveToNewServer(world: World): Promise<void> {
   await restore(world);
 }
 
-async function takeBackup(world: World): Promise<void> {
-  await world.admin(['backup', '--force', backupFile(world)]);
-  world.caStepsSinceBackup = 0;
-  world.auditLogs = [];
-}
-
-/** Loses the server, and restores the last backup on another computer. */
-async function restore(world: World): Promise<void> {
-  await world.server.stop();
-  world.auditLogs.push(join(world.server.dir, 'registry.audit'));
-  world.server = world.create(Computer, 'server');
-  const logs = world.auditLogs.flatMap((file) => ['--audit-log', file]);
-  await world.onServer(['restore', '--force', '--dir', world.server.dir, ...logs, backupFile(world)]);
-  await world.restartServer('--address', world.address);
-}
-
 async function stepCa(world: World, verb: string, expected: RegExp): Promise<void> {
   // A command that was killed may have taken its step too.
   const steps = world.killAtChange === undefined ? 1 : 2;
   world.caSteps += steps;
   world.caStepsSinceBackup += steps;
+  world.hasSnapshot = false;
   if (!isCurrent(world)) for (const machine of world.machines) machine.needsSshKeys = true;
   await world.admin(['ca', verb, '--force'], expected);
 }
@@ -230,6 +200,7 @@ async function downgradeServer(world: World): Promise<void> {
   writeFileSync(file, String(config));
   if (world.portChanges > 1) for (const machine of world.machines) machine.needsThisRelease = true;
   world.server.program = world.options.earlier;
+  world.hasSnapshot = false;
   await world.restartServer();
 }
 
@@ -248,14 +219,6 @@ async function upsetServerClock({ server, elapsedHours }: World, hours: number):
   server.setClock(elapsedHours + hours);
   await delay(CERTIFICATE_TTL_MS);
   server.setClock(elapsedHours);
-  await delay(CLOCK_NOTICED_MS);
-}
-
-async function passTime(world: World, hours: number): Promise<void> {
-  world.elapsedHours += hours;
-  for (const each of [world.server, world.laptop]) each.setClock(world.elapsedHours);
-  for (const each of world.devices) each.setClock(world.elapsedHours + each.clockErrorHours);
-  for (const machine of world.machines) machine.needsThisRelease = true;
   await delay(CLOCK_NOTICED_MS);
 }
 

@@ -3,6 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findObstacle, runModel } from './isolation.ts';
 
-test('the user gets into every machine, except the removed one', { skip: findObstacle() }, async (t) => {
+test('the user gets into every machine, and nothing withdrawn returns', { skip: findObstacle() }, async (t) => {
   assert.match(await runModel(t.signal, '--opening', 'short'), /^0 /);
 });

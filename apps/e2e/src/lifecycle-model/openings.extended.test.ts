@@ -13,6 +13,8 @@ const FAILURES = [
   ['0.6', 'reused-name', /^1 .*step 7: check\n.*the certificate for m3 opens the earlier m1/s],
   ['0.6', 'running-copy', /^1 .*step 1: use-copy\na login to the copy removed a user of the original/s],
   ['0.6', 'rehearsed-move', /^1 .*step 2: rehearse-move\n.*m1 is stuck/s],
+  ['0.8', 'restored-policy', /^1 .*step 6: check-unaided\nbob's access was withdrawn, but/s],
+  ['0.8', 'rolled-back-store', /^1 .*step 8: check-unaided\nm2 was removed or replaced, but is reachable/s],
 ] as const;
 
 describe(

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '@xylem/testkit/eventually';
 import { checkEntry } from './entry.ts';
+import { checkWithdrawn } from './guests.ts';
 import { CERTIFICATE_TTL_MS } from './world.ts';
 import type { Machine, World } from './world.ts';
 
@@ -10,7 +11,7 @@ import type { Machine, World } from './world.ts';
 const UNAIDED_MS = 8_000;
 const POLL_MS = 2_000;
 
-/** Rejects unless the user gets into every machine, and reaches no removed or replaced one. */
+/** Rejects unless the user gets into every machine, and nothing that was removed, replaced or withdrawn is back. */
 export async function checkProperty(world: World, mayHelp = true): Promise<void> {
   await world.logIn();
   const expected = world.machines.filter((each) => mustReturn(world, each));
@@ -35,6 +36,8 @@ export async function checkProperty(world: World, mayHelp = true): Promise<void>
   }
   await Promise.all(expected.map((machine) => checkEntry(world, machine)));
   await checkRemoved(world);
+  for (const { site } of expected.slice(0, 1))
+    for (const name of world.withdrawn) await checkWithdrawn(world.guestLaptop, world.login, name, site);
 }
 
 async function checkRemoved(world: World): Promise<void> {

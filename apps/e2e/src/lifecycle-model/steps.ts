@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { Random } from '../access-model/steps/random.ts';
 import { MACHINE_EVENTS, SERVER_EVENTS } from './events.ts';
-import type { LifeEvent } from './events.ts';
-import type { World } from './world.ts';
+import type { LifeEvent, World } from './world.ts';
 
 export const OPENINGS: Readonly<Record<string, string>> = {
   'new-port': 'join, check, new-port, check-unaided',
@@ -31,13 +30,20 @@ export const OPENINGS: Readonly<Record<string, string>> = {
     'restore, roll-back-disk m1, wait, check, roll-back-disk m2, on m2, check-lastingly',
   'renamed-machine':
     'join, check, backup, new-port, rename m1 5, on m1, check-unaided, restore, roll-back-disk m1, check-lastingly',
+  'restored-policy': 'join, backup, revoke-rule, disable-user, restore, check-unaided',
+  'rolled-back-store':
+    'join, join, snapshot-store, revoke-rule, disable-user, remove m2, roll-back-store, check-unaided, ' +
+    'roll-back-store 3, check-unaided',
+  'lost-store':
+    'join, daily-backup, snapshot-store, revoke-rule, disable-user, roll-back-store, lose-store, check-unaided',
   rotation: 'join, rotate-ca, rotate-ca, rotate-ca, check',
   theft: 'join, rotate-ca, rotate-ca, rotate-ca, check, rotate-ca, rotate-ca, check, distrust-ca, check',
   'reused-name': 'join, check, trust-by-hand m1, backup, rename m1, reuse-name m1, check, restore, check',
   'root-expires': 'days-pass 3500, join, rotate-ca, rotate-ca, rotate-ca, check-lastingly, days-pass 700, check',
   short:
-    'join, join, join, rotate-ca, rotate-ca, rotate-ca, check, off m2, new-port 2, fill-disk m2, on m2, rotate-ca, backup, remove m3, restore, ' +
-    'wait, roll-back-disk m1, roll-back-disk m3, check',
+    'join, join, join, rotate-ca, rotate-ca, rotate-ca, check, off m2, new-port 2, fill-disk m2, on m2, rotate-ca, ' +
+    'daily-backup, remove m3, revoke-rule, restore, snapshot-store, disable-user, wait, roll-back-store, ' +
+    'roll-back-disk m1, roll-back-disk m3, check',
 };
 
 const KILL_CHANCE = 0.3;

@@ -4,6 +4,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
 import type { Command } from '@xylem/harness';
 import { sshKeyLine, sshPublicKey } from '@xylem/pki';
@@ -14,8 +15,12 @@ import { APP_PORT, NODE_PORT, installSshd, startServices, withSshDirectory } fro
 
 /** The shortest that a registry accepts, so that keys are superseded and certificates expire between steps. */
 export const CERTIFICATE_TTL_MS = 10_000;
-/** The policy has an app for each of the first sites. It is set once, so that no restore loses an app. */
+/** libfaketime and the services each read the clock once a second. */
+export const CLOCK_NOTICED_MS = 3_000;
+/** The policy has an app for each of the first sites. */
 export const MAX_APPS = 32;
+
+const GUESTS = ['bob', 'carol'];
 
 export interface Machine {
   /** What steps call it. A replacement or a rename removes one machine and adds the next. */
@@ -36,6 +41,16 @@ export interface Machine {
   readonly predecessors?: readonly string[];
 }
 
+export interface LifeEvent<Subject> {
+  readonly weight: number;
+  /** Whether the event runs commands that can be killed. */
+  readonly isCommand?: true;
+  /** The values of its argument. */
+  readonly values?: readonly number[];
+  readonly when?: (subject: Subject, world: World) => boolean;
+  readonly run: (subject: Subject, world: World, value: number) => unknown;
+}
+
 interface WorldOptions {
   readonly directory: string;
   /** The release under test, and the one to which it is rolled back. */
@@ -51,6 +66,9 @@ export class World {
   readonly options: WorldOptions;
   readonly machines: Machine[] = [];
   readonly laptop: Computer;
+  readonly guestLaptop: Computer;
+  /** The guests whose access is withdrawn. */
+  readonly withdrawn = new Set<string>();
   server: Computer;
   host = '192.0.2.1';
   portChanges = 0;
@@ -59,8 +77,10 @@ export class World {
   caSteps = 0;
   caStepsSinceBackup = Infinity;
   accessToken = '';
-  /** The logs of the servers that were lost since the backup. */
-  auditLogs: string[] = [];
+  /** What a restore of the last backup needs: its passphrase, and the logs of the servers that were lost since. */
+  restoreFlags: string[] = [];
+  /** Whether the store can be rolled back. A restore, a downgrade or a step of a CA rotation discards the snapshot. */
+  hasSnapshot = false;
   /** If set, each command is first killed at this change of its directory, and then repeated. */
   killAtChange: number | undefined;
   /** A site that reuses a name gets the same key, so that no refusal hides that a removed machine is reachable. */
@@ -74,6 +94,7 @@ export class World {
     this.options = options;
     this.server = this.create(Computer, 'server');
     this.laptop = this.create(Computer, 'laptop');
+    this.guestLaptop = this.create(Computer, 'guests');
     this.#passwordFile = join(options.directory, 'password');
   }
 
@@ -86,7 +107,9 @@ export class World {
     const apps = Array.from({ length: MAX_APPS }, (_, at) => [`m${at + 1}.apps.test`, `app.m${at + 1}:${APP_PORT}`]);
     const rule = { name: 'all', allow: ['alice'], sites: ['*'], nodes: ['*'], logins: ['root'] };
     const file = join(this.options.directory, 'policy.yaml');
-    writeFileSync(file, JSON.stringify({ admins: ['alice'], rules: [rule], apps: Object.fromEntries(apps) }));
+    const rules = [rule, ...GUESTS.map((name) => ({ name, allow: [name], sites: ['*'], nodes: ['*'] }))];
+    for (const name of GUESTS) await this.admin(['users', 'add', name, '--password-file', this.#passwordFile]);
+    writeFileSync(file, JSON.stringify({ admins: ['alice'], rules, apps: Object.fromEntries(apps) }));
     await this.admin(['policy', 'set', file]);
   }
 
@@ -105,6 +128,14 @@ export class World {
 
   get address(): string {
     return `${this.host}:${this.port}`;
+  }
+
+  get login(): readonly string[] {
+    return ['login', '--root', this.address, '--pin', this.#pin, '--password-file', this.#passwordFile];
+  }
+
+  get passphrase(): readonly string[] {
+    return ['--passphrase-file', this.#passwordFile];
   }
 
   get devices(): readonly Device[] {
@@ -144,6 +175,14 @@ export class World {
       await start([]);
     }
     await start(flags);
+  }
+
+  async passTime(hours: number): Promise<void> {
+    this.elapsedHours += hours;
+    for (const each of [this.server, this.laptop, this.guestLaptop]) each.setClock(this.elapsedHours);
+    for (const each of this.devices) each.setClock(this.elapsedHours + each.clockErrorHours);
+    for (const machine of this.machines) machine.needsThisRelease = true;
+    await delay(CLOCK_NOTICED_MS);
   }
 
   /** Makes the server unreachable until `keepNeededHosts` is called. */
@@ -206,8 +245,8 @@ export class World {
 
   async logIn(): Promise<void> {
     rmSync(join(this.laptop.home, '.config'), { recursive: true, force: true });
-    const args = ['--root', this.address, '--pin', this.#pin, '--user', 'alice', '--password-file', this.#passwordFile];
-    await eventually(() => this.laptop.run(['login', ...args]), /^0 /, { ...LONG_WAIT, intervalMs: 3_000 });
+    const args = [...this.login, '--user', 'alice'];
+    await eventually(() => this.laptop.run(args), /^0 /, { ...LONG_WAIT, intervalMs: 3_000 });
     this.accessToken = (await this.laptop.run(['login', '--print-token'])).slice('0 '.length).trim();
     // Earlier releases neither make nor relay a proof. A renamed site has no line, because its pin must follow it.
     const isMixed = [this.server, ...this.devices].some((each) => this.isDowngraded(each));
