@@ -128,7 +128,6 @@ export async function openServices(
   const ownLog = new OwnLog(given.settings, given.audit);
   const context = { ...given, audit: ownLog.audit };
   const { settings, telemetry, audit, backend, closers } = context;
-  const { domain } = settings;
   const store = openRegistryStore(
     backend,
     (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }),
@@ -155,25 +154,13 @@ export async function openServices(
   closers.push(() => addresses.close());
   closers.push(announceAddresses(attestor, replica, { addresses, mirror: store.mirror, signer, issuer }));
   await addresses.recordRoot();
-  const inventory = new RegistryInventory(store);
-  const { passwordCost } = overrides;
-  const listAgents: ListAgents = (isWanted) => scanOfferedNodes(store.mirror, isWanted);
   const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring, replica, ownLog, logged });
   const rollbackResolver = new RollbackResolver({ ...context, store, ownLog, detector: rollbacks });
-  const findHold = () => rollbacks.hold;
-  const access = openUsersAndPolicy({ ...context, records: store, listAgents, findHold, passwordCost });
-  closers.push(
-    () => access.close(),
-    () => rollbackResolver.close(),
-  );
-  await access.check();
-  const revoked = new RegistryRevocationChecker({ mirror: store.mirror, domain, registry: settings.id, audit });
-  const { directory } = access.services;
+  closers.push(() => rollbackResolver.close());
   const hasExternalCa = external !== undefined;
-  const callers = new CallerChecker({ mirror: store.mirror, revoked, directory, hasExternalCa, findHold });
-  const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
-  const own = { store, caService, signer, verifier, replica, revoked, callers, inventory };
-  const core = { ...own, rollbacks, rollbackResolver, ...access.services };
+  const access = await openAccess(context, { store, rollbacks }, hasExternalCa, overrides);
+  const verifier = new StatementVerifier({ domain: settings.domain, trust: () => tls.current().ca });
+  const core = { store, caService, signer, verifier, replica, rollbacks, rollbackResolver, ...access.services };
   const areas = await openAreas(context, core);
   if (!hasExternalCa) closers.push(watchRootExpiry(settings, telemetry, keyring, areas.rotation));
   const supplied = new SuppliedCertificates(store, () => areas.roster.list({ sinceMs: Date.now() }));
@@ -199,6 +186,26 @@ export async function openServices(
     acme,
     storeInitialPolicy: access.start,
   };
+}
+
+/** Creates the services that know the users, the policy and the machines, and that check callers. */
+async function openAccess(
+  context: Context,
+  { store, rollbacks }: Pick<CoreServices, 'store' | 'rollbacks'>,
+  hasExternalCa: boolean,
+  { passwordCost }: ServiceOverrides,
+): Promise<{ services: UsersAndPolicy & Pick<CoreServices, 'revoked' | 'callers' | 'inventory'>; start: () => void }> {
+  const [{ settings, audit, closers }, { mirror }] = [context, store];
+  const inventory = new RegistryInventory(store);
+  const listAgents: ListAgents = (isWanted) => scanOfferedNodes(mirror, isWanted);
+  const findHold = () => rollbacks.hold;
+  const access = openUsersAndPolicy({ ...context, records: store, listAgents, findHold, passwordCost });
+  closers.push(() => access.close());
+  await access.check();
+  const revoked = new RegistryRevocationChecker({ mirror, domain: settings.domain, registry: settings.id, audit });
+  const { directory } = access.services;
+  const callers = new CallerChecker({ mirror, revoked, directory, hasExternalCa, findHold });
+  return { services: { ...access.services, revoked, callers, inventory }, start: access.start };
 }
 
 function openAccessReports(

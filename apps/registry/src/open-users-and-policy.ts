@@ -78,21 +78,20 @@ const RETRY_MS = 1_000;
 
 /** Creates the services that keep users and the policy. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
 export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersAndPolicy {
-  const { settings, records, audit, telemetry, passwordCost } = options;
+  const { settings, records, audit, telemetry, findHold } = options;
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();
-  const passwords = new PasswordHasher(passwordCost);
+  const passwords = new PasswordHasher(options.passwordCost);
   const serverNames = getServerNameSettings(settings);
   const activePolicy = new ActivePolicy(records.mirror, {
     serverNames,
     now,
-    findHold: options.findHold,
+    findHold,
     onNotice: (detail) => telemetry.log.warn(EVENT.policyWarning, { detail }),
     hasLapsed: (user) => now() >= findLapseMs(records.mirror, user),
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),
   });
-  const closed = new AbortController();
-  const { userTtlMs } = settings.authority;
+  const [closed, { userTtlMs }] = [new AbortController(), settings.authority];
   const shared = { ...serverNames, store: records, audit, now };
   const users: UserStore = new UserStore({
     ...shared,

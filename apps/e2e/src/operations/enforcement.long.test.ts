@@ -88,7 +88,8 @@ test('revocations on a real etcd', async (t) => {
     deployment.startFromFile('p1', 'root-proxy');
     await eventually('the administrator connects', connects, LONG_WAIT);
     assert.match(await administer('policy', 'set', path('deny.yaml')), /^69 .*--accept-rollback --online/s);
-    const login = ['--root', proxy.addresses.public, '--identity-dir', deployment.adminDir];
+    await deployment.logInAgain([proxy.addresses.public]);
+    const login = ['--root', proxy.addresses.public, '--identity-dir', deployment.userDir];
     assert.match(await run('restore', '--accept-rollback', '--online', ...login), /^0 accepted the rollback/);
 
     assert.match(await administer('policy', 'set', path('allow.yaml')), /^0 /);

@@ -62,10 +62,7 @@ export class OwnLog {
   /** Returns the changes that a complete log has: the last one before this process started, and the latest one. */
   listKnownChanges(records: readonly SnapshotRecord[]): NonNullable<RollbackRecord['logged']> {
     const { id } = this.#settings;
-    const own = records.filter(
-      ({ key, value }) => key.startsWith(STAMPS_PREFIX) && Object(parseJson(value)).registry === id,
-    );
-    const hasRun = this.#saved !== undefined || findLastWrite(own, this.#startedAtMs) !== undefined;
+    const hasRun = this.#saved !== undefined || findLastWrite(records, this.#startedAtMs, id) !== undefined;
     return [this.#findEarlierChange(hasRun), this.lastChange].map((at) => ({ registry: id, at }));
   }
 

@@ -33,7 +33,7 @@ test('an administrator lasts unless an event withdraws the role or changes a sec
     ['added an authenticator app', [event('user.credentials', {}, { action: 'add-totp' })], false],
     ['used a recovery code', [event('user.mfa', {}, { method: 'recovery-code' })], false],
     ['used the authenticator app', [event('user.mfa', {}, { method: 'totp' })], true],
-  ]) {
+  ] as const) {
     const ada = { name: 'ada', groups: ['admins'], disabled: false, changedBy: '', changedAtMs: 1, ...user };
     const policy = { version: 1, yaml: ADMINS, setBy: '', setAtMs, text: '0'.repeat(32), history: [] };
     const records = [

@@ -92,15 +92,21 @@ export function isLost(seen: Checkpoint, stamps: readonly KeyValue[], epoch: big
   return !wasDeleted;
 }
 
-/** Returns the time of the last write before `beforeMs`, or undefined if the records have no such stamp. */
+/**
+ * Returns the time of the last write before `beforeMs`, or undefined if the records have no such stamp.
+ *
+ * @param registry Counts only the writes of this registry.
+ */
 export function findLastWrite(
   records: readonly Pick<KeyValue, 'key' | 'value'>[],
   beforeMs: number = Infinity,
+  registry?: string,
 ): number | undefined {
   const times = records
     .filter(({ key }) => key.startsWith(STAMPS_PREFIX))
-    .flatMap(({ value }) => stamp.safeParse(parseJson(value)).data?.atMs ?? [])
-    .filter((atMs) => atMs < beforeMs);
+    .flatMap(({ value }) => stamp.safeParse(parseJson(value)).data ?? [])
+    .filter((each) => each.atMs < beforeMs && each.registry === (registry ?? each.registry))
+    .map(({ atMs }) => atMs);
   return times.length === 0 ? undefined : Math.max(...times);
 }
 

@@ -4,6 +4,7 @@ import { append, printFromRegistry, withAdminOptions } from '@xylem/client/optio
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { RestoreFlags } from '../../host/restore-command.ts';
 
+const OFFLINE_OPTIONS = ['dir', 'config', 'auditLog', 'replay', 'force', 'snapshotTime'];
 const ONLINE_OPTIONS = ['profile', 'root', 'identityDir', 'adminDir', 'registry'];
 
 /** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */
@@ -59,34 +60,26 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
         'with --accept-rollback, let the only registry accept it while it runs; the options below select that registry',
       )
         .implies({ acceptRollback: true })
-        .conflicts([
-          'dir',
-          'config',
-          'passphraseFile',
-          'identity',
-          'auditLog',
-          'replay',
-          'force',
-          'drill',
-          'snapshotTime',
-        ]),
+        .conflicts([...OFFLINE_OPTIONS, 'passphraseFile', 'identity', 'drill']),
     );
-  withAdminOptions(restore).action(async (file: string | undefined, _: unknown, self: Command) => {
-    if (file === undefined && self.getOptionValue('acceptRollback') !== true)
-      self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
-    const flags = self.optsWithGlobals<RestoreFlags>();
-    if (self.getOptionValue('online') === true) {
-      if (file !== undefined) self.error('error: --online takes no backup file');
-      const { acceptRollbackOnline } = await import('../../host/accept-rollback-online.ts');
-      return printFromRegistry(terminal, self, (registry) => acceptRollbackOnline(registry, flags));
-    }
-    // Otherwise the command would rewrite the store on this machine, although the user has named another.
-    if (ONLINE_OPTIONS.some((name) => self.getOptionValue(name) !== undefined))
-      self.error('error: --profile, --root, --identity-dir, --admin-dir and --registry need --online');
-    const { runRestore, serverDirectory } = await import('../../host/restore-backup.ts');
-    await runRestore(file, flags, terminal);
-    if (flags.drill !== true) return;
-    const { runServer } = await import('./run-server.ts');
-    await runServer({ dir: serverDirectory(flags) }, process.stderr.isTTY, (text) => terminal.note(text));
-  });
+  withAdminOptions(restore).action((file: string | undefined, _: unknown, self: Command) => run(file, self, terminal));
+}
+
+async function run(file: string | undefined, self: Command, terminal: Terminal): Promise<void> {
+  if (file === undefined && self.getOptionValue('acceptRollback') !== true)
+    self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
+  const flags = self.optsWithGlobals<RestoreFlags>();
+  if (self.getOptionValue('online') === true) {
+    if (file !== undefined) self.error('error: --online takes no backup file');
+    const { acceptRollbackOnline } = await import('../../host/accept-rollback-online.ts');
+    return printFromRegistry(terminal, self, (registry) => acceptRollbackOnline(registry, flags));
+  }
+  // Otherwise the command would rewrite the store on this machine, although the user has named another.
+  if (ONLINE_OPTIONS.some((name) => self.getOptionValue(name) !== undefined))
+    self.error('error: --profile, --root, --identity-dir, --admin-dir and --registry need --online');
+  const { runRestore, serverDirectory } = await import('../../host/restore-backup.ts');
+  await runRestore(file, flags, terminal);
+  if (flags.drill !== true) return;
+  const { runServer } = await import('./run-server.ts');
+  await runServer({ dir: serverDirectory(flags) }, process.stderr.isTTY, (text) => terminal.note(text));
 }

@@ -140,7 +140,7 @@ test('the hold admits the administrators for whom every registry vouches, and en
     ['r3', { admins: ['ada'], detectedAtMs: 1 }, [], /r3 has not checked/],
     ['r3', { admins: [], gap: 'a line is damaged' }, [], /refused; a line is damaged; stop/],
     ['r3', { admins: ['ada', 'bob', 'eve'] }, ['ada'], /refused, except for the logins of ada; stop/],
-  ]) {
+  ] as const) {
     change({ key: VERDICTS_PREFIX + registry, value: JSON.stringify({ detectedAtMs: 2, revoked: [], ...verdict }) });
     assert.deepEqual(detector.hold.admins, admins);
     assert.match(detector.problems()[0].detail, problem);

@@ -119,7 +119,7 @@ for (const [name, spoil] of [
   ['deleted', (log) => rmSync(log)],
   ['rolled back too', (log) => renameSync(`${log}-copy`, log)],
   ['edited', (log) => writeFileSync(log, readFileSync(log, 'utf8').replace('"disabled":true', '"disabled":false'))],
-]) {
+] as const) {
   test(`a lone registry admits nobody if its log was ${name}, and the host can still accept`, async (t) => {
     const { log, settings, restart, rollBack } = await openLoneRegistry(t);
     const disabledAtMs = Date.now();
