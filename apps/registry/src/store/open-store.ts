@@ -12,6 +12,7 @@ import type { EtcdTls, RecordStore } from '@xylem/store';
 import { findRestoreAdvice } from '../backup/restore-advice.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
+import { adjustStartReserve } from './start-reserve.ts';
 
 type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>;
 
@@ -30,6 +31,7 @@ export async function openStore(settings: RegistrySettings): Promise<RecordStore
 }
 
 async function openStoreFile(settings: RegistrySettings, dataDir: string): Promise<RecordStore> {
+  adjustStartReserve(dataDir);
   try {
     return openEmbeddedStore({ dataDir });
   } catch (error) {

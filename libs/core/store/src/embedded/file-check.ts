@@ -21,6 +21,8 @@ const APPLICATION_ID_OFFSET = 68;
 const HEADER_BYTES = 100;
 
 const SQLITE_BUSY = 5;
+const SQLITE_READONLY = 8;
+const SQLITE_IOERR = 10;
 const SQLITE_CORRUPT = 11;
 const SQLITE_FULL = 13;
 const SQLITE_CANTOPEN = 14;
@@ -106,6 +108,17 @@ export function toStoreFileError(path: string, error: unknown): StoreFileError {
     case 'EPERM':
       return new StoreFileError(
         `${path} cannot be opened for reading and writing; check its owner and permissions`,
+        cause,
+      );
+    case SQLITE_READONLY:
+    case SQLITE_IOERR:
+    case SQLITE_FULL:
+    case 'ENOSPC':
+    case 'EROFS':
+      return new StoreFileError(
+        isDiskFull(error)
+          ? `the disk that holds ${path} is full; free space on that disk`
+          : `${path} cannot be written (${message}); check that the file and its disk are writable, and that the disk has space`,
         cause,
       );
     default:
