@@ -7,13 +7,19 @@ import { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { ROLLBACK_KEY, STAMPS_PREFIX, findLastWrite, readCheckpointFile } from '../store/checkpoints.ts';
-import type { RollbackRecord, SavedCheckpoint, TimeRange } from '../store/checkpoints.ts';
+import {
+  ROLLBACK_KEY,
+  STAMPS_PREFIX,
+  findLastWrite,
+  readCheckpointFile,
+  writeCheckpointFile,
+} from '../store/checkpoints.ts';
+import type { Checkpoint, RollbackRecord, SavedCheckpoint, TimeRange } from '../store/checkpoints.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planWrite } from '../store/transaction.ts';
 import { RESTORE_NOTICE_KEY } from './restore-notice.ts';
 
-/** An event can be logged this long after its change was stored. */
+/** An event can be logged this long after its change was stored or announced. */
 const LOGGING_DELAY_MS = 1_000;
 /** Changes that withdraw nothing, or that a registry can log without a write to the store. */
 const NO_EVIDENCE = /^(?:upgrade\.signed|backup\.restored|resources\.applied|token\.added|identity\.joined)$/;
@@ -27,10 +33,14 @@ export class OwnLog {
   readonly #startedAtMs = Date.now();
   readonly #saved: SavedCheckpoint | undefined;
   #latest: TimeRange | undefined;
+  /** Unset until the store has proved current, so that the file stays as evidence of a rollback. */
+  #checkpoint: Checkpoint | undefined;
+  #announcedMs: number;
 
   constructor(settings: RegistrySettings, audit: AuditLog) {
     this.#settings = settings;
     this.#saved = readCheckpointFile(getRegistryDataDir(settings));
+    this.#announcedMs = this.#saved?.announcedMs ?? 0;
     this.audit = {
       get healthy() {
         return audit.healthy;
@@ -41,6 +51,7 @@ export class OwnLog {
       record: (entry) => audit.record(entry),
       commit: async (entry) => {
         const fromMs = Date.now();
+        this.#announce(fromMs);
         await audit.commit(entry);
         this.#latest = [fromMs, Date.now()];
       },
@@ -51,6 +62,12 @@ export class OwnLog {
   /** The time of the last change that was logged, for the checkpoint file. */
   get lastChange(): TimeRange {
     return this.#latest ?? this.#findEarlierChange(this.#saved !== undefined);
+  }
+
+  saveCheckpoint(checkpoint: Checkpoint, flush = false): void {
+    this.#checkpoint = checkpoint;
+    const saved = { ...checkpoint, logged: this.lastChange, announcedMs: this.#announcedMs };
+    writeCheckpointFile(getRegistryDataDir(this.#settings), saved, flush);
   }
 
   /** Returns no files if the log cannot be opened. */
@@ -68,8 +85,7 @@ export class OwnLog {
 
   /**
    * Detects and stores a rollback of the embedded store that took the checkpoint file with it, by a logged change that
-   * is newer than the store's last write. Call this before anything is written. A crash between an event and its write
-   * looks the same, and the replay then completes that change.
+   * is newer than both. Call this before anything is written.
    */
   async findRollback(store: RegistryStore): Promise<RollbackRecord | undefined> {
     const { id, audit, store: config } = this.#settings;
@@ -79,7 +95,8 @@ export class OwnLog {
     if (sinceMs === undefined || (stored.record ?? restored.record) !== undefined) return undefined;
     // A newer checkpoint is better evidence.
     if ((this.#saved?.atMs ?? 0) > sinceMs) return undefined;
-    const range = { afterMs: BigInt(sinceMs + LOGGING_DELAY_MS), beforeMs: BigInt(this.#startedAtMs) };
+    const afterMs = Math.max(sinceMs, this.#announcedMs) + LOGGING_DELAY_MS;
+    const range = { afterMs: BigInt(afterMs), beforeMs: BigInt(this.#startedAtMs) };
     const request = access.SearchAuditRequest.fromPartial({ ...range, changesOnly: true });
     const { lines } = await searchAudit(id, audit.file, request).catch(() => ({ lines: [] }));
     const changes = lines.flatMap((line) => loggedChange.safeParse(parseJson(line)).data ?? []);
@@ -93,6 +110,17 @@ export class OwnLog {
     // If this fails, the detector stores the rollback.
     await store.commit(planWrite(stored, rollback)).catch(() => false);
     return rollback;
+  }
+
+  /**
+   * Notes in the checkpoint file that a change is about to be logged. If a crash or a full disk then keeps the change
+   * out of the store, or the clock is set back, the file shows that it is as recent as the log.
+   */
+  #announce(nowMs: number): void {
+    if (this.#checkpoint === undefined || this.#settings.store.kind !== 'embedded') return;
+    if (nowMs < this.#announcedMs + LOGGING_DELAY_MS / 4) return;
+    this.#announcedMs = nowMs;
+    this.saveCheckpoint(this.#checkpoint, true);
   }
 
   /** If the checkpoint file does not say when a registry that has run last logged a change, any earlier event will do. */

@@ -5,7 +5,7 @@
  *
  * A registry uses a new stamp key whenever it loads the store, so no write after a rollback can recreate a lost stamp.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseJson } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
@@ -21,6 +21,11 @@ export const ROLLBACK_KEY = `${AUTHORITY_PREFIX}rollback`;
 export const CHECKPOINT_FILE = 'store-checkpoint';
 /** The number of newest stamps to keep. Older stamps are deleted. */
 export const KEPT_STAMPS = 32;
+/**
+ * Size of the checkpoint file. It is overwritten in place, so that a write needs no free space and never leaves the
+ * file empty.
+ */
+const FILE_BYTES = 512;
 
 const revision = z.string().regex(/^\d+$/);
 const stamp = z.object({ registry: z.string(), atMs: z.int() });
@@ -29,6 +34,8 @@ const timeRange = z.tuple([z.int(), z.int()]);
 const savedCheckpoint = checkpoint.extend({
   /** The time of the last change in this registry's audit log, as a range. Releases before 0.9 omit it. */
   logged: timeRange.optional(),
+  /** The latest time at which the registry was about to log a change. It never decreases, even if the clock does. */
+  announcedMs: z.int().optional(),
 });
 const rollback = z.object({
   /**
@@ -65,6 +72,17 @@ export function readCheckpointFile(dataDir: string): SavedCheckpoint | undefined
     return savedCheckpoint.safeParse(parseJson(readFileSync(join(dataDir, CHECKPOINT_FILE), 'utf8'))).data;
   } catch {
     return undefined;
+  }
+}
+
+/** @param flush Whether the contents must survive a power cut. */
+export function writeCheckpointFile(dataDir: string, saved: SavedCheckpoint, flush: boolean): void {
+  const file = join(dataDir, CHECKPOINT_FILE);
+  const flag = existsSync(file) ? 'r+' : 'w';
+  try {
+    writeFileSync(file, JSON.stringify(saved).padEnd(FILE_BYTES), { flag, flush, mode: 0o600 });
+  } catch {
+    // Safe to ignore: the older checkpoint in the file stays valid, and root proxies hold checkpoints too.
   }
 }
 

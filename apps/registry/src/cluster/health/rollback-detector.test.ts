@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
 import { TRUST_KEY } from '@xylem/pki';
+import { OwnLog } from '../../backup/own-log.ts';
 import { KEPT_STAMPS, ROLLBACK_KEY, STAMPS_PREFIX, findRollback, readCheckpointFile } from '../../store/checkpoints.ts';
 import { REGISTRIES_PREFIX } from '../../store/records/roster-record.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
@@ -46,7 +47,7 @@ async function load(t: TestContext, records: object[], options = {}) {
     replica,
     telemetry,
     keyring: { secrets },
-    ownLog: { lastChange: [0, 0] },
+    ownLog: new OwnLog({ dataDir, store: { kind } }),
     settings: { ...settings, id: 'r1', dataDir, store: { kind } },
   });
   const [notify] = onKeysChanged.mock.calls[0].arguments;

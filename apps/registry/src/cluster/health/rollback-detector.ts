@@ -1,6 +1,4 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { existsSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ROLLBACK_REMEDY } from '@xylem/discovery';
 import type { RegistryRunner } from '@xylem/discovery';
@@ -15,7 +13,6 @@ import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import {
   ACCEPTED_STAMP_KEY,
-  CHECKPOINT_FILE,
   KEPT_STAMPS,
   ROLLBACK_KEY,
   STAMPS_PREFIX,
@@ -39,7 +36,7 @@ export interface RollbackDetectorDeps {
   readonly store: RegistryStore;
   readonly keyring: Pick<Keyring, 'secrets'>;
   readonly replica: Pick<RegistryRunner, 'feed' | 'rollbackError'>;
-  readonly ownLog: Pick<OwnLog, 'lastChange'>;
+  readonly ownLog: Pick<OwnLog, 'saveCheckpoint'>;
   /** The result of `OwnLog.findRollback`. */
   readonly logged?: RollbackRecord | undefined;
 }
@@ -49,11 +46,6 @@ export interface RollbackDetectorDeps {
  * `--bump-revision`.
  */
 const MIN_BUMP = 1_000_000n;
-/**
- * Size of the checkpoint file. It is overwritten in place, so that a write needs no free space and never leaves the
- * file empty.
- */
-const FILE_BYTES = 512;
 
 /**
  * Detects lost writes by comparing the store with checkpoints: the last one in this registry's data directory, and
@@ -65,7 +57,6 @@ const FILE_BYTES = 512;
  */
 export class RollbackDetector {
   readonly #deps: RollbackDetectorDeps;
-  readonly #file: string;
   #latest: Checkpoint | undefined;
   #rollback: RollbackRecord | undefined;
   /** A detected rollback that has not been stored yet. */
@@ -78,9 +69,7 @@ export class RollbackDetector {
 
   constructor(deps: RollbackDetectorDeps) {
     this.#deps = deps;
-    const dataDir = getRegistryDataDir(deps.settings);
-    this.#file = join(dataDir, CHECKPOINT_FILE);
-    this.#latest = readCheckpointFile(dataDir);
+    this.#latest = readCheckpointFile(getRegistryDataDir(deps.settings));
     this.#unsaved = deps.logged;
     deps.store.mirror.onKeysChanged((keys) => this.#changed(keys));
     deps.telemetry.metrics.observe(METRIC.storeRolledBack, () => this.problems().length);
@@ -175,13 +164,7 @@ export class RollbackDetector {
   #remember(latest: Checkpoint | undefined): void {
     if (latest === undefined) return;
     this.#latest = latest;
-    const logged = this.#deps.ownLog.lastChange;
-    const flag = existsSync(this.#file) ? 'r+' : 'w';
-    try {
-      writeFileSync(this.#file, JSON.stringify({ ...latest, logged }).padEnd(FILE_BYTES), { flag, mode: 0o600 });
-    } catch {
-      // Safe to ignore: the older checkpoint in the file stays valid, and root proxies hold checkpoints too.
-    }
+    this.#deps.ownLog.saveCheckpoint(latest);
   }
 
   #deleteStamps(stamps: readonly KeyValue[]): void {

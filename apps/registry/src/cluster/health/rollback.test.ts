@@ -99,6 +99,19 @@ test('the audit log reveals a rollback that took the checkpoint file with it', a
   assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada', 'bob')], [undefined, [200, 403]]);
 });
 
+test('a change that was logged but never stored, as in a crash, is no rollback', async (t) => {
+  let token;
+  const { log, restart } = await openLoneRegistry(t, undefined, async (at) => {
+    token = await makeToken(at.registry, { leaf: 'oslo', name: 'a1' });
+    await sleep(1_100);
+    await logUnsignedPolicy(at, POLICY);
+  });
+  const at = await restart(() => undefined);
+  assert.deepEqual([await describeRollback(at), await logInAll(at, 'bob')], [undefined, [200]]);
+  await enrol(t, at.registry, token);
+  assert.doesNotMatch(readFileSync(log, 'utf8'), /"backup\.restored"/);
+});
+
 test("a root proxy's stamp reveals a rollback to a running registry, which replays its log", async (t) => {
   let session;
   const { first, checkpoint, rollBack } = await openLoneRegistry(
@@ -237,7 +250,7 @@ test('a root proxy cannot invent a rollback', async (t) => {
     telemetry: { metrics: { observe: () => undefined }, log: { error: () => undefined } },
     keyring: { secrets: [Buffer.alloc(32)] },
     replica: { rollbackError: '' },
-    ownLog: { lastChange: [0, 0] },
+    ownLog: { saveCheckpoint: () => undefined },
   } as never);
   store.mirror.start();
   await store.commit({ compares: [], steps: [{ type: 'delete', key: `${STAMPS_PREFIX}none` }] });
