@@ -38,8 +38,8 @@ type Fields = Record<string, unknown>;
 interface Options {
   /** The policy that replaces the backup's. */
   readonly policy?: unknown;
-  /** Without this option, the logs are complete. */
-  readonly logs?: 'none' | 'late' | 'twice';
+  /** Without this option, the logs are complete and in the order of time. */
+  readonly logs?: 'none' | 'late' | 'twice' | 'as-written';
 }
 
 const TRUST = 'saved trust {phase: steady, generation: 1, roots: [{fingerprint: ca1, state: active}]}';
@@ -85,7 +85,7 @@ async function restore(text: string): Promise<readonly string[]> {
   if (!isRollback && options.logs !== 'late') events.push(toEvent(100_000, 'backup.created', '', { revision: '7' }));
   const records = [...saved].map(([key, fields]) => toRecord(key, fields));
   const backup = { records, createdAtMs: isRollback ? ROLLBACK_READ_MS : 100_000, revision: 7n, registry: 'r1' };
-  const logs = options.logs === 'none' ? [] : writeLogs(events);
+  const logs = options.logs === 'none' ? [] : writeLogs(events, options.logs !== 'as-written');
   const file = options.policy === undefined ? undefined : { path: 'new.yaml', yaml: toYaml(options.policy) };
   try {
     const all = options.logs === 'twice' ? [...logs, ...logs] : logs;
@@ -163,11 +163,11 @@ function sign(atMs: number, kind: string, { isForeign, altered, restoredAtMs = a
   return { yaml, proof: { ...signed.proof, ...proof } };
 }
 
-function writeLogs(events: readonly ReturnType<typeof toEvent>[]) {
+function writeLogs(events: readonly ReturnType<typeof toEvent>[], isSorted: boolean) {
   return [...Map.groupBy(events, ({ instance }) => `${String(instance)}.audit`)].map(([path, own]) => {
     async function* lines(): AsyncGenerator<string> {
       let last = { text: '', head: { sequence: 0, chain: '0'.repeat(64) } };
-      for (const event of own.toSorted((a, b) => Date.parse(a.time) - Date.parse(b.time)))
+      for (const event of isSorted ? own.toSorted((a, b) => Date.parse(a.time) - Date.parse(b.time)) : own)
         yield (last = chainLine(last.head, JSON.stringify(event))).text;
     }
     return [{ path, lines }];

@@ -221,7 +221,7 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
     if (log === undefined) ignoredLogs.push(each.at(-1)?.path ?? '');
     else logs.push(log);
   }
-  const { events, failed } = changes.finish();
+  const { events, failed } = changes.finish(logs.length > 1);
   const dropped = events
     .filter(({ kind }) => kind === 'log.dropped')
     .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
@@ -231,7 +231,7 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const damage = [...logs.flatMap((log) => log.gaps), ...dropped];
   const gaps = logs.length === 0 ? [] : [...damage, ...new Set(cut), ...findMissingLogs({ events, logs }, backup)];
   const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
-  const found = { events, context: context.finish().events, failed: failed.filter(isRecent), unknown };
+  const found = { events, context: context.finish(logs.length > 1).events, failed: failed.filter(isRecent), unknown };
   return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage };
 }
 
@@ -283,7 +283,9 @@ class ChangeList {
       // Keep only each identity's last renewal, plus one per unexpired ID token, because such a token could be reused.
       const { idToken, idTokenUntilMs = 0 } = toLoggedChange(event).values;
       const id = `${subject} ${idTokenUntilMs > Date.now() && idToken}`;
-      if (atMs >= (this.#done.get(id)?.atMs ?? 0)) this.#done.set(id, event);
+      if (atMs < (this.#done.get(id)?.atMs ?? 0)) return;
+      this.#done.delete(id);
+      this.#done.set(id, event);
       return;
     }
     // Include the line's hash in the ID. A retry after a write conflict can log an otherwise equal event within the
@@ -293,8 +295,10 @@ class ChangeList {
     else if (outcome === 'failed') this.#failed.set(id, event);
   }
 
-  finish(): Pick<History, 'events' | 'failed'> {
-    const done = [...this.#done.values()].sort((a, b) => a.atMs - b.atMs);
+  /** @param isMerged Whether there are several logs. One log keeps its order, which is right even if its clock was not. */
+  finish(isMerged: boolean): Pick<History, 'events' | 'failed'> {
+    const done = [...this.#done.values()];
+    if (isMerged) done.sort((a, b) => a.atMs - b.atMs);
     const attempts = Map.groupBy(done, describeChange);
     const cancelled = new Set<LocatedAuditLine>();
     const failures = [...this.#failed.values()].map((failure) => {

@@ -19,6 +19,15 @@ saved users/bob {published: [{at: a.example}]}
 > + revocations/user/bob ... beforeMs=110s
 > withdrawn: user/bob: ended the logins from before 110s
 
+# an event from a clock that was ahead does not undo a later withdrawal
+with {logs: as-written}
+900s user.put user/bob {disabled: false}
+110s user.put user/bob {disabled: true}
+> + revocations/user/bob ... beforeMs=1000s
+> ~ users/bob disabled=true changedBy=restore changedAtMs=1000s
+> withdrawn: user/bob: disabled
+> withdrawn: user/bob: ended the logins from before 1000s
+
 # the log does not enable a user
 saved users/bob {disabled: true}
 110s user.put user/bob {disabled: false}
