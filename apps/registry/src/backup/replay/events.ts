@@ -6,7 +6,7 @@ import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import * as z from 'zod';
 import { findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
-import { listUnloggedRegistries } from '../../store/records/unlogged-record.ts';
+import { hasWritesUntil, listUnloggedRegistries } from '../../store/records/unlogged-record.ts';
 import type { Backup } from '../archive.ts';
 import { toLoggedChange } from './logged-change.ts';
 import type { LoggedChange } from './logged-change.ts';
@@ -223,7 +223,7 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   }
   const { events, failed } = changes.finish(logs.length > 1);
   const dropped = events
-    .filter(({ kind }) => kind === 'log.dropped')
+    .filter((event) => event.kind === 'log.dropped' && !hasWritesUntil(backup, event.instance, event.values.untilMs))
     .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
   const cut = unseen.map(
     ({ registry, at }) => `the log of registry ${registry} lacks the changes until ${new Date(at[1]).toISOString()}`,

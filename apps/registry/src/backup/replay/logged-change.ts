@@ -36,6 +36,7 @@ const INTEGERS = [
   'replacedExpiresAtMs',
   'requestedAtMs',
   'sshKeys',
+  'untilMs',
   'version',
 ] as const;
 /** Names, IDs, fingerprints and keywords. Never add a list here. */

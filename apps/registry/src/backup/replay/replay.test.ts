@@ -210,6 +210,19 @@ with {logs: late}
 > undecided: the audit log is incomplete, so ... may be back... => audit-log
 > undecided: users and machines that were added since the backup keep their certificates...
 
+# changes from before a log began are no gap if the backup has them
+saved stamps/a {registry: r1, atMs: 90s}
+110s log.dropped log {outcome: failed, untilMs: 90s}
+
+# they are a gap if the backup has only earlier writes of that registry
+saved stamps/a {registry: r1, atMs: 80s}
+saved stamps/b {registry: r2, atMs: 95s}
+saved stamps/c {registry: r1, atMs: 120s}
+110s log.dropped log {outcome: failed, untilMs: 90s}
+> gap: r1.audit:2: the registry dropped some events
+> undecided: the audit log is incomplete, so ... may be back... => audit-log
+> undecided: users and machines that were added since the backup keep their certificates...
+
 # a log that dropped events is incomplete
 110s log.dropped log {outcome: failed, lines: 3}
 120s log.dropped log

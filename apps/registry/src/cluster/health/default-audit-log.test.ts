@@ -112,6 +112,25 @@ test('a run without the log, as after a rollback to 0.8, is a gap, and a change 
   }
 });
 
+test('changes from before the file existed, as by release 0.8, are a gap that ends with the last of them', async (t) => {
+  for (const registry of ['r1', 'r2']) {
+    const bench = await openBench(t);
+    const fromMs = Date.now();
+    await bench.changeAs(registry);
+    for (let starts = 0; starts < 2; starts++) {
+      const audit = await bench.start();
+      await audit.settle();
+      await eventually(() => registry === 'r2' || readFileSync(bench.file, 'utf8').includes('"log.dropped"'));
+      await audit.close();
+    }
+    const ends = [...readFileSync(bench.file, 'utf8').matchAll(/"log\.dropped".*"untilMs":(\d+)/g)];
+    assert.deepEqual(
+      ends.map(([, untilMs]) => Number(untilMs) > fromMs),
+      registry === 'r1' ? [true] : [],
+    );
+  }
+});
+
 test('a registry whose default log cannot be created refuses nothing', async (t) => {
   const directory = await createTempDir(t);
   writeFileSync(join(directory, 'file'), '');

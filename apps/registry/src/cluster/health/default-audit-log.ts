@@ -3,8 +3,10 @@
  *
  * The entries wait in memory. Before the first one is acted on, the gap is marked beside the log and in the store,
  * because either can be lost or unwritable. The marks are removed when the entries have been written. Marks that an
- * earlier process has left become a `log.dropped` event.
+ * earlier process has left become a `log.dropped` event. So do the changes that the registry made before the file
+ * existed, as release 0.8 or on another disk.
  */
+import { statSync } from 'node:fs';
 import { AuditError, hasGapMark, putGapMark, removeGapMark } from '@xylem/audit';
 import type { AuditEntry, AuditKind, AuditLog } from '@xylem/audit';
 import type { RecordStore } from '@xylem/store';
@@ -62,6 +64,8 @@ export class DefaultAuditLog implements AuditLog {
   readonly #timer: NodeJS.Timeout;
   /** Whether an earlier process has left a mark. Undefined until both places have been read. */
   #hasOldGap: boolean | undefined;
+  /** Whether this process has begun the file, and has not yet looked for earlier changes. */
+  #isNew: boolean;
   #hasFileMark = false;
   #storedAtMs: number | undefined;
   /** Serializes changes to the marks. */
@@ -72,6 +76,7 @@ export class DefaultAuditLog implements AuditLog {
     this.#deps = deps;
     this.#key = UNLOGGED_PREFIX + deps.registry;
     this.#pause = new PauseFile(deps.file, deps.registry);
+    this.#isNew = isEmpty(deps.file);
     this.#timer = setInterval(() => void this.settle(), SETTLE_INTERVAL_MS).unref();
     void this.settle();
   }
@@ -105,7 +110,10 @@ export class DefaultAuditLog implements AuditLog {
   async settle(): Promise<void> {
     if (this.#isSettling) return;
     this.#isSettling = true;
-    await this.#inTurn(() => this.#removeMarks()).catch(() => undefined);
+    await this.#inTurn(async () => {
+      await this.#logEarlierChanges();
+      await this.#removeMarks();
+    }).catch(() => undefined);
     this.#isSettling = false;
   }
 
@@ -128,6 +136,21 @@ export class DefaultAuditLog implements AuditLog {
     if (nowMs - (this.#storedAtMs ?? 0) < UNLOGGED_REFRESH_MS) return;
     await store.commit({ compares: [], steps: [{ type: 'put', key: this.#key, value: String(nowMs), lease: 0n }] });
     this.#storedAtMs = nowMs;
+  }
+
+  async #logEarlierChanges(): Promise<void> {
+    const { log, file, store } = this.#deps;
+    if (!this.#isNew || !log.healthy) return;
+    const untilMs = await this.#pause.findEarlierWrite(store);
+    if (untilMs > 0)
+      await log.commit({
+        kind: 'log.dropped',
+        actor: 'registry',
+        subject: file,
+        outcome: 'failed',
+        details: { untilMs },
+      });
+    this.#isNew = false;
   }
 
   async #removeMarks(): Promise<void> {
@@ -158,5 +181,13 @@ export class DefaultAuditLog implements AuditLog {
     const result = this.#turn.then(work);
     this.#turn = result.catch(() => undefined);
     return result;
+  }
+}
+
+function isEmpty(file: string): boolean {
+  try {
+    return statSync(file).size === 0;
+  } catch {
+    return true;
   }
 }

@@ -24,12 +24,14 @@ export class PauseFile {
   /** Whether the store has a write that this registry made during the pause. Rejects if the store is unavailable. */
   async hasUnloggedWrite(store: Pick<RegistryStore, 'list'>): Promise<boolean> {
     const closedAtMs = Number.parseInt(await readFile(this.#path, 'utf8').catch(() => ''), 10);
-    if (Number.isNaN(closedAtMs)) return false;
+    return !Number.isNaN(closedAtMs) && (await this.findEarlierWrite(store)) > closedAtMs;
+  }
+
+  /** The time of this registry's last write before this start, or 0. Rejects if the store is unavailable. */
+  async findEarlierWrite(store: Pick<RegistryStore, 'list'>): Promise<number> {
     const stamps = await store.list(STAMPS_PREFIX, (text) => stamp.safeParse(parseJson(text)).data);
-    return stamps.some(
-      ({ record }) =>
-        record?.registry === this.#registry && record.atMs > closedAtMs && record.atMs < this.#startedAtMs,
-    );
+    const times = stamps.flatMap(({ record }) => (record?.registry === this.#registry ? record.atMs : []));
+    return Math.max(0, ...times.filter((atMs) => atMs < this.#startedAtMs));
   }
 
   /** Never rejects. A file that stays can only make a complete log look incomplete. */

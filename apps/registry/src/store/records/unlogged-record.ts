@@ -1,4 +1,6 @@
+import { parseJson } from '@xylem/base';
 import type { KeyValue } from '@xylem/store/types';
+import { STAMPS_PREFIX, findLastWrite } from '../checkpoints.ts';
 
 /**
  * One record for each registry that has acted while it could not write its audit log, by the registry's ID. The value
@@ -15,4 +17,18 @@ export function listUnloggedRegistries(records: readonly Pick<KeyValue, 'key' | 
   return records
     .filter(({ key, value }) => key.startsWith(UNLOGGED_PREFIX) && !(Number(value) < atMs - STALE_MS))
     .map(({ key }) => key.slice(UNLOGGED_PREFIX.length));
+}
+
+/** Whether a backup has a registry's writes up to this time, so that a restore needs no log of them. */
+export function hasWritesUntil(
+  backup: { readonly records: readonly Pick<KeyValue, 'key' | 'value'>[]; readonly createdAtMs: number },
+  registry: string,
+  untilMs: number | undefined,
+): boolean {
+  if (untilMs === undefined) return false;
+  const own = backup.records.filter(
+    ({ key, value }) => key.startsWith(STAMPS_PREFIX) && Object(parseJson(value)).registry === registry,
+  );
+  // A store that was rolled back can have later writes, and still lack this one.
+  return (findLastWrite(own, backup.createdAtMs + 1) ?? 0) >= untilMs;
 }
