@@ -102,6 +102,15 @@ test('says that withdrawals after the end of a log are back, and how to add newe
   assert.match((await runCommand(remedy.with(-2, log))).out, /user\/bob: disabled/);
 });
 
+test('stops without a log, also with --policy, and its remedy does not replace a deployment', async () => {
+  const dir = join(home, 'no-log');
+  const first = await runCommand(['restore', '--dir', dir, '--policy', write('own.yaml', POLICY), backup]);
+  assert.equal(first.status, 2, first.out);
+  const remedy = readRemedy(first.err.replace('is lost: ', 'is lost:\n'), 'is lost:');
+  assert.match((await runCommand(remedy)).out, /^restored the backup/);
+  assert.match((await runCommand(remedy)).err, /already contains a deployment/);
+});
+
 test("names a log that is not a registry's", async () => {
   const other = await writeLog('root-proxy.audit', 'root-proxy', { kind: 'dial.allowed' });
   const check = ['restore', '--check', '--dir', join(home, 'other'), '--audit-log', other];

@@ -32,7 +32,7 @@ import { serverFiles, writeDrillFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import { unlockBackup } from './backup-keys.ts';
 import { describeBackup } from './create-backup.ts';
-import { formatRepeatedRestore, readPolicyFile } from './restore-command.ts';
+import { formatRepeatedRestore, keepForce, readPolicyFile } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
 import { formatRestoreReport } from './restore-report.ts';
 
@@ -82,9 +82,9 @@ async function restoreFile(file: string, flags: RestoreFlags, terminal: Terminal
   if (flags.check === true) return [`${name}: valid ${describeBackup(backup)}`, ...formatReport(prepared, file, flags)];
   if (flags.drill !== true) {
     refuseDrill(backup, name, flags.config === undefined ? serverDirectory(flags) : undefined);
-    stopWithoutLog(prepared, file, flags);
+    stopWithoutLog(prepared, file, keepForce(flags));
   }
-  await stopForReview(prepared, file, flags);
+  await stopForReview(prepared, file, keepForce(flags));
   const restored = `restored the ${describeBackup(backup)}`;
   if (flags.drill === true) return [restored, ...(await writeDrill(prepared, file, flags))];
   const original = await findOriginal(backup);
@@ -120,8 +120,8 @@ async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
   const state = `its state of ${new Date(prepared.createdAtMs).toISOString()}`;
   if (flags.check === true)
     return [`the store would be treated as rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
-  stopWithoutLog(prepared, undefined, flags);
-  await stopForReview(prepared, undefined, flags);
+  stopWithoutLog(prepared, undefined, keepForce(flags));
+  await stopForReview(prepared, undefined, keepForce(flags));
   const file = await saveRolledBackStore(settings, backup);
   const lines = await write(prepared, file, { ...flags, force: true }).catch((error: unknown) => {
     if (error instanceof RestoreRefusedError) rmSync(file);
@@ -152,9 +152,9 @@ async function prepare(backup: Backup, name: string, flags: RestoreFlags): Promi
   return prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
 }
 
-/** Without a log, everything that was withdrawn returns. The operator accepts that with `--no-replay` or `--policy`. */
+/** Without a log, everything that was withdrawn returns. The operator accepts that with `--no-replay`. */
 function stopWithoutLog({ report }: PreparedBackup, file: string | undefined, flags: RestoreFlags): void {
-  if (report.logs.length > 0 || flags.replay === false || flags.policy !== undefined) return;
+  if (report.logs.length > 0 || flags.replay === false) return;
   const problem =
     "nothing was restored, because no registry's audit log was found, so all access that was withdrawn since would return";
   const withLog = formatRepeatedRestore(file, flags, 'audit-log');

@@ -35,6 +35,7 @@ export function readPolicyFile(path: string | undefined): { readonly path: strin
 /**
  * Returns the shell command that repeats a restore. Every argument is kept, because omitting an audit log would restore
  * the access that was revoked in that log. Paths are absolute, so that the command works in any directory.
+ * It gets `--force` to replace what the first restore wrote, unless `force` is false.
  *
  * @param file Undefined for a rolled-back store that has not been saved to a file.
  * @param input The argument that the user should add or replace. The command contains a placeholder for it.
@@ -49,7 +50,7 @@ export function formatRepeatedRestore(file: string | undefined, flags: RestoreFl
     address: flags.address === undefined ? [] : ['--address', flags.address],
     port: flags.port === undefined ? [] : ['--port', flags.port],
     check: flags.check === true ? ['--check'] : [],
-    force: flags.force === true || flags.check !== true ? ['--force'] : [],
+    force: (flags.force ?? flags.check !== true) ? ['--force'] : [],
     acceptRollback: source.length === 0 ? ['--accept-rollback'] : [],
     snapshotTime:
       source.length === 0 && flags.snapshotTime !== undefined ? ['--snapshot-time', flags.snapshotTime] : [],
@@ -65,4 +66,9 @@ export function formatRepeatedRestore(file: string | undefined, flags: RestoreFl
     policy: input === 'policy' ? ['--policy', 'FILE'] : option('--policy', flags.policy),
   };
   return formatXylemCommand('restore', ...Object.values(words).flat(), ...source);
+}
+
+/** The flags with which to repeat a restore that wrote nothing, and so must still refuse an existing deployment. */
+export function keepForce(flags: RestoreFlags): RestoreFlags {
+  return { ...flags, force: flags.force === true };
 }
