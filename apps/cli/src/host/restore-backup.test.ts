@@ -18,7 +18,7 @@ import { gzipSync } from 'node:zlib';
 import { createHash } from 'node:crypto';
 import { openAudit } from '@xylem/audit';
 import type { AuditEntry } from '@xylem/audit';
-import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
+import { POLICY_KEY, TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
 import { runCommand } from '../testing/run.ts';
 import { formatRepeatedRestore } from './restore-command.ts';
 
@@ -30,18 +30,33 @@ function write(name: string, content: string | Buffer): string {
   return join(home, name);
 }
 
-async function writeBackup(): Promise<string> {
+async function writeBackup(name = 'b1.backup', registries?: string[]): Promise<string> {
   const bob = { name: 'bob', groups: [], sshKeys: [], passkeys: [], disabled: false, changedBy: '', changedAtMs: 1 };
   const records = [
     { key: TRUST_KEY, value: JSON.stringify(createInitialTrust(await createRootCa('xylem.internal'))) },
     { key: userKey('bob'), value: JSON.stringify(bob) },
+    ...(registries
+      ? [
+          {
+            key: POLICY_KEY,
+            value: JSON.stringify({
+              yaml: POLICY,
+              version: 1,
+              setBy: '',
+              setAtMs: 1,
+              text: '0'.repeat(32),
+              history: [],
+            }),
+          },
+        ]
+      : []),
   ];
   const server = { directory: join(home, 'lost'), registry: 'id: r1\ndomain: xylem.internal\n', rootProxy: '{}\n' };
-  const source = { release: 'test', revision: '7', domain: 'xylem.internal', registry: 'r1', server };
+  const source = { release: 'test', revision: '7', domain: 'xylem.internal', registry: 'r1', registries, server };
   const header = { xylemBackup: 1, storeFormat: 2, createdAtMs: Date.now() - 1_000, ...source };
   const body = [header, ...records].map((line) => `${JSON.stringify(line)}\n`).join('');
   const trailer = { records: records.length, sha256: createHash('sha256').update(body).digest('hex') };
-  return write('b1.backup', gzipSync(`${body}${JSON.stringify(trailer)}\n`));
+  return write(name, gzipSync(`${body}${JSON.stringify(trailer)}\n`));
 }
 
 async function writeLog(name: string, service: string, ...entries: Partial<AuditEntry>[]): Promise<string> {
@@ -86,6 +101,29 @@ test('stops at an unsigned policy, and prints the command that completes the res
   const second = await runCommand(remedy);
   assert.match(second.out, /policy: replaced.*user\/bob: disabled/s, second.err);
   assert.doesNotMatch(second.out, /UNDECIDED/);
+});
+
+test("stops if another registry's log is left out, and goes on with it, or with a reviewed policy", async () => {
+  const shared = await writeBackup('shared.backup', ['r1', 'r2']);
+  const own = await writeLog('r1.audit', 'registry', { kind: 'backup.created', details: { revision: '7' } });
+  const other = await openAudit({ file: join(home, 'r2.audit'), service: 'registry', instance: 'r2', onAlarm() {} });
+  await other.commit({
+    kind: 'user.put',
+    actor: 'user/root',
+    subject: 'user/bob',
+    outcome: 'done',
+    details: { disabled: true },
+  });
+  await other.close();
+  const { status, err } = await runCommand(['restore', '--dir', join(home, 'shared'), '--audit-log', own, shared]);
+  assert.equal(status, 2, err);
+  assert.match(err, /nothing was restored, because access that was withdrawn through registry r2 would return/);
+  const withLog = readRemedy(err.replace(/for each: (.*?); only/, 'for each:\n$1\n'), 'for each:');
+  const whole = await runCommand(withLog.with(-2, join(home, 'r2.audit')));
+  assert.match(whole.out, /user\/bob: disabled/, whole.err);
+  assert.doesNotMatch(whole.out, /UNDECIDED/);
+  const part = await runCommand(readRemedy(err.replace('then run: ', 'then run:\n'), 'then run:'));
+  assert.match(part.out, /everyone must log in again.*the log of registry r2 is missing.*UNDECIDED/s, part.err);
 });
 
 test('says that withdrawals after the end of a log are back, and how to add newer logs', async () => {

@@ -164,7 +164,7 @@ function stopWithoutLog({ report }: PreparedBackup, file: string | undefined, fl
 
 /** If the logs do not prove the latest policy, saves its text and rejects with the command that completes the restore. */
 async function stopForReview(prepared: PreparedBackup, file: string | undefined, flags: RestoreFlags): Promise<void> {
-  const { unprovenPolicy } = prepared;
+  const { unprovenPolicy, missingLogs } = prepared;
   if (unprovenPolicy === undefined) return;
   const dataDir =
     flags.config === undefined
@@ -175,8 +175,13 @@ async function stopForReview(prepared: PreparedBackup, file: string | undefined,
     ? savePolicyReview(tmpdir(), unprovenPolicy)
     : withDirectoryOwnership(dataDir, async () => savePolicyReview(dataDir, unprovenPolicy)));
   const command = formatRepeatedRestore(file, { ...flags, policy: review.file });
-  const problem = `nothing was restored, because the latest policy is not known for certain: ${escapeUnprintable(unprovenPolicy.cause)}`;
-  throw new CommandError(STATUS.usage, `${problem}; ${review.advice}; then run: ${command}`);
+  const names = escapeUnprintable(missingLogs.join(', '));
+  const cause =
+    missingLogs.length === 0
+      ? `the latest policy is not known for certain: ${escapeUnprintable(unprovenPolicy.cause)};`
+      : `access that was withdrawn through ${missingLogs.length === 1 ? 'registry' : 'registries'} ${names} would return; ` +
+        `copy the audit file of each to this machine, and run, with one --audit-log for each: ${formatRepeatedRestore(file, flags, 'audit-log')}; only if a log is lost for good,`;
+  throw new CommandError(STATUS.usage, `nothing was restored, because ${cause} ${review.advice}; then run: ${command}`);
 }
 
 function formatReport(prepared: PreparedBackup, file: string | undefined, flags: RestoreFlags): readonly string[] {

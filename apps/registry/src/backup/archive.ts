@@ -24,6 +24,8 @@ const header = z.object({
   revision: z.string().regex(/^\d{1,18}$/),
   domain: z.string(),
   registry: z.string(),
+  /** The registries that shared the store. A restore needs the audit log of each. */
+  registries: z.array(z.string()).optional(),
   server: z.object({ directory: z.string(), registry: z.string(), rootProxy: z.string() }).optional(),
 });
 const record = z.strictObject({

@@ -8,7 +8,7 @@ import { TRUST_KEY } from '@xylem/pki';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { OPENID_TOKENS_PREFIX } from '../store/records/openid-records.ts';
-import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX } from '../store/records/roster-record.ts';
+import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX, listRegistryIds } from '../store/records/roster-record.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 
@@ -29,12 +29,14 @@ export async function takeBackup(settings: RegistrySettings, store: RecordStore)
 
 export function buildBackup(settings: RegistrySettings, snapshot: Snapshot, storeName: string): Backup {
   const stamp = snapshot.records.find(({ key }) => key === FORMAT_KEY)?.value;
+  const registries = listRegistryIds(snapshot.records);
   return {
     storeFormat: checkStoreFormat(stamp, storeName) ?? STORE_FORMAT,
     release: VERSION,
     createdAtMs: Date.now(),
     domain: settings.domain,
     registry: settings.id,
+    ...(registries.length > 0 && { registries }),
     server: serverConfiguration(resolve(getRegistryDataDir(settings))),
     ...snapshot,
     records: snapshot.records.filter(({ key }) => !OMITTED_PREFIXES.some((prefix) => key.startsWith(prefix))),

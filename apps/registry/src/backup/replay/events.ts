@@ -173,6 +173,8 @@ export interface History {
   readonly gaps: readonly string[];
   /** The gaps within the logs, as opposed to a log that is missing as a whole. */
   readonly damage: readonly string[];
+  /** The registries that shared the store, and whose logs are not among those that were read. */
+  readonly missingLogs: readonly string[];
 }
 
 const labelChange = z.object({ labels: z.array(z.string()) });
@@ -229,10 +231,17 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
     ({ registry, at }) => `the log of registry ${registry} lacks the changes until ${new Date(at[1]).toISOString()}`,
   );
   const damage = [...logs.flatMap((log) => log.gaps), ...dropped];
-  const gaps = logs.length === 0 ? [] : [...damage, ...new Set(cut), ...findMissingLogs({ events, logs }, backup)];
+  const isMissing = (id: string): boolean => logs.length > 0 && !logs.some(({ instances }) => instances.includes(id));
+  const missingLogs = (backup.registries ?? []).filter(isMissing);
+  const missing = [...findMissingLogs({ events, logs }, backup), ...missingLogs.map(describeMissingLog)];
+  const gaps = logs.length === 0 ? [] : [...damage, ...new Set(cut), ...missing];
   const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
   const found = { events, context: context.finish(logs.length > 1).events, failed: failed.filter(isRecent), unknown };
-  return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage };
+  return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage, missingLogs };
+}
+
+export function describeMissingLog(registry: string): string {
+  return `the log of registry ${registry} is missing`;
 }
 
 function findMissingLogs(

@@ -10,6 +10,7 @@ import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../../certificates/ca/r
 import { RECENT_RESTORE_KEY } from '../../machines/inventory/unknown-agents.ts';
 import { ROLLBACK_KEY } from '../../store/checkpoints.ts';
 import { NO_POLICY_RECORD, decodePolicyRecord, policyTextKey } from '../../store/records/policy-record.ts';
+import { describeMissingLog } from './events.ts';
 import type { History } from './events.ts';
 import type { LoggedChange } from './logged-change.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -76,7 +77,8 @@ export function readPolicyHistory(
   const isStored = last !== undefined && last.version === stored.version && hasText(last, stored.yaml);
 
   const findDoubt = (): string | undefined => {
-    const [gap] = last === undefined ? history.damage : history.gaps;
+    const [gap] =
+      last === undefined ? [...history.damage, ...history.missingLogs.map(describeMissingLog)] : history.gaps;
     if (gap !== undefined && (last !== undefined || stored.version > 0))
       return `the audit log may lack a change of the policy (${gap})`;
     if (attempt !== undefined) return `${describePolicy(attempt)}, was reported as failed, but may have been stored`;

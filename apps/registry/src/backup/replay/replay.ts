@@ -60,6 +60,8 @@ export interface PreparedBackup extends Backup {
   readonly report: RestoreReport;
   /** If this is set, the records have the backup's outdated policy, and must not be served. */
   readonly unprovenPolicy: UnprovenPolicy | undefined;
+  /** The registries whose logs were left out. */
+  readonly missingLogs: readonly string[];
   /** Revisions that the deployment is known to have reached, with their times. */
   readonly reached: readonly Pick<Checkpoint, 'revision' | 'atMs'>[];
 }
@@ -111,10 +113,10 @@ export async function prepareBackup(
   store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
 
   const { undecided, lost } = store;
-  const { ignoredLogs, gaps } = history;
+  const { ignoredLogs, gaps, missingLogs } = history;
   const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
   const reached = [{ revision: String(given.revision), atMs: given.createdAtMs }, ...(lostWrite ? [lostWrite] : [])];
-  return { ...backup, records: store.records, report, unprovenPolicy, reached };
+  return { ...backup, records: store.records, report, unprovenPolicy, missingLogs, reached };
 }
 
 /**

@@ -136,7 +136,8 @@ export class RollbackResolver {
     const rollback = findRollback(snapshot.records);
     if (rollback === undefined) return undefined;
     const own = { ...this.#limitToOwnLog(rollback), logged: ownLog.listKnownChanges(snapshot.records) };
-    const backup = withRollback(buildBackup(settings, snapshot, backend.name), own);
+    // The other registries check their own logs.
+    const backup = withRollback({ ...buildBackup(settings, snapshot, backend.name), registries: undefined }, own);
     const prepared = await prepareBackup(backup, await ownLog.open(), policyFile);
     const cause = prepared.report.logs.length === 0 ? 'it cannot be read, or is turned off' : prepared.report.gaps[0];
     const gap = cause && `the audit log of registry ${settings.id} is incomplete (${cause})`;

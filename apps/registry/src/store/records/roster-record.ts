@@ -8,3 +8,7 @@ export const REGISTRIES_PREFIX = `${AUTHORITY_PREFIX}registries/`;
  * rollback could lose.
  */
 export const HEARTBEATS_PREFIX = '/xylem/heartbeats/';
+
+export function listRegistryIds(records: readonly { readonly key: string }[]): string[] {
+  return records.flatMap(({ key }) => (key.startsWith(REGISTRIES_PREFIX) ? key.slice(REGISTRIES_PREFIX.length) : []));
+}
