@@ -434,6 +434,7 @@ function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores)
     activePolicy.rules;
   return {
     policyVersion: BigInt(version),
+    isRolledBack: activePolicy.isHeld || undefined,
     policy: version === 0 ? '' : canonical,
     rules: distributed,
     userLoginsDigest: createHash('sha256')

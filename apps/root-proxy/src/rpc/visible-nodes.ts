@@ -26,7 +26,12 @@ export class VisibleNodes {
     const absent = this.#visible(list.absent);
     // A notice about one site's offline machines would confirm that a hidden site exists.
     const omission = leaf !== '' && absent.length === 0 ? undefined : list.omission;
-    return { ...list, leaves: this.#visible(list.leaves), absent, omission };
+    return {
+      ...list,
+      leaves: this.#visible(list.leaves),
+      absent,
+      omission: this.#authorizer.suspension(this.#user) ?? omission,
+    };
   }
 
   /**

@@ -154,6 +154,11 @@ export class ActivePolicy {
     return this.#policyText !== undefined && this.#stored.policy === DENY_ALL_POLICY;
   }
 
+  /** Whether `rules` is restricted to the administrators of a rollback that has not been accepted. */
+  get isHeld(): boolean {
+    return this.#hold !== undefined;
+  }
+
   get servedPublications(): readonly UserPublication[] {
     const { published, withheld } = this.#rules;
     return [...published.values()].filter(({ at }) => !withheld.has(at));

@@ -3,7 +3,7 @@ import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
-import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
+import { formatExpiry, isAdmin, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
@@ -111,6 +111,10 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   const record = activePolicy.user(user);
   if (record?.disabled === true)
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [], loginExpiries: [] };
+  if (activePolicy.isHeld && !isAdmin(activePolicy.rules.policy, user, [])) {
+    const reason = `the store was rolled back, and ${user} is not admitted until that is accepted; see: xylem doctor`;
+    return { allowed: false, rule: '', reason, version, logins: [], loginExpiries: [] };
+  }
   const question = { user, leaf, node, port, app, isListedNode: activePolicy.decisions.isAddressListedAsNode(request) };
   const { allowed, rule = '', reason, mfa, untilMs, reservedFor } = activePolicy.decisions.decide(question, groups);
   if (reservedFor !== undefined) return { allowed, rule, reason, version, logins: [], loginExpiries: [] };

@@ -197,7 +197,7 @@ function normalizeGroups(groups: readonly string[]): string[] {
 }
 
 function warningContext({ activePolicy, hasSingleSignOn }: Services): UserWarningContext {
-  return { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
+  return { policy: activePolicy.requestContext.policy, hasSingleSignOn, nowMs: Date.now() };
 }
 
 function userToWire(record: UserRecord, services: Services): admin.User {

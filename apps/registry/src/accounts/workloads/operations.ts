@@ -30,7 +30,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation<Services>[] = [
     handle: async ({ name, groups, inherit }, { serviceAccounts, activePolicy, hasSingleSignOn, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
       const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor, inherit);
-      const context = { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
+      const context = { policy: activePolicy.requestContext.policy, hasSingleSignOn, nowMs: Date.now() };
       return { account: accountToWire(record), warnings: findUserWarnings(record, context) };
     },
   }),

@@ -11,7 +11,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { createCsr, generatePrivateKey, memoryTlsSource, signRequest, userKey } from '@xylem/pki';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
-import { AdminService, WorkloadService } from '@xylem/wire/admin';
+import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
 import { prepareBackup, readRolledBackStore, restoreBackup } from '../../backup/index.ts';
 import { CHECKPOINT_FILE, ROLLBACK_KEY, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
 import { StoreDownError, openRegistryStore } from '../../store/registry-store.ts';
@@ -185,7 +185,9 @@ test('a policy that the log does not prove holds the store until a lasting admin
   assert.deepEqual([admins, rules.map(({ subjects }) => subjects)], [onlyAda, [onlyAda]]);
   let sent;
   broadcaster.subscribe(({ kind }) => (sent = kind.value))();
-  assert.deepEqual(sent.published, []);
+  assert.deepEqual([sent.published, sent.isRolledBack], [[], true]);
+  const question = admin.CheckPolicyRequest.fromPartial({ user: 'carol', leaf: 'berlin', node: 'web', port: 80 });
+  assert.match((await at.call(AdminService.checkPolicy, question)).reason, /^the store was rolled back/);
   assert.deepEqual(sent.revocations.map(({ identity }) => identity).sort(), ['leaf/rome/agent/a1', 'user/bob']);
 
   const accept = async (login, policy?: string, checkOnly = false) => {

@@ -32,6 +32,7 @@ export type SecurityPolicyFields = Pick<
   | 'rules'
   | 'userLoginsDigest'
   | 'isOnHold'
+  | 'isRolledBack'
 >;
 
 type Listener = (message: wire.SessionResponse) => void;
@@ -193,6 +194,7 @@ function sameContent(a: wire.Security, b: wire.Security): boolean {
   return (
     a.rules === b.rules &&
     a.isOnHold === b.isOnHold &&
+    a.isRolledBack === b.isRolledBack &&
     a.distrustedRoots === b.distrustedRoots &&
     a.userLoginsDigest === b.userLoginsDigest &&
     a.policy === b.policy &&

@@ -44,7 +44,12 @@ const OWN_ADMIN = 'admin@';
 type PolicyPart = PolicyTexts &
   PublicationLists &
   Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'> &
-  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins' | 'http2' | 'approvedRequests' | 'pendingRequests'>>;
+  Partial<
+    Pick<
+      wire.Security,
+      'appsWithOptions' | 'appPins' | 'http2' | 'approvedRequests' | 'pendingRequests' | 'isRolledBack'
+    >
+  >;
 
 /** Time within which a policy change normally propagates from this root proxy to its agents. */
 const PROPAGATION_MS = 2_000;
@@ -52,6 +57,8 @@ const UNKNOWN =
   'this root proxy has not received the policy from a registry yet, so it denies all connections; try again soon or use another root proxy';
 const UNREADABLE =
   'this root proxy cannot read the policy from the registry, so it denies all connections; upgrade the root proxy';
+const ROLLED_BACK =
+  'the store was rolled back, so access is suspended until an administrator accepts that; ask one to run xylem doctor';
 
 /**
  * Checks dials against the latest policy, so that they can be refused early. Targets are matched only by name here, and
@@ -81,6 +88,7 @@ export class DialAuthorizer {
   #revision = -1n;
   /** The active policy as it was received, or undefined before the first one arrives. */
   #texts: PolicyTexts | undefined;
+  #isRolledBack = false;
   #hasLabelRules = false;
   #hasDatabaseRules = false;
   #changes = 0;
@@ -124,6 +132,7 @@ export class DialAuthorizer {
     if (revision < this.#revision) return false;
     this.#revision = revision;
     this.#version = Number(policyVersion);
+    this.#isRolledBack = update.isRolledBack === true;
     const { keyedHosts = [], appKeys = [], passthroughHosts = [], limitedPublications = [] } = update;
     const lists = [published, keyedHosts, appKeys, passthroughHosts, limitedPublications];
     const groupsText = JSON.stringify([groups, lists, userLoginsDigest]);
@@ -191,6 +200,11 @@ export class DialAuthorizer {
     return this.refusal(dial)?.detail;
   }
 
+  /** Returns a user-facing reason if the user has no access because a rollback of the store has not been accepted. */
+  suspension(user: string): string | undefined {
+    return this.#isRolledBack && !this.isAdmin(user) ? ROLLED_BACK : undefined;
+  }
+
   /** Like `denial`, with a reason code. */
   refusal(dial: DialAccessRequest): Denial | undefined {
     if (this.#problem !== undefined) return { reason: 'other', detail: this.#problem };
@@ -198,6 +212,8 @@ export class DialAuthorizer {
     if (outside !== undefined) return outside;
     const question = this.#questionOf(dial);
     const denial = this.#decide(dial, question);
+    const suspension = denial && this.suspension(dial.user);
+    if (suspension !== undefined) return { reason: 'other', detail: suspension };
     if (denial === undefined || question.isDatabase !== undefined || !this.#hasDatabaseRules) return denial;
     // The node's kind is unknown here, so also evaluate a non-SSH dial as a database dial. The root proxy that has the
     // tunnel checks again with the actual kind.

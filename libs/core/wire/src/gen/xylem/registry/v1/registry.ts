@@ -461,7 +461,14 @@ export interface Security {
    * Set while this is a restored copy whose original still answers. Root proxies then refuse connections from
    * agents and the CLI.
    */
-  isOnHold?: boolean | undefined;
+  isOnHold?:
+    | boolean
+    | undefined;
+  /**
+   * Set until a rollback of the store is accepted. The policy then grants access only to administrators. This field
+   * explains the denials, and decides nothing.
+   */
+  isRolledBack?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4117,6 +4124,7 @@ function createBaseSecurity(): Security {
     http2: undefined,
     selfSigned: undefined,
     isOnHold: undefined,
+    isRolledBack: undefined,
     _unknownFields: {},
   };
 }
@@ -4215,6 +4223,9 @@ export const Security: MessageFns<Security> = {
     }
     if (message.isOnHold !== undefined) {
       writer.uint32(720).bool(message.isOnHold);
+    }
+    if (message.isRolledBack !== undefined) {
+      writer.uint32(728).bool(message.isRolledBack);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4464,6 +4475,14 @@ export const Security: MessageFns<Security> = {
             message.isOnHold = reader.bool();
             continue;
           }
+          case 91: {
+            if (tag !== 728) {
+              break;
+            }
+
+            message.isRolledBack = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4529,6 +4548,7 @@ export const Security: MessageFns<Security> = {
       ? SelfSignedCertificates.fromPartial(object.selfSigned)
       : undefined;
     message.isOnHold = object.isOnHold ?? undefined;
+    message.isRolledBack = object.isRolledBack ?? undefined;
     return message;
   },
 };
