@@ -187,7 +187,7 @@ for (const kind of STORES) {
         'xylem api-keys add ci',
         'xylem users invite newcomer',
         'xylem users invite removed',
-        'xylem users reset changed',
+        'xylem users reset changed --keep-publications',
         'xylem users reset-mfa replaced',
         'xylem workload-rules add narrowed --replace ...',
       ]);
