@@ -12,6 +12,7 @@ import { loadEtcdOptions } from '../store/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
+import { readHeldRevision } from './held-revision.ts';
 import { prepareBackup } from './replay/replay.ts';
 import type { PreparedBackup } from './replay/replay.ts';
 import { RESTORE_NOTICE_KEY, restoreNotice } from './restore-notice.ts';
@@ -54,13 +55,14 @@ export async function restoreBackup(
   const backup = 'report' in given ? given : await prepareBackup(given, []);
   if (backup.unprovenPolicy !== undefined)
     throw new BackupError(`${backup.unprovenPolicy.cause}; pass the latest policy with --policy`);
-  const seen = readCheckpointFile('directory' in target ? target.directory : getRegistryDataDir(target));
+  const dataDir = 'directory' in target ? target.directory : getRegistryDataDir(target);
+  const [seen, held] = [readCheckpointFile(dataDir), readHeldRevision(dataDir)];
   const request = {
     records: [
       ...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY).map(markHistoryInterrupted),
       restoreNotice(backup, file, actor),
     ],
-    minRevision: backup.reached
+    minRevision: [...backup.reached, ...(held ? [held] : [])]
       .map(({ revision, atMs }) => revisionAfterRestore(BigInt(revision), atMs, Date.now()))
       .reduce((a, b) => (a > b ? a : b), BigInt(seen?.revision ?? 0)),
     force,

@@ -8,6 +8,7 @@ import { readSnapshot } from '@xylem/store';
 import type { RecordStore, SnapshotRecord } from '@xylem/store';
 import { markHistoryInterrupted } from '../../access/reports/history-records.ts';
 import type { Backup } from '../../backup/archive.ts';
+import { saveHeldRevision } from '../../backup/held-revision.ts';
 import type { OwnLog } from '../../backup/own-log.ts';
 import { readHistory } from '../../backup/replay/events.ts';
 import { prepareBackup } from '../../backup/replay/replay.ts';
@@ -17,6 +18,7 @@ import { auditRestore, restoreNotice } from '../../backup/restore-notice.ts';
 import { listLastingAdmins, listRevokedUsers, selectUrgent } from '../../backup/rollback-verdict.ts';
 import { withRollback } from '../../backup/rollback.ts';
 import { buildBackup } from '../../backup/take.ts';
+import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { ACCEPTED_STAMP_KEY, ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
@@ -119,7 +121,10 @@ export class RollbackResolver {
     const { settings, detector } = this.#deps;
     const replay = await this.#replay();
     if (replay === undefined) return true;
-    if (settings.store.kind === 'etcd') return this.#storeVerdict(replay);
+    if (settings.store.kind === 'etcd') {
+      saveHeldRevision(getRegistryDataDir(settings), replay.backup.revision);
+      return this.#storeVerdict(replay);
+    }
     const { unprovenPolicy, report } = replay.prepared;
     const doubt = unprovenPolicy?.cause ?? report.undecided[0]?.text;
     if (replay.gap === undefined && doubt === undefined) return this.#commit(replay, `registry/${settings.id}`);
