@@ -18,6 +18,7 @@ import { TRUST_KEY, decodeTrust } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DAILY_BACKUPS, backupConfigSchema } from '../config/backup-settings.ts';
+import { REGISTRIES_PREFIX } from '../store/records/roster-record.ts';
 import { adminChannel } from '../testing/enrolment.ts';
 import { waitForLog, ops } from '../testing/observe.ts';
 import { startRegistryWithCa, embedded, createTempDir } from '../testing/world.ts';
@@ -48,6 +49,19 @@ test('by default a registry backs up into its data directory, and again when its
   await waitForLog(registry, createdIn(dir), 2);
   await registry.kill();
   assert.equal(await countNewestRoots(dir), 2);
+});
+
+test('a backup names the registries that share the store, and another is taken when one joins', async (t) => {
+  const dataDir = await createTempDir(t);
+  const dir = join(dataDir, 'backups');
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
+  await waitForLog(registry, createdIn(dir));
+  const joined = { type: 'put', key: `${REGISTRIES_PREFIX}r2`, value: '', lease: 0n } as const;
+  await registry.services.store.commit({ compares: [], steps: [joined] });
+  await waitForLog(registry, createdIn(dir), 2);
+  await registry.kill();
+  const name = readdirSync(dir).toSorted().at(-1);
+  assert.deepEqual((await decodeBackup(readFileSync(join(dir, name)), name)).registries, ['r2']);
 });
 
 for (const change of [{ drill: true }, { backup: { ...DAILY_BACKUPS, enabled: false } }]) {

@@ -25,6 +25,8 @@ export interface BackupScheduleDeps {
   readonly take: () => Promise<Backup>;
   /** The revision of the CA's record, or undefined while the store may be outdated and must not be backed up. */
   readonly findCaRevision: () => bigint | undefined;
+  /** The other registries that share the store. */
+  readonly listOtherRegistries: () => readonly string[];
   readonly audit: AuditLog;
   readonly telemetry: Telemetry;
 }
@@ -40,12 +42,12 @@ const RESERVE_BYTES = 32 * MIB;
 const stateSchema = z.array(z.tuple([z.string(), z.string()]));
 
 /**
- * Writes a backup to each destination whose newest backup is too old, or holds an earlier CA. A restart causes no missed
- * or duplicate backup.
+ * Writes a backup to each destination whose newest backup is too old, holds an earlier CA, or names other registries.
+ * A restart causes no missed or duplicate backup.
  */
 export class BackupSchedule {
   readonly #deps: BackupScheduleDeps;
-  /** By directory: the CA revision and the encryption of its newest backup. An encrypted file does not tell. */
+  /** By directory: the CA revision, encryption and registries of its newest backup. An encrypted file does not tell. */
   readonly #saved = new Map<string, string>();
   readonly #stateFile: string;
   #timer: NodeJS.Timeout | undefined;
@@ -114,7 +116,8 @@ export class BackupSchedule {
     const { dir, recipients, passphraseFile } = destination;
     assertProtected(destination);
     await makeDirectoryAsync(dir, 0o700);
-    const state = `${caRevision} ${String(recipients ?? passphraseFile ?? 'unencrypted')}`;
+    const protection = String(recipients ?? passphraseFile ?? 'unencrypted');
+    const state = [caRevision, protection, ...this.#deps.listOtherRegistries()].join(' ');
     const dueAtMs = await this.#findDueTime(destination);
     if (Date.now() < dueAtMs && this.#saved.get(dir) === state) return dueAtMs;
     await deleteDrafts(dir, this.#deps.registry);

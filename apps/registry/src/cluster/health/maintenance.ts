@@ -7,6 +7,7 @@ import type { access } from '@xylem/wire/access';
 import type { BucketStorage } from '@xylem/service/storage';
 import type { RecordStore } from '@xylem/store';
 import type { AuditLog } from '@xylem/audit';
+import { REGISTRIES_PREFIX, listRegistryIds } from '../../store/records/roster-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { Backup } from '../../backup/archive.ts';
 import { HOLD_KEY, checkOriginal } from '../../backup/original.ts';
@@ -94,10 +95,15 @@ export class RegistryMaintenance {
       take: this.take,
       // The mirror has no CA until it is loaded, which is also when a rollback is detected.
       findCaRevision: () => (isRolledBack() ? undefined : mirror.entry(TRUST_KEY)?.modRevision),
+      listOtherRegistries: () =>
+        listRegistryIds(mirror.range(REGISTRIES_PREFIX))
+          .filter((id) => id !== settings.id)
+          .sort(),
       audit,
       telemetry,
     });
-    mirror.onKeysChanged((keys) => (keys?.includes(TRUST_KEY) ?? true) && schedule.check());
+    const isRelevant = (key: string): boolean => key === TRUST_KEY || key.startsWith(REGISTRIES_PREFIX);
+    mirror.onKeysChanged((keys) => (keys?.some(isRelevant) ?? true) && schedule.check());
     schedule.check();
     this.#schedule = schedule;
   }
