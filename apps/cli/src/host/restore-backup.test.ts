@@ -122,7 +122,7 @@ test("stops if another registry's log is left out, and goes on with it, or with 
   const whole = await runCommand(withLog.with(-2, join(home, 'r2.audit')));
   assert.match(whole.out, /user\/bob: disabled/, whole.err);
   assert.doesNotMatch(whole.out, /UNDECIDED/);
-  const part = await runCommand(readRemedy(err.replace('then run: ', 'then run:\n'), 'then run:'));
+  const part = await runCommand([...readRemedy(err.replace('then run: ', 'then run:\n'), 'then run:'), '--force']);
   assert.match(part.out, /everyone must log in again.*the log of registry r2 is missing.*UNDECIDED/s, part.err);
 });
 
