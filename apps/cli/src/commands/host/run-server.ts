@@ -1,7 +1,7 @@
 import { chownSync, existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
-import { isName } from '@xylem/base';
+import { errorMessage, isName } from '@xylem/base';
 import { isPrivateAddress, parseHostPort } from '@xylem/net';
 import { runService } from '@xylem/service';
 import { isCredentialProblem, formatCaPin } from '@xylem/api';
@@ -276,14 +276,17 @@ async function browserInstructions(
   ];
 }
 
-async function joinInstructions(registry: Registry, leaf: string): Promise<readonly string[]> {
-  const { token } = await addToken(registry, tokenRequest({ role: 'agent', leaf, ttl: '1h' }));
-  return [
-    `to install xylem on other machines, copy this executable: ${ownFile()}`,
-    '',
-    'on a machine that you want to reach, as root (the token is valid for one hour):',
-    `  echo ${token} | xylem join`,
-  ];
+/** Never rejects: a registry that refuses changes, as after a rollback, must still keep its machines connected. */
+function joinInstructions(registry: Registry, leaf: string): Promise<readonly string[]> {
+  return addToken(registry, tokenRequest({ role: 'agent', leaf, ttl: '1h' })).then(
+    ({ token }) => [
+      `to install xylem on other machines, copy this executable: ${ownFile()}`,
+      '',
+      'on a machine that you want to reach, as root (the token is valid for one hour):',
+      `  echo ${token} | xylem join`,
+    ],
+    (error: unknown) => [`warning: no join token was created for the site ${leaf}: ${errorMessage(error)}`],
+  );
 }
 
 /** Returns the login and password reset instructions for a server that already has users. */
