@@ -15,7 +15,7 @@ for (const [name, failure, onLine, isUnknown] of [
   ['EditPolicy', 'a silent registry', true, true],
   ['EditPolicy', "a load balancer's timeout", true, true],
   ['EditPolicy', 'a refusal', true, false],
-  ['EditPolicy', 'a lost connection', false, false],
+  ['EditPolicy', 'a lost connection', false, true],
   ['GetPolicy', 'a silent registry', true, false],
 ] as const)
   test(`after ${failure}${onLine ? '' : ' while offline'}, the outcome of ${name} is ${isUnknown ? 'unknown' : 'known'}`, async (t) => {

@@ -199,10 +199,9 @@ async function sendAuthenticated(
 }
 
 async function request(method: 'GET' | 'POST', url: string, body: BodyInit | undefined, until: AbortSignal) {
-  // A browser does not tell whether a failed request was sent, unless it is offline.
-  const maySend = navigator.onLine;
+  // A browser does not tell whether a failed request was sent. It can also reach a server while `onLine` is false.
   return fetchWithBusyRetry(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
-    throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.', '', maySend);
+    throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.', '', true);
   });
 }
 
