@@ -235,7 +235,10 @@ async function setupInstructions(
   return withRegistry(serverAdminFlags(settings.registry, files), async (registry) => {
     const { problems } = await registry.channel.unary(AdminService.getHealth, {}, registry.deadlineMs);
     const warnings = problems.filter(({ component }) => component === 'rollback' || component === 'copy');
-    const login = await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
+    // A store that was rolled back to before its first user refuses to add one.
+    const login = warnings.some(({ component }) => component === 'rollback')
+      ? undefined
+      : await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
     const isFirst = login !== undefined;
     const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
     const lines = [
