@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
+import { copyFileSync, readdirSync, renameSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
@@ -104,4 +104,15 @@ test('after three days, the command in the error recovers a lost store, and noth
   await server.stop();
   truncateSync(store, statSync(store).size / 2);
   await recover(/^1 .*store\.db is damaged/s);
+
+  // Without its log, the server holds an old copy of the store, and the tutorial's command must still start it.
+  await server.stop();
+  copyFileSync(store, `${store}-copy`);
+  server = await startServer();
+  await administer('users', 'disable', 'bob');
+  await server.stop();
+  renameSync(`${store}-copy`, store);
+  rmSync(join(dir, 'registry.audit'));
+  server = await startServer('--address', '127.0.0.1', '--site', 'berlin', '--user', 'root');
+  assert.match(server.text(), /no join token was created for the site berlin: .*the store was rolled back/);
 });
