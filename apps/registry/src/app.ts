@@ -72,10 +72,11 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     store.mirror.start();
     storeInitialPolicy();
     closers.push(scanClaimsAfterRestore(store));
-    await context.maintenance.start(store, () => services.rollbacks.problems().length > 0);
+    await context.maintenance.start(store);
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     await withDeadline(services.rollbackResolver.settle(), REPLAY_LIMIT_MS);
+    await context.maintenance.afterLoad(store, () => services.rollbacks.problems().length > 0);
     const ports = await listen(services, servers, closers);
     await services.roster.join(ports.port);
     observer.attach(replica, store.mirror);

@@ -73,15 +73,21 @@ export class RegistryMaintenance {
     return this.#deps.storage?.problems().length === 0;
   }
 
-  async start(records: RegistryStore, isRolledBack: () => boolean): Promise<void> {
-    const { audit, telemetry, settings, store: backend } = this.#deps;
+  async start(records: RegistryStore): Promise<void> {
+    const { telemetry, settings, store: backend } = this.#deps;
     await this.#monitor.start();
     const { absenceMs } = settings.authority;
     void sweepExpiredRecords({ backend, store: records, absenceMs }, telemetry, this.#closing.signal);
-    // If this fails, the restore notice stays in the store and the next start retries.
-    await auditRestore(records, audit).catch((error: unknown) => {
-      telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
-    });
+  }
+
+  /** Logs a restore and starts the backups. Call this once a rollback would have been detected. */
+  async afterLoad(records: RegistryStore, isRolledBack: () => boolean): Promise<void> {
+    const { audit, telemetry } = this.#deps;
+    // The notice in a rolled-back store has been logged before. If logging fails, the next start retries.
+    if (!isRolledBack())
+      await auditRestore(records, audit).catch((error: unknown) => {
+        telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
+      });
     this.#startBackups(records, isRolledBack);
   }
 

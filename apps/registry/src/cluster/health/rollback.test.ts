@@ -91,6 +91,22 @@ test('a lone registry repeats the logged withdrawals on an old copy of its store
   assert.equal(readFileSync(log, 'utf8').match(/"backup\.restored"/g)?.length, 2);
 });
 
+test('a lone registry also replays its log on a copy from right after a restore', async (t) => {
+  const { log, settings, restart } = await openLoneRegistry(t);
+  const [store, copy] = [Object(settings.store).dataDir, await createTempDir(t)];
+  const restored = await restart(async () => {
+    const backup = await readRolledBackStore(settings, { force: true, snapshotAtMs: undefined });
+    const prepared = await prepareBackup(backup, await findAuditLogs([log]));
+    await restoreBackup(prepared, { target: settings, force: true, file: 'store', actor: 'tester' });
+    cpSync(store, copy, { recursive: true });
+  });
+  await setPolicy(restored, 'admins: [group:admins]\nrules: []\n', 1n);
+  await restored.putUser('ada', { disabled: true });
+  const at = await restart(() => [rmSync(store, { recursive: true }), cpSync(copy, store, { recursive: true })]);
+  assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada')], [undefined, [403]]);
+  assert.deepEqual(at.registry.services.activePolicy.rules.policy.rules, []);
+});
+
 test('the audit log reveals a rollback that took the checkpoint file with it', async (t) => {
   const { checkpoint, rollBack } = await openLoneRegistry(t, undefined, (at) =>
     sleep(1_100).then(() => disableBob(at)),
