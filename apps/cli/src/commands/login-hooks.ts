@@ -42,6 +42,8 @@ export function addLoginHooks(
     assertAllowedIfDelegated(command);
     await refreshCopy();
     program.setOptionValue('currentAtStart', unlessInvalid(currentProfile));
+    // A restore works on this machine's files, whichever profile is current.
+    if (command.name() === 'restore' && command.getOptionValue('online') !== true) return undefined;
     const deployment = await describeChangedDeployment(command);
     if (deployment !== undefined) note(deployment);
     const [use] = features.flatMap(({ loginUse }) => loginUse?.(command) ?? []);

@@ -109,7 +109,9 @@ async function visibleStateSince06(site: CompatibilityDeployment): Promise<reado
     outputs.push(await site.administer(...list.split(' '), 'ls', '--json'));
   // These two also show live state, which a restart changes.
   assert.match(await site.administer('addresses', 'ls', '--json'), /"state": ?"announced"/);
-  assert.match(await site.administer('machines', 'show', 'berlin/a1', '--json'), /"unattendedReturn": ?true/);
+  // The registry knows no root proxy address, so the live part is missing, and the status depends on the release.
+  const machine = await site.tryXylem(['machines', 'show', 'berlin/a1', '--json', ...site.adminFlags]);
+  assert.match(machine.out, /"unattendedReturn": ?true/);
   return outputs.map((output): unknown => JSON.parse(output));
 }
 

@@ -141,7 +141,7 @@ test('the Apps page reports a failed change of a client, and turns the client of
   await admin.route(/PutOpenIdClient/, (route) => route.abort());
   await press(admin, 'Replace secret: git.localhost');
   await press(admin, 'Replace secret');
-  await admin.getByRole('dialog').getByText('Cannot reach the root proxy').waitFor();
+  await admin.getByRole('dialog').getByText('the outcome is unknown').waitFor();
   await press(admin, 'Turn off: git.localhost');
   await press(admin, 'Turn off');
   await admin.getByRole('button', { name: 'Set up OpenID: git.localhost' }).waitFor();

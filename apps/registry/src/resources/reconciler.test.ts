@@ -218,7 +218,7 @@ test('withdraws access with the same revocations and audit events as the other c
     const events = bench
       .readAudit()
       .slice(skip)
-      .filter(({ kind }) => kind !== 'resources.applied');
+      .filter(({ kind }) => kind !== 'resources.applied' && kind !== 'backup.created');
     const revocations = (await listStoredValues(store, REVOCATIONS_PREFIX)).map((text) => JSON.parse(text));
     return {
       events: events.map(({ kind, actor, subject, details }) => JSON.stringify([kind, actor, subject, details])).sort(),

@@ -142,7 +142,7 @@ export class DatabaseDeployment {
   /** Sets the policy. It reaches the agents shortly afterwards. */
   async setRules(rules: readonly object[]): Promise<void> {
     const policy = JSON.stringify({ ...this.#options.policyKeys, rules });
-    await this.#run(['policy', 'set', '-', ...this.joined.adminFlags], policy);
+    await this.#run(['policy', 'set', '-', '--yes', ...this.joined.adminFlags], policy);
   }
 
   /** Runs a command on the machine of the agent a1. */

@@ -76,7 +76,11 @@ async function kubectl(...args: readonly string[]): Promise<string> {
 
 /** Sets the policy, and returns the output of `kubectl auth whoami` once it matches. */
 async function changeGroups(groups: readonly string[], expected: RegExp): Promise<void> {
-  const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], policy(...groups));
+  // One test kills a root proxy, which then confirms no change.
+  const set = await deployment.xylem(
+    ['policy', 'set', '-', '--allow-partial', ...deployment.adminFlags],
+    policy(...groups),
+  );
   assert.equal(set.status, 0, set.err);
   await eventually(() => kubectl('auth', 'whoami'), expected, LONG_WAIT);
 }

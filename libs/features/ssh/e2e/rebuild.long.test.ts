@@ -50,7 +50,7 @@ test('an SSH server accepts logins after machines rm and join, but not after sit
   await trust();
   assert.equal(await answer(), 'accepted');
   const removal = await deployment.administer('machines', 'rm', 'berlin/a1', '--yes');
-  assert.match(removal.err, /to retire the keys now: xylem machines rm berlin$/m);
+  assert.match(removal.err, /to end them now: xylem machines rm berlin$/m);
   await build();
   assert.equal(await answer(), 'accepted');
 
