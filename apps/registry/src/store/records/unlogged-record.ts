@@ -1,6 +1,5 @@
-import { parseJson } from '@xylem/base';
 import type { KeyValue } from '@xylem/store/types';
-import { STAMPS_PREFIX, findLastWrite } from '../checkpoints.ts';
+import { findLastWrite } from '../checkpoints.ts';
 
 /**
  * One record for each registry that has acted while it could not write its audit log, by the registry's ID. The value
@@ -26,9 +25,6 @@ export function hasWritesUntil(
   untilMs: number | undefined,
 ): boolean {
   if (untilMs === undefined) return false;
-  const own = backup.records.filter(
-    ({ key, value }) => key.startsWith(STAMPS_PREFIX) && Object(parseJson(value)).registry === registry,
-  );
   // A store that was rolled back can have later writes, and still lack this one.
-  return (findLastWrite(own, backup.createdAtMs + 1) ?? 0) >= untilMs;
+  return (findLastWrite(backup.records, backup.createdAtMs + 1, registry) ?? 0) >= untilMs;
 }
