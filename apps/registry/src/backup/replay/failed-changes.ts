@@ -1,4 +1,4 @@
-/** A change that was reported as failed may have been stored all the same, so what it withdrew is withdrawn. */
+/** Replays a withdrawal that was reported as failed, because the store may have applied it. */
 import { userKey } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';

@@ -19,7 +19,7 @@ const indexes = new WeakMap<AddressReport, HostIndex>();
  * serve it. Agents do not report the paths of Unix sockets, so those are not compared.
  *
  * @param listAgents Returns the agents of the target's site. It is called only if a rule closes an upstream.
- * @param rules The rules in force for a user at the target's site.
+ * @param rules The rules that currently apply to a user at the target's site.
  */
 export function findReservation(
   listAgents: () => readonly AgentOffer[],
