@@ -72,12 +72,14 @@ before(async () => {
     listen: root,
     peer: { listen: await freeAddress() },
     tls: await issue('p1', { kind: 'proxy', proxy: 'p1' }),
+    identity: { dir: join(tempDir, 'p1') },
   });
   const agent = await services.start('leaf-agent', {
     leaf: 'berlin',
     agent: 'a1',
     root,
     tls: await issue('a1', { kind: 'agent', leaf: 'berlin', agent: 'a1' }),
+    identity: { dir: join(tempDir, 'a1') },
     nodes: [{ name: 'web', ports: [{ port: 80, address: nodeAddress }] }],
   });
   await eventually(async () => (await dialAs('alice')).status === 0, { describe: () => agent.output() });
