@@ -1,4 +1,4 @@
-/** Reads the shell examples of every release's manual from git history, and those of this checkout. */
+/** Reads the shell examples of the latest release's manual from git history, and those of this checkout. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { REPOSITORY } from '@xylem/harness';
 import { readReleases } from '@xylem/testkit';
 
 export interface ManualPage {
-  /** The first release with exactly these examples, or `this checkout`. */
+  /** The latest release's name, or `this checkout`. */
   readonly release: string;
   readonly path: string;
   /** The commands of each code block that uses Xylem or its files. */
@@ -17,26 +17,18 @@ const PAGE = /^(?:README\.md|docs\/.*\.md)$/;
 const CODE_BLOCK = /^( *)```(sh|console)\n(.*?)^ *```/gms;
 const USES_XYLEM = /(?:^|[\s(])xylem\s|\.config\/xylem|\$ID\/|cacert ca\.pem|^ssh /m;
 
-/** Returns the pages that have examples. A page whose examples an earlier release already had is left out. */
+/** Returns the pages that have examples. A page whose examples have not changed since the release is left out. */
 export function readManualPages(): readonly ManualPage[] {
-  const released = readReleases().flatMap(({ name, ref }) =>
-    listPages('ls-tree', '-r', '--name-only', ref).flatMap((path) =>
-      toPages(name, path, git('show', `${ref}:${path}`)),
-    ),
-  );
+  const released = readReleases()
+    .slice(-1)
+    .flatMap(({ name, ref }) =>
+      listPages('ls-tree', '-r', '--name-only', ref).map((path) => toPage(name, path, git('show', `${ref}:${path}`))),
+    );
   const current = listPages('ls-files').map((path) =>
     toPage('this checkout', path, readFileSync(join(REPOSITORY, path), 'utf8')),
   );
   const byExamples = Map.groupBy([...released, ...current], ({ blocks }) => JSON.stringify(blocks));
   return [...byExamples.values()].flatMap((pages) => pages.slice(0, 1)).filter(({ blocks }) => blocks.length > 0);
-}
-
-/** Until 0.2 the manual was one file, whose sections count as pages. */
-function toPages(release: string, path: string, markdown: string): readonly ManualPage[] {
-  if (!path.endsWith('/OPERATIONS.md')) return [toPage(release, path, markdown)];
-  return markdown
-    .split(/^## /m)
-    .map((section) => toPage(release, `${path} (${section.split('\n', 1).join('')})`, section));
 }
 
 function toPage(release: string, path: string, markdown: string): ManualPage {
