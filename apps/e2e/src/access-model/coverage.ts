@@ -103,7 +103,7 @@ export const ADMIN_METHODS: Readonly<
     Coverage
   >
 > = {
-  addToken: ['addSiteProxy'],
+  addToken: ['addSiteProxy', 'addTokyoToken'],
   listTokens: READS,
   getAddresses: READS,
   addAddress: ADDRESS,
@@ -114,7 +114,7 @@ export const ADMIN_METHODS: Readonly<
   acceptRollback: { unmodelled: 'runs the replay of a restore, as the automatic acceptance does' },
   removeRegistry: { unmodelled: 'changes no access' },
   testReceiver: RECEIVER,
-  removeToken: ENROLS,
+  removeToken: ['endTokyoToken'],
   addFleetToken: ENROLS,
   listDevices: READS,
   decideDevice: ['lateReturn'],
@@ -211,8 +211,8 @@ export const USER_METHODS: Readonly<Record<keyof typeof UserService, Coverage>> 
 
 /** Every change of access is audited, so this table also covers what users do themselves and what time does. */
 export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
-  'token.added': ENROLS,
-  'token.removed': ENROLS,
+  'token.added': ['addTokyoToken'],
+  'token.removed': ['endTokyoToken'],
   'device.requested': ['lateReturn'],
   'device.approved': ['lateReturn'],
   'device.denied': ['lateReturn'],

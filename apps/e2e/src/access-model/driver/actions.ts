@@ -1,6 +1,6 @@
 /** Performs each action on the deployment. An action uses the CLI where the CLI has a part in its meaning. */
 import { randomUUID } from 'node:crypto';
-import { existsSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { status as Status } from '@grpc/grpc-js';
@@ -91,8 +91,16 @@ function changeUser(
   return deployment.putUser({ name, replace: true, keepGroups: true, ...fields });
 }
 
-async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: State): Promise<void> {
+async function readmitTokyo(
+  deployment: ModelDeployment,
+  { isNewcomer }: Actions['readmitTokyo'],
+  { labels }: State,
+): Promise<void> {
   await deployment.stopAgent('tokyo');
+  if (isNewcomer) {
+    deployment.tokyo.agent = `a${Number(deployment.tokyo.agent.slice(1)) + 1}`;
+    rmSync(join(deployment.directory, 'tokyo'), { recursive: true, force: true });
+  }
   // The registry refuses a rule whose label contradicts the site's.
   if ('env' in labels.tokyo) await setLabel(deployment, { on: 'tokyo', key: 'env', value: 'prod' });
   await deployment.registry.call(WorkloadService.removeWorkloadRule, { name: WORKLOAD_RULE });
@@ -100,6 +108,16 @@ async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: 
   await deployment.joinTokyo();
   await setLabel(deployment, { on: 'tokyo', key: 'env', value: 'prod' });
   await deployment.startAgent('tokyo');
+}
+
+/** A registry ends a site in its next periodic check, and logs that as another revocation of the last machine. */
+async function endTokyoToken({ registry, directory, tokyo }: ModelDeployment, _: object, state: State): Promise<void> {
+  const log = join(directory, 'registry.audit');
+  const start = readFileSync(log).length;
+  if (state.tokyoToken === 'brief') await sleep(Math.max(0, Number(tokyo.token.expiresAtMs) - Date.now()));
+  else await registry.call(AdminService.removeToken, { fingerprint: tokyo.token.fingerprint });
+  const hasEnded = (): boolean => readFileSync(log).includes(`"leaf/tokyo/agent/${tokyo.agent}"`, start);
+  if (state.tokyoRemoval === 'postponed') await eventually('the end of tokyo', hasEnded);
 }
 
 /** Starts the registry on a rolled-back store, and stops it again unless it accepts the rollback by itself. */
@@ -121,6 +139,8 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
   if (Object.keys(state.owner).length > 0) await deployment.restrictSite({});
   if (state.isBrief) await deployment.startRegistry(false);
   await finishRotation(deployment, state);
+  if (state.tokyoToken !== undefined)
+    await deployment.registry.call(AdminService.removeToken, { fingerprint: deployment.tokyo.token.fingerprint });
   if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
   for (const login of state.logins.keys()) deployment.people.forget(login);
   for (const user of state.users.keys()) await removeUser(deployment, { user }, state);
@@ -353,10 +373,18 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     await deployment.joinTokyo();
     await deployment.startAgent('tokyo');
   },
-  revokeTokyo: (deployment, { command }) =>
-    command === 'sites rm'
-      ? deployment.registry.call(AdminService.removeSite, admin.RemoveSiteRequest.fromPartial({ leaf: 'tokyo' }))
-      : revoke(deployment, 'leaf/tokyo/agent/a1'),
+  async addTokyoToken({ registry, tokyo }, { isBrief }) {
+    const ttlSeconds = isBrief ? BRIEF_APPROVAL_MS / 1_000 : 3_600;
+    const request = { role: admin.Role.ROLE_AGENT, leaf: 'tokyo', name: 'spare', ttlSeconds };
+    tokyo.token = await registry.call(AdminService.addToken, admin.AddTokenRequest.fromPartial(request));
+  },
+  endTokyoToken,
+  revokeTokyo(deployment, { command }) {
+    const { agent } = deployment.tokyo;
+    if (command === 'identities revoke') return revoke(deployment, `leaf/tokyo/agent/${agent}`);
+    const request = { leaf: 'tokyo', agent: command === 'machines rm' ? agent : '', checkOnly: false };
+    return deployment.registry.call(AdminService.removeSite, request);
+  },
   readmitTokyo,
   rotateCa,
   retireCa: rotateCa,

@@ -104,6 +104,8 @@ export class ModelDeployment {
   readonly requestIds = new Map<string, string>();
   /** When the audit log was last searched for sessions, or the deployment was reset. */
   sessionsSince = new Date();
+  /** The name of tokyo's latest machine, and the latest join token of another one. */
+  readonly tokyo = { agent: 'a1', token: admin.AddTokenResponse.fromPartial({}) };
   readonly #parts: Parts;
   readonly #running = new Map<string, Service>();
   /** The socket through which berlin's agent hands over. */
@@ -338,6 +340,7 @@ export class ModelDeployment {
       drain: { deadlineMs: 500 },
     };
     const tokyo = {
+      agent: this.tokyo.agent,
       identity: { dir, idTokenFile: this.#writeIdToken(), pin: formatCaPin(this.registry.trust) },
       nodes: [listed('app', LOOPBACK), { name: 'canary', ports }],
     };
@@ -368,7 +371,13 @@ export class ModelDeployment {
   /** Gets a certificate for tokyo's agent, which must be stopped. Rejects with an EnrolmentError. */
   async joinTokyo(): Promise<void> {
     const idToken = async (): Promise<Secret<string>> => new Secret(this.#parts.issuer.sign({ aud: AUDIENCE }));
-    const agent = { domain: DOMAIN, leaf: 'tokyo', name: 'a1', idToken, pin: formatCaPin(this.registry.trust) };
+    const agent = {
+      domain: DOMAIN,
+      leaf: 'tokyo',
+      name: this.tokyo.agent,
+      idToken,
+      pin: formatCaPin(this.registry.trust),
+    };
     await joinByIdToken(agent, join(this.directory, 'tokyo'), toEnrolmentAddresses(this.registry.addresses.enrol));
   }
 

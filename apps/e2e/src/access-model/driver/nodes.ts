@@ -131,7 +131,8 @@ export class Nodes {
         'echo',
         address,
       );
-    await this.#listen(serveHttp(createHttpServer(), identifyAppClient), 'http', WEB_ADDRESS);
+    for (const address of [LOOPBACK, WEB_ADDRESS])
+      await this.#listen(serveHttp(createHttpServer(), identifyAppClient), 'http', address);
     await this.#startApiServer();
     const udp = createSocket('udp4');
     // The source port identifies the agent's flow.

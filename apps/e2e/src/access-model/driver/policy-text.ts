@@ -31,7 +31,7 @@ export interface PolicyContext {
 
 /** @param expiring Overrides the `until` of one rule. */
 export function formatPolicy(
-  { rules, apps, secondApp, plainHeaders, recordings, admins = [], ...rest }: Policy,
+  { rules, apps, appSite, secondApp, plainHeaders, recordings, admins = [], ...rest }: Policy,
   context: PolicyContext,
   expiring?: { readonly rule: string; readonly at: Date },
 ): string {
@@ -52,7 +52,12 @@ export function formatPolicy(
     // An administrator can revoke an approval even after its rule has been removed.
     admins: [...admins, KEEPER],
     apps: (apps ?? secondApp) && {
-      [APP_HOSTS.first]: apps && { upstream, signInTtl, exclusive: false, plainIdentityHeaders: plainHeaders },
+      [APP_HOSTS.first]: apps && {
+        upstream: appSite === 'tokyo' ? context.nodes.locate('app:http').text : upstream,
+        signInTtl,
+        exclusive: false,
+        plainIdentityHeaders: plainHeaders,
+      },
       [APP_HOSTS.second]: secondApp && { upstream, exclusive: secondApp === 'exclusive' },
     },
     recordings: recordings && { recipients: [context.recordings.recipient] },

@@ -4,7 +4,7 @@ import { when } from './effect.ts';
 import type { Effect, Effects } from './effect.ts';
 import { MACHINE_EFFECTS } from './machine.ts';
 import { CLIENT_EFFECTS } from './openid.ts';
-import { REQUEST_EFFECTS, removeRequests } from './requests.ts';
+import { REQUEST_EFFECTS } from './requests.ts';
 import { listGainers, restore, takeBackup } from './restore.ts';
 import {
   isAdministrator,
@@ -19,7 +19,7 @@ import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from '.
 import type { State, User, Verdict, Scope } from './state.ts';
 import { UNCONFIRMED, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation, NewUser } from './steps.ts';
-import { hostOf } from './world.ts';
+import { TOKYO_EFFECTS } from './tokyo.ts';
 import { applyForm } from './forms.ts';
 
 const always = (): true => true;
@@ -85,6 +85,7 @@ function giveInvitation(state: State, user: User): void {
 
 /** The keys, client and long sign-ins of an app end with it, and an app ends the publication at its name. */
 function setPolicy(state: State, policy: State['policy']): void {
+  if (policy.appSite !== state.policy.appSite) state.published.delete('published-app');
   state.policy = policy;
   if (policy.apps !== 'lasting')
     for (const login of state.logins.values()) login.longSignIn = login.age === 'lapsed' ? 'ended' : 'unknown';
@@ -511,31 +512,9 @@ const DEPLOYMENT_EFFECTS = {
       labels[on] = Object.fromEntries(value === undefined ? others : [...others, [key, value]]);
     },
   }),
-  addSiteProxy: {
-    succeeds: ({ isTokyoRevoked, caPhase }) => when(!isTokyoRevoked && caPhase === 'steady'),
-    apply: (state) => void (state.hasSiteProxy = true),
-  },
   setUplink: {
     succeeds: (state, { uplink }) => when(uplink === 'up' || state.uplink === (uplink === 'cut' ? 'up' : 'cut')),
     apply: (state, { uplink }) => void (state.uplink = uplink),
-  },
-  renewTokyo: { succeeds: (state) => !state.isTokyoRevoked, apply: nothing },
-  revokeTokyo: withdrawal({
-    succeeds: (state) => when(!state.isTokyoRevoked),
-    apply(state, { command }) {
-      state.isTokyoRevoked = true;
-      if (command !== 'sites rm') return;
-      state.labels.tokyo = {};
-      state.hasSiteProxy &&= false;
-      removeRequests(state, ({ targets = [] }) => targets.some((target) => hostOf(target) === 'app'));
-    },
-  }),
-  readmitTokyo: {
-    succeeds: (state) => when(state.isTokyoRevoked),
-    apply(state) {
-      state.isTokyoRevoked = false;
-      state.labels.tokyo = { ...state.labels.tokyo, env: 'prod' };
-    },
   },
   rotateCa: {
     succeeds: ({ caPhase, isBrief }) => when(caPhase !== 'signing' && !isBrief),
@@ -591,6 +570,7 @@ const EFFECTS: Effects = {
   ...describeBrowser({ ...USER_EFFECTS, ...LOGIN_EFFECTS }),
   ...REQUEST_EFFECTS,
   ...MACHINE_EFFECTS,
+  ...TOKYO_EFFECTS,
   ...CLIENT_EFFECTS,
   ...DEPLOYMENT_EFFECTS,
   apply: {

@@ -59,6 +59,8 @@ export interface Policy {
   readonly requireMfa?: readonly string[];
   /** Serves `web:http` as the first web app. A `lasting` one has a long `signInTtl`, and a `shortened` one a minute. */
   readonly apps?: true | 'lasting' | 'shortened';
+  /** Moves the first app to `app:http`. Only its keys are modelled there. */
+  readonly appSite?: 'tokyo';
   /** Serves the same port as the second app, under the host name of `published-host`. */
   readonly secondApp?: 'shared' | 'exclusive' | undefined;
   /** Sets `plainIdentityHeaders` for the first app. */
@@ -289,6 +291,10 @@ export interface State {
   /** Whether each person whom the identity provider has provisioned is active. */
   readonly provisioned: Map<string, boolean | 'deleted'>;
   isTokyoRevoked: boolean;
+  /** Set while the next machine to join tokyo can keep its publications. A `postponed` end waits for `tokyoToken`. */
+  tokyoRemoval: 'postponed' | 'reversible' | undefined;
+  /** An unused join token of another machine of tokyo. */
+  tokyoToken: Exclude<Age, 'lapsed'> | undefined;
   /** Whether the latest site proxy of tokyo is valid, if there has been one. */
   hasSiteProxy: boolean | undefined;
   uplink: Uplink;
@@ -325,6 +331,8 @@ export function createState(): State {
     issued: { secrets: new Set(), invitations: new Set() },
     provisioned: new Map(),
     isTokyoRevoked: false,
+    tokyoRemoval: undefined,
+    tokyoToken: undefined,
     hasSiteProxy: undefined,
     uplink: 'up',
     caPhase: 'steady',

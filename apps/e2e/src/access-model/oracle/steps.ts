@@ -176,9 +176,14 @@ export interface Actions {
   setUplink: { readonly uplink: Uplink };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
   renewTokyo: object;
-  revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };
-  /** Replaces tokyo's workload rule, which lets its agent join again. */
-  readmitTokyo: object;
+  /** Adds a join token for another machine of tokyo, which never uses it. */
+  addTokyoToken: { readonly isBrief?: true };
+  /** Revokes that token, or waits until a brief one has expired. */
+  endTokyoToken: object;
+  /** `machines rm` names tokyo's only machine. */
+  revokeTokyo: { readonly command: 'identities revoke' | 'machines rm' | 'sites rm' };
+  /** Replaces tokyo's workload rule, which lets its agent join again. A newcomer has a new name. */
+  readmitTokyo: { readonly isNewcomer?: true };
   /** Takes step 1 or 2 of a CA rotation, and waits until the services have renewed. */
   rotateCa: object;
   /** Takes step 3. */

@@ -11,7 +11,7 @@ export const HOSTS: Readonly<Record<Host, { readonly site: Site; readonly servic
   web: { site: 'berlin', services: ['ssh', 'ssh2', 'echo', 'http', 'udp'] },
   db: { site: 'berlin', services: ['echo'] },
   address: { site: 'berlin', services: ['ssh', 'echo', 'http', 'udp'] },
-  app: { site: 'tokyo', services: ['echo'] },
+  app: { site: 'tokyo', services: ['echo', 'http'] },
   kubernetes: { site: 'berlin', services: ['api'] },
   orders: { site: 'berlin', services: ['sql'] },
 };

@@ -20,6 +20,7 @@ import { PIN_OPENINGS, pinOnPaths } from './pin-openings.ts';
 import { OPENID_OPENINGS } from './openid-openings.ts';
 import { KEY_OPENINGS } from './key-openings.ts';
 import { APP_OPENINGS, LONG_APP_OPENINGS } from './app-openings.ts';
+import { LONG_SITE_OPENINGS, SITE_OPENINGS } from './site-openings.ts';
 
 /** Tries each path that needs no other connection. Standby, `ssh-local` and databases have their own openings. */
 function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
@@ -448,16 +449,7 @@ const IDENTITY_OPENINGS = {
     echo(CI),
     PUBLISHED,
   ],
-  'removed-site': [
-    { do: 'addSiteProxy' },
-    { do: 'revokeTokyo', command: 'identities revoke' },
-    { check: 'siteProxy' },
-    { do: 'readmitTokyo' },
-    { do: 'revokeTokyo', command: 'sites rm' },
-    { check: 'siteProxy' },
-    { do: 'readmitTokyo' },
-    { check: 'siteProxy' },
-  ],
+  ...SITE_OPENINGS,
   restore: [
     policy([EVERYTHING], { admins: ['dave'] }),
     ...join(ALICE, 'dev'),
@@ -784,6 +776,7 @@ export const OPENINGS = {
     ...LONG_DELEGATION_OPENINGS,
     ...LONG_LASTING_OPENINGS,
     ...LONG_APP_OPENINGS,
+    ...LONG_SITE_OPENINGS,
     'withdrawn-node-on-every-path': [
       policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
       { do: 'label', on: 'berlin', key: 'env', value: 'test' },

@@ -151,7 +151,7 @@ function editRules(random: Random, { rules }: Policy): readonly Rule[] {
 
 const EDITS: Readonly<
   Record<
-    Exclude<keyof Policy, 'secondApp' | 'plainHeaders'>,
+    Exclude<keyof Policy, 'appSite' | 'secondApp' | 'plainHeaders'>,
     readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]
   >
 > = {

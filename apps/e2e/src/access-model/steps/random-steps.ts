@@ -277,6 +277,9 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   renewTokyo: [0.7, none],
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],
+  // The end of a site follows that of its token by seconds, which only the openings wait for.
+  addTokyoToken: [0, none],
+  endTokyoToken: [0, none],
   rotateCa: [(source) => (source.state.caPhase === 'steady' ? slow(0.6)(source) : 10), none],
   retireCa: [({ state }) => (state.caPhase === 'signing' ? 10 : 0), none],
   distrustCa: [({ state }) => (state.caPhase === 'signing' ? 10 : 0), none],
