@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
+import { DOMAIN } from '../testing/enrolment.ts';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
 import { startRegistryWithCa, embedded, createTempDir, STORES } from '../testing/world.ts';
 
@@ -48,3 +51,24 @@ for (const place of ['the data directory', 'backup.dir']) {
     );
   });
 }
+
+test('with an external CA, a lost store is refused once it has been backed up', async (t) => {
+  const dataDir = await createTempDir(t);
+  const issuer = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const { ca, cert, key } = await issuer.issue({ kind: 'registry', registry: 'r1' }, 3_600_000);
+  mkdirSync(join(dataDir, 'tls'));
+  const write = (name: string, text: string): string => {
+    writeFileSync(join(dataDir, 'tls', name), text, { mode: 0o600 });
+    return join(dataDir, 'tls', name);
+  };
+  const tls = { ca: write('ca.pem', ca), cert: write('cert.pem', cert), key: write('key.pem', key.reveal()) };
+  write('identity.json', '');
+  const settings = { dataDir, tls, backup: undefined };
+  const first = await startRegistryWithCa(t, 'r1', await embedded(t), settings);
+  await eventually(() => readdirSync(dataDir, { recursive: true }).some((name) => name.endsWith('.backup')));
+  await first.kill();
+  await assert.rejects(
+    startRegistryWithCa(t, 'r1', await embedded(t), settings),
+    /refusing to start with an empty store.*xylem restore --config FILE \S+\.backup$/,
+  );
+});

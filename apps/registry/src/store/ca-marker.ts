@@ -13,15 +13,21 @@ const MAX_NAMED = 5;
 /** Where a registry would find the traces of an earlier CA. */
 export interface CaTraces {
   readonly dataDir: string;
+  /** The operator's own credentials may then be in the data directory of a new deployment. */
+  readonly hasExternalCa: boolean;
   /** Returns the newest backup, which the backups of a new CA would replace, and the command that restores it. */
   readonly findBackup: () => Promise<Readonly<Record<'backup' | 'command', string>> | undefined>;
 }
 
 /**
  * Rejects with an OperatingError if the store has no CA but there is evidence that the deployment had one before.
- * Creating a new CA would lock out every existing agent and user, while the registry would appear healthy.
+ * Creating a new CA would lock out every existing agent and user, while the registry would appear healthy. With an
+ * external CA, the backups of the empty store would replace those of the lost one.
  */
-export async function assertNoEarlierCa(store: RegistryStore, { dataDir, findBackup }: CaTraces): Promise<void> {
+export async function assertNoEarlierCa(
+  store: RegistryStore,
+  { dataDir, hasExternalCa, findBackup }: CaTraces,
+): Promise<void> {
   // Check the files before listing the store. A registry stores a new CA before it writes these files, so if another
   // registry has just written them, the listing includes its CA.
   const files = findCaFiles(dataDir);
@@ -29,11 +35,21 @@ export async function assertNoEarlierCa(store: RegistryStore, { dataDir, findBac
   const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
   // Another registry has just created the CA.
   if (keys.includes(TRUST_KEY)) return;
-  const traces = [...(backup === undefined ? [] : [backup]), ...files, ...keys.map((key) => `the record ${key}`)];
+  const others = hasExternalCa ? [] : [...files, ...keys.map((key) => `the record ${key}`)];
+  const traces = backup === undefined ? others : [backup, ...others];
   if (traces.length === 0) return;
+  const [problem, effect] = hasExternalCa
+    ? [
+        'refusing to start with an empty store: a backup of an earlier store exists',
+        'the policy and revocations are lost',
+      ]
+    : [
+        'refusing to create a new CA: the store has no CA, but data from an earlier CA exists',
+        'every machine must join again',
+      ];
   throw new OperatingError(
-    `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${listFirst(traces, MAX_NAMED)}; ` +
-      `to start over, so that every machine must join again, use an empty data directory and an empty store${backup === undefined ? '' : ', and move the backups away'}; ` +
+    `${problem}: ${listFirst(traces, MAX_NAMED)}; ` +
+      `to start over, so that ${effect}, use an empty data directory and an empty store${backup === undefined ? '' : ', and move the backups away'}; ` +
       `otherwise check the store settings, or ${command === undefined ? 'run xylem restore with a backup' : `restore the newest backup: ${command}`}`,
   );
 }

@@ -15,27 +15,23 @@ import type { CaTraces } from '../../store/ca-marker.ts';
 /**
  * Loads or creates the CA record. Rejects with an OperatingError if the store is unreachable for a minute.
  *
- * @param traces Where to search for traces of an earlier CA, or undefined when an external CA is used.
+ * @param traces Where to search for traces of an earlier CA.
  * @param onAwaited Called once if the first attempt to reach the store fails.
  */
 export async function awaitTrust(
   store: RegistryStore,
   domain: string,
-  traces: CaTraces | undefined,
+  traces: CaTraces,
   onAwaited: (detail: string) => void,
 ): Promise<TrustRecord> {
   return awaitStore(() => loadOrCreateTrust(store, domain, traces), onAwaited);
 }
 
 /** Reads the CA record, creating it if it is missing. If registries start concurrently, only one creates it. */
-async function loadOrCreateTrust(
-  store: RegistryStore,
-  domain: string,
-  traces: CaTraces | undefined,
-): Promise<TrustRecord> {
+async function loadOrCreateTrust(store: RegistryStore, domain: string, traces: CaTraces): Promise<TrustRecord> {
   const read = await store.read(TRUST_KEY, decodeTrust);
   if (read.record !== undefined) return read.record;
-  if (traces !== undefined) await assertNoEarlierCa(store, traces);
+  await assertNoEarlierCa(store, traces);
   const trust = createInitialTrust(await createRootCa(domain));
   return (await store.commit({ compares: [compareUnchanged(read)], steps: planNewDeployment(trust) }))
     ? trust

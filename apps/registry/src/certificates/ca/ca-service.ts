@@ -91,8 +91,8 @@ export class CaService {
   /** Loads or creates the CA. Rejects with an OperatingError if the store is unreachable for a minute. */
   static async open(options: CaServiceOptions): Promise<CaService> {
     const { store, domain, onEvent } = options;
-    const { hasExternalCa, adminDirectory, findBackup } = options;
-    const traces = hasExternalCa === true ? undefined : { dataDir: dirname(adminDirectory), findBackup };
+    const { hasExternalCa = false, adminDirectory, findBackup } = options;
+    const traces = { dataDir: dirname(adminDirectory), hasExternalCa, findBackup };
     const trust = await awaitTrust(store, domain, traces, (detail) => onEvent({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
     const own = await OwnIdentity.open({ ...options, keyring, now: () => Date.now() });
