@@ -74,7 +74,7 @@ test('three registries, of which the root proxies know only the first', async (t
       await etcdctl(deployment.storeEndpoint, [
         'put',
         `/xylem/authority/v1/registries/${id}`,
-        JSON.stringify({ id, address }),
+        JSON.stringify({ id, address, hasHeartbeat: true }),
       ]);
     const remedy = new RegExp(
       `^0 .*warn +membership: .*61 registries are not running.*xylem (identities rm .*?r3)`,

@@ -24,7 +24,8 @@ test("a drill keeps the users, but nothing with which it could act in the origin
   ];
   const keys = [userKey('bob'), ADDRESSES_KEY, ORIGINAL_KEY, HOLD_KEY, ...prefixes.map((prefix) => `${prefix}x`)];
   const given = [trustRecord(root), ...keys.map((key) => ({ key, value: '{}' }))];
-  const { records } = await isolateForDrill({ domain, records: given });
+  const { records, registries } = await isolateForDrill({ domain, records: given, registries: ['r2'] });
+  assert.equal(registries, undefined);
   assert.deepEqual(
     records.map(({ key }) => key),
     [userKey('bob'), TRUST_KEY],

@@ -41,7 +41,7 @@ export async function isolateForDrill<Given extends Backup>(backup: Given): Prom
     throw new BackupError("the backup's CA key does not match its certificate; use another backup");
   const trust = { ...createInitialTrust(await createRootCa(backup.domain)), generation: original.generation };
   const kept = backup.records.filter(({ key }) => !OMITTED_PREFIXES.some((prefix) => key.startsWith(prefix)));
-  return { ...backup, records: [...kept, { key: TRUST_KEY, value: encodeRecord(trust) }] };
+  return { ...backup, registries: undefined, records: [...kept, { key: TRUST_KEY, value: encodeRecord(trust) }] };
 }
 
 function hasMatchingKey({ pem, key }: TrustRoot): boolean {

@@ -9,6 +9,7 @@ import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { readCheckpointFile } from '../store/checkpoints.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
+import { buildStoppedRegistries } from '../store/records/roster-record.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
@@ -60,6 +61,7 @@ export async function restoreBackup(
   const request = {
     records: [
       ...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY).map(markHistoryInterrupted),
+      ...buildStoppedRegistries(backup.registries ?? [], Date.now()),
       restoreNotice(backup, file, actor),
     ],
     minRevision: [...backup.reached, ...(held ? [held] : [])]

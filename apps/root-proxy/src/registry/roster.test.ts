@@ -37,3 +37,9 @@ for (const [name, unary, hasBucket, connections, files] of [
     const subjects = (gaps) => gaps.map((gap) => gap.split(' ')[2]);
     assert.deepEqual([subjects(connectionGaps), subjects(fileGaps)], [connections, files]);
   });
+
+test('a registry that a restore has listed without an address is named with the remedy', async (t) => {
+  const connections = new ClusterRoster({ addresses: [] }).openRegistries();
+  t.after(() => connections.close());
+  await assert.rejects(connections.find({ id: 'r2', address: '' }), /since the restore .* rm registry\/r2\)$/);
+});

@@ -114,8 +114,9 @@ export class ClusterRoster {
     return {
       find: ({ id, address: own }) =>
         Promise.any([own, ...addresses].map((address) => connect(address, id))).catch((cause: unknown) => {
+          const problem = own === '' ? 'it has not started since the restore' : `it is not reachable at ${own}`;
           const remedy = `if it is gone for good, copy its audit files, and run: xylem identities rm registry/${id}`;
-          throw new Error(`it is not reachable at ${own} (${remedy})`, { cause });
+          throw new Error(`${problem} (${remedy})`, { cause });
         }),
       close: () => dials.forEach(({ channel }) => channel.close()),
     };

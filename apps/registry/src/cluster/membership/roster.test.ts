@@ -13,10 +13,25 @@ const PROXY = {
   notAfterMs: 1,
 };
 
-for (const [name, { beatMs, hasHeartbeat = true, isStoreDown, proxy, storage }, warning, stoppedByMs] of [
+for (const [
+  name,
+  { beatMs, hasHeartbeat = true, isStoreDown, proxy, storage, kind = 'etcd' },
+  warning,
+  stoppedByMs,
+] of [
   ['a registry with a recent heartbeat', { beatMs: 20_000 }, /^$/],
   ['a silent registry', { beatMs: 1_000 }, /^registry r2 is not running, so .* rm registry\/r2$/, 31_000],
-  ['a registry that was downgraded', { beatMs: 1_000, hasHeartbeat: false }, /or older than release 0\.9/],
+  [
+    'a registry of release 0.8',
+    { beatMs: 1_000, hasHeartbeat: false },
+    /^(?!.* rm ).*0\.8 are running: r2; .*xylem audit/,
+  ],
+  [
+    'a registry that was restored into the embedded store',
+    { beatMs: 1_000, kind: 'embedded' },
+    /rm registry\/r2$/,
+    31_000,
+  ],
   ['a silent registry while the store fails', { beatMs: 1_000, isStoreDown: true }, /^$/],
   ['a stopped root proxy', { beatMs: 20_000, proxy: PROXY }, /^root proxy p2 is stopped, so .* rm proxy\/p2$/],
   ['a stopped root proxy with a bucket', { beatMs: 20_000, proxy: PROXY, storage: {} }, /^$/],
@@ -32,7 +47,7 @@ for (const [name, { beatMs, hasHeartbeat = true, isStoreDown, proxy, storage }, 
         id: 'r1',
         listen: { host: '127.0.0.1', port: 1 },
         enrol: { advertise: '127.0.0.1:1' },
-        store: { kind: 'etcd' },
+        store: { kind },
         storage,
       },
       store: {

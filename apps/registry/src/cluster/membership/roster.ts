@@ -6,7 +6,7 @@
  * a record of itself, and a heartbeat.
  */
 import type { AuditLog } from '@xylem/audit';
-import { parseJson } from '@xylem/base';
+import { listFirst, parseJson } from '@xylem/base';
 import type { RegistryRunner } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
 import { IDENTITIES_PREFIX, decodeIdentity, getLatestExpiry } from '@xylem/pki';
@@ -33,6 +33,7 @@ const CHECK_INTERVAL_MS = 5_000;
 const HEARTBEAT_MS = 10_000;
 /** A service that has been absent for this long is reported. A restart takes less. */
 const ABSENT_MS = 30_000;
+const MAX_NAMED = 5;
 /** Release 0.8 writes no `hasHeartbeat`, so after a downgrade an old heartbeat does not count. */
 const record = z.object({ id: z.string(), address: z.string(), hasHeartbeat: z.boolean().optional() });
 const heartbeat = z.object({ id: z.string(), atMs: z.number() });
@@ -65,7 +66,7 @@ export class ServiceRoster {
     let isStored = false;
     const check = async (): Promise<void> => {
       this.#findStoppedProxies();
-      if (settings.store.kind === 'embedded' || replica.rollbackError !== '') return;
+      if (replica.rollbackError !== '') return;
       const stored = store.mirror.get(this.#key);
       // Another address is overwritten only once, so that two registries with one ID do not write in turn for ever.
       isStored = stored === value || (isStored && stored !== undefined);
@@ -94,7 +95,9 @@ export class ServiceRoster {
     return new Map(all.filter(([, atMs]) => nowMs - (atMs ?? this.#startedAtMs) > ABSENT_MS));
   }
 
+  /** Writes nothing to the embedded store, which no other registry reads. Only a restore lists registries there. */
   #put(key: string, value: string): Promise<boolean> {
+    if (this.#deps.settings.store.kind === 'embedded') return Promise.resolve(true);
     return this.#deps.store
       .commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] })
       .catch(() => false);
@@ -114,9 +117,14 @@ export class ServiceRoster {
     const { otherRegistries, stoppedProxies } = this.list({ sinceMs: 0 });
     const registries = otherRegistries.map(({ id }) => id).filter((id) => this.#silent.has(id));
     const proxies = stoppedProxies.filter((name) => Date.now() - (this.#stopped.get(name) ?? Infinity) > ABSENT_MS);
-    const isUncertain = registries.some((id) => this.#silent.get(id) === undefined);
+    const old = this.#readOthers().flatMap(({ id, hasHeartbeat }) => (hasHeartbeat === true ? [] : id));
     return [
-      ...describeAbsent('registry', registries, `not running${isUncertain ? ', or older than release 0.9' : ''}`),
+      ...describeAbsent(
+        'registry',
+        registries.filter((id) => !old.includes(id)),
+        'not running',
+      ),
+      ...describeOld(registries.filter((id) => old.includes(id))),
       ...describeAbsent('proxy', proxies, 'stopped'),
     ];
   }
@@ -170,6 +178,14 @@ export class ServiceRoster {
   close(): void {
     clearInterval(this.#timer);
   }
+}
+
+/** Release 0.8 has no heartbeat, so only a search, which calls each registry, can tell whether these are running. */
+function describeOld(ids: readonly string[]): access.HealthProblem[] {
+  if (ids.length === 0) return [];
+  const problem = `cannot tell whether these registries of release 0.8 are running: ${listFirst(ids, MAX_NAMED)}`;
+  const detail = `${problem}; finish the upgrade, or run xylem audit, which names those that do not respond`;
+  return [{ component: 'membership', subject: 'registries of release 0.8', detail }];
 }
 
 function describeAbsent(kind: 'registry' | 'proxy', names: readonly string[], state: string): access.HealthProblem[] {
