@@ -116,7 +116,7 @@ test('a search of a deleted period is incomplete, and one of a retained period i
   assert.match(await search('2026-03-02', '2026-03-03', '--allow-partial'), /^0 .*old was denied access/s);
   for (const flags of [[], ['--sessions'], ['--json']]) {
     const output = await search('2026-02-01', '2026-02-02', ...flags);
-    assert.match(output, /^69 .*p1 no longer has its events from before 2026-03-02.*the search is incomplete/s);
+    assert.match(output, /^69 .*p1 lacks its events from before 2026-03-02.*the search is incomplete/s);
     assert.doesNotMatch(output, /no matching/);
   }
   const ask = (afterMs: number) => machine.run(['api', 'GET', `/v1/audit-events?user=none&afterMs=${afterMs}`]);

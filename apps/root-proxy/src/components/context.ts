@@ -1,4 +1,5 @@
 /** Opens what every component of a root proxy needs: telemetry, the audit log and the credentials. */
+import { existsSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
 import type { CloserStack, ProxyId } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
@@ -7,6 +8,7 @@ import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import type { LivenessConfig } from '@xylem/discovery';
 import { parseHostPort } from '@xylem/net';
+import { findIdentity } from '@xylem/pki';
 import { OperatingError, auditHooks, startTelemetry, credentialHooks, observeFileCredentials } from '@xylem/service';
 import { openBucketStorage } from '@xylem/service/storage';
 import type { Telemetry } from '@xylem/service';
@@ -102,14 +104,17 @@ export function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
   });
 }
 
-async function openOwnAudit(
-  { id, audit }: ProxyConfig,
+export async function openOwnAudit(
+  { id, audit, identity }: ProxyConfig,
   telemetry: Telemetry,
   owner: AuditDirectoryOwner | undefined,
   storage?: BucketStorage,
 ): Promise<AuditLog> {
   const hooks = { ...auditHooks(telemetry), owner, onOpened: storage?.uploadAudit, isOptional: !audit.required };
-  return openAudit({
+  const { file = '', isDefault } = audit;
+  // A certificate after the first shows that the root proxy has run before: as release 0.8, or on another disk.
+  const beginsLate = isDefault === true && !existsSync(file) && (findIdentity(identity.dir)?.facts.generation ?? 0) > 1;
+  const log = await openAudit({
     ...audit,
     file: audit.file,
     isIndexed: true,
@@ -117,6 +122,9 @@ async function openOwnAudit(
     instance: id,
     ...hooks,
   }).catch(rethrowForKey('audit.file'));
+  const details = { untilMs: Date.now() };
+  if (beginsLate) log.record({ kind: 'log.dropped', actor: 'root-proxy', subject: file, outcome: 'failed', details });
+  return log;
 }
 
 function rethrowForKey(key: string): (error: unknown) => never {

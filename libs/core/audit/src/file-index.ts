@@ -32,7 +32,7 @@ interface FileSummary {
   readonly anchor: string;
   /** The users that the lines name, in lower case and each between two quotation marks. Absent if there are too many. */
   readonly users?: string | undefined;
-  /** Whether the hash chain began in an earlier file. */
+  /** Whether the hash chain began in an earlier file, or the service ran before it had a file. */
   readonly isContinuation: boolean;
 }
 
@@ -64,6 +64,7 @@ const OCCURRED_AT = /"occurredAt":"([^"]{24})"/g;
 const DURATION = /"durationMs":(\d+)/g;
 const DIAL_WITHOUT_SESSION = /"dial\.(?:closed"|allowed",[^{\n]*"done")(?!.*?"(?:session|standby)":)/;
 const RECORDING = /"recording\.started",("actor":"[^"]*")(?:.*?("session":"[^"]+"))?/g;
+const LATE_START = /"kind":"log\.dropped",.*"details":\{"untilMs":/;
 const USER = /"(?:user(?:\/|":")|of":"|requester":")([^"]*)"/g;
 
 const indexes = new Map<string, AuditIndex>();
@@ -174,7 +175,7 @@ async function indexFile(path: string, earlier: FileSummary | undefined): Promis
     const chunk = await readText(file, offset, Math.min(size, offset + READ_BYTES));
     if (chunk === '') break;
     const text = offset + chunk.length === size ? chunk : chunk.slice(0, chunk.lastIndexOf('\n') + 1 || undefined);
-    if (offset === 0) isContinuation = Number(/^.*"sequence":(\d+),/.exec(text)?.[1]) > 1;
+    if (offset === 0) isContinuation = Number(/^.*"sequence":(\d+),/.exec(text)?.[1]) > 1 || LATE_START.test(text);
     blocks.push(...splitIntoBlocks(text, offset));
     if (users.size <= MAX_USERS) for (const [, user = ''] of text.matchAll(USER)) users.add(user);
     offset += text.length;

@@ -318,7 +318,7 @@ test('a search names a file that it cannot read, and a period that has been dele
     [{ afterMs: at(9) }, true],
     [{ beforeMs: at(9) }, true],
   ] as const) {
-    const gaps = isGap ? ['p1 no longer has its events from before 2026-01-01T10:00:00.000Z'] : [];
+    const gaps = isGap ? ['p1 lacks its events from before 2026-01-01T10:00:00.000Z'] : [];
     assert.deepEqual([...(await find([path], query)).gaps], gaps);
   }
   const early = access.SearchAuditRequest.fromPartial({ afterMs: at(9), enough: 9 });
@@ -364,4 +364,19 @@ test('a filtered search of a period with summarized visitors is incomplete', asy
     const { gaps } = await find([path], query);
     assert.equal(/only as totals/.test([...gaps].join()), hasGap);
   }
+});
+
+test('a period before the first line is a gap only if the service ran before it had the file', async (t) => {
+  const dropped = (details: object): string[] => {
+    const entry = { kind: 'log.dropped', actor: 'registry', subject: 'file', outcome: 'failed', details };
+    return [...formatAuditLines(Number(at(10)), { service: 'registry', instance: 'p1' }, entry)];
+  };
+  for (const [first, query, gaps] of [
+    [dropped({ untilMs: 1 }), { afterMs: at(9) }, 1],
+    [dropped({ untilMs: 1 }), { afterMs: at(10) }, 0],
+    [dropped({ untilMs: 1 }), {}, 0],
+    [dropped({ lines: 1 }), { afterMs: at(9) }, 0],
+    [[line(10)], { afterMs: at(9) }, 0],
+  ] as const)
+    assert.equal([...(await find([writeLog(t, [...first, line(20)])], query)).gaps].length, gaps);
 });

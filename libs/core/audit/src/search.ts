@@ -40,7 +40,7 @@ export async function searchAudit(
   if (!(await scanPieces(scan, selectPieces(log.files, request), service))) return scan.finish('paused');
   const keptFromMs = hasBucket ? 0 : findRetentionStart(log.files);
   if ([request.afterMs, request.beforeMs].some((ms) => ms > 0n && ms < keptFromMs))
-    scan.problems.add(`${service} no longer has its events from before ${new Date(keptFromMs).toISOString()}`);
+    scan.problems.add(`${service} lacks its events from before ${new Date(keptFromMs).toISOString()}`);
   return scan.finish('ended');
 }
 
@@ -50,7 +50,7 @@ async function waitForIndex(path: string): Promise<IndexedLog | undefined> {
   return Promise.race([indexAuditLog(path), late.promise]).finally(() => clearTimeout(timer));
 }
 
-/** Returns the time at which the log begins if older files were deleted, and otherwise 0. */
+/** Returns the time at which the log begins if earlier events are missing, and otherwise 0. */
 function findRetentionStart(files: readonly IndexedFile[]): number {
   const oldest = files.at(-1);
   return oldest?.isContinuation === true ? (oldest.blocks[0]?.[2] ?? 0) : 0;
