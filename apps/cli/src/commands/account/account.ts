@@ -199,7 +199,9 @@ async function printIdentity(directory: string, json: boolean | undefined, termi
   terminal.out(`${formatColumns(rows.map((row) => row.map(escapeUnprintable))).join('\n')}\n`);
 }
 
-function describeAccess({ groups, sshAccounts, hasPassword, issuer, passkeys, sshKeys }: AccountSummary): string[][] {
+function describeAccess(account: AccountSummary): string[][] {
+  const { groups, sshAccounts, moreSshAccounts, hasPassword, issuer, passkeys, sshKeys } = account;
+  const more = moreSshAccounts === undefined ? '' : ` and ${moreSshAccounts} more`;
   const methods = [
     hasPassword && 'password',
     issuer,
@@ -208,7 +210,7 @@ function describeAccess({ groups, sshAccounts, hasPassword, issuer, passkeys, ss
   ];
   return [
     ['groups', formatGroupList(groups) || '-'],
-    ...(sshAccounts === undefined ? [] : [['SSH accounts', sshAccounts.join(', ') || '-']]),
+    ...(sshAccounts === undefined ? [] : [['SSH accounts', sshAccounts.join(', ') + more || '-']]),
     ['logs in with', methods.filter(Boolean).join(', ') || '-'],
   ];
 }

@@ -176,6 +176,19 @@ describe('the account API', () => {
     assert.equal((await account()).code, 'revoked');
   });
 
+  it('counts the SSH accounts that it does not list', async (t) => {
+    const bench = await openBench(t);
+    const account = await bench.onboard();
+    const rules = Array.from(
+      { length: 101 },
+      (_, n) => `  - { name: r${n}, allow: [carol], leaves: ['*'], nodes: [db], logins: [u${n}] }\n`,
+    );
+    const request = { yaml: POLICY + rules.join(''), expectedVersion: 1n, checkOnly: false };
+    await bench.channel.unary(AdminService.setPolicy, request, 20_000);
+    const { sshAccounts, moreSshAccounts } = await account();
+    assert.deepEqual([sshAccounts.length, moreSshAccounts], [100, 3]);
+  });
+
   it('replaces a password only for the current one, and ends old logins', async (t) => {
     const bench = await openBench(t);
     const account = await bench.onboard();

@@ -227,7 +227,7 @@ export async function answerAccountRequest(
 }
 
 async function accountToWire(services: Services, record: UserRecord): Promise<wire.GetAccountResponse> {
-  const { sshAccounts = [], passkeys, mfa, ...account } = await describeAccount(services, record);
+  const { sshAccounts = [], moreSshAccounts = 0, passkeys, mfa, ...account } = await describeAccount(services, record);
   const factors = {
     passkeys: passkeys.map(({ name }) => name),
     passkeyIds: passkeys.map(({ id }) => id),
@@ -236,7 +236,7 @@ async function accountToWire(services: Services, record: UserRecord): Promise<wi
     isMfaRequired: mfa?.isRequired === true,
   };
   const isAuditor = services.activePolicy.mayAudit(record.name) && !account.isAdmin;
-  return { account: { ...account, sshAccounts, isAuditor, ...factors } };
+  return { account: { ...account, sshAccounts, moreSshAccounts, isAuditor, ...factors } };
 }
 
 /**
@@ -317,15 +317,17 @@ async function describeAccount(
   const nowMs = Date.now();
   const { policy } = activePolicy.rules;
   const policyGroups = [...policy.groups].flatMap(([group, members]) => (members.includes(record.name) ? [group] : []));
+  const accounts = listUserAccounts(
+    policy,
+    { user: record.name, groups: getUserGroups(record, nowMs), nowMs },
+    record.logins,
+  );
   return {
     user: record.name,
     groups: [...new Set([...getUserGroups(record, nowMs), ...policyGroups])].sort(),
     logins: record.logins ?? [],
-    sshAccounts: listUserAccounts(
-      policy,
-      { user: record.name, groups: getUserGroups(record, nowMs), nowMs },
-      record.logins,
-    ).slice(0, MAX_LISTED_ACCOUNTS),
+    sshAccounts: accounts.slice(0, MAX_LISTED_ACCOUNTS),
+    ...(accounts.length > MAX_LISTED_ACCOUNTS && { moreSshAccounts: accounts.length - MAX_LISTED_ACCOUNTS }),
     isAdmin: isEnabledAdmin(record, { policy, nowMs }),
     hasPassword: hasUsablePassword(record),
     issuer: record.password === undefined ? (record.external?.issuer ?? '') : '',

@@ -25,6 +25,8 @@ const accountSchema = z.object({
   logins: z.array(z.string()),
   /** The SSH accounts that the policy grants on at least some nodes. Absent in the responses of older registries. */
   sshAccounts: z.array(z.string()).optional(),
+  /** The number of further accounts, if `sshAccounts` leaves some out. */
+  moreSshAccounts: z.int().optional(),
   isAdmin: z.boolean(),
   hasPassword: z.boolean(),
   /** The user's OpenID provider, or an empty string for a local user. */

@@ -36,6 +36,8 @@ export interface Account {
   recoveryCodesLeft: number;
   /** The SSH accounts that the policy grants on at least one node; at most 100. */
   sshAccounts: string[];
+  /** The number of further accounts, which `ssh_accounts` leaves out. */
+  moreSshAccounts: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -662,6 +664,7 @@ function createBaseAccount(): Account {
     passkeyIds: [],
     recoveryCodesLeft: 0,
     sshAccounts: [],
+    moreSshAccounts: 0,
     _unknownFields: {},
   };
 }
@@ -709,6 +712,9 @@ export const Account: MessageFns<Account> = {
     }
     for (const v of message.sshAccounts) {
       writer.uint32(114).string(v!);
+    }
+    if (message.moreSshAccounts !== 0) {
+      writer.uint32(120).uint32(message.moreSshAccounts);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -846,6 +852,14 @@ export const Account: MessageFns<Account> = {
             message.sshAccounts.push(reader.string());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.moreSshAccounts = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -885,6 +899,7 @@ export const Account: MessageFns<Account> = {
     message.passkeyIds = object.passkeyIds?.map((e) => e) || [];
     message.recoveryCodesLeft = object.recoveryCodesLeft ?? 0;
     message.sshAccounts = object.sshAccounts?.map((e) => e) || [];
+    message.moreSshAccounts = object.moreSshAccounts ?? 0;
     return message;
   },
 };
