@@ -54,6 +54,21 @@ describe('xylem', () => {
     rmSync(directory, { recursive: true });
   });
 
+  it('exec fails if the list of nodes is incomplete, without hiding a failure', async (t) => {
+    const { nodes } = proxy;
+    t.after(() => (proxy.nodes = nodes));
+    const absent = [{ leaf: 'berlin', agent: 'a1', nodes: [{ name: 'web', ports: [22] }] }];
+    proxy.nodes = access.ListNodesResponse.fromPartial({ absent, omission: 'some are not listed' });
+    for (const [flags, expected] of [
+      [['--dry-run'], 69],
+      [['--dry-run', '--allow-partial'], 0],
+      [[], 1],
+    ] as const) {
+      const { status, err } = await run(['exec', ...settings(), '--all', ...flags, '--', 'true']);
+      assert.deepEqual([status, err.split('\n')[0]], [expected, 'warning: some are not listed']);
+    }
+  });
+
   it('ready waits for the service and reports why it is not ready', async () => {
     const lacks = ['no registry yet', 'no registry yet'];
     const service = createHttpServer((request, response) => {

@@ -1,12 +1,14 @@
 import { constants } from 'node:os';
-import { isName, parseDuration } from '@xylem/base';
+import { escapeUnprintable, isName, parseDuration } from '@xylem/base';
 import { formatLabelSelector } from '@xylem/policy/labels';
 import type { Command } from 'commander';
+import type { access } from '@xylem/wire/access';
 import { indexHosts, selectNodes } from '@xylem/client/cluster/node-selection';
-import type { LabelledNode } from '@xylem/client/cluster/node-selection';
+import type { LabelledNode, NodeSelection } from '@xylem/client/cluster/node-selection';
 import { fetchNodes, selectRequestable, suggestRequest } from '@xylem/client/cluster/requestable-nodes';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { markPartial } from '@xylem/client/terminal/partial';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
@@ -16,7 +18,6 @@ import { withoutGeneratedConfig } from '../openssh/program.ts';
 import { forEachConcurrently, runExecJob } from './parallel-exec.ts';
 import type { ExecJob } from './parallel-exec.ts';
 import { ExecReport } from './exec-report.ts';
-import type { SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
 import { prepareUnattendedSsh } from '../commands/ssh.ts';
 
@@ -37,7 +38,7 @@ const MAX_TIMEOUT_MS = 24 * 3_600_000;
 const EXEC_EXAMPLES = `
 Runs the command through the system's ssh, without a terminal or standard input. As with ssh, the words are joined and
 passed to the login shell of each node. The exit status is 0 if the command succeeded on every selected node, 68 if no
-node was selected, and otherwise 1.
+node was selected, 69 if it succeeded but the list of nodes was incomplete, and otherwise 1.
 
 Examples:
   xylem exec --label env=prod -- uptime
@@ -64,15 +65,13 @@ function checkScope({ label, leaf, all }: ExecFlags): void {
     throw new CommandError(STATUS.usage, 'no nodes selected; add --label, --site or --all');
 }
 
-async function findHosts(
-  { config }: SshSetup,
-  flags: ExecFlags,
-  port: number,
+function selectHosts(
+  response: access.ListNodesResponse,
+  selection: NodeSelection,
+  { leaf, port }: { readonly leaf: string; readonly port: number },
   terminal: Terminal,
-): Promise<ReadonlyMap<string, LabelledNode>> {
-  const selection = readSelection(flags);
-  const { leaf = '' } = flags;
-  const response = await fetchNodes(config, leaf);
+): ReadonlyMap<string, LabelledNode> {
+  if (response.omission !== undefined) terminal.note(`warning: ${escapeUnprintable(response.omission)}\n`);
   const { nodes, notice } = selectNodes(response, selection);
   terminal.note(notice);
   const hosts = indexHosts(nodes, port);
@@ -102,11 +101,18 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
   const timeoutMs = readTimeout(flags.timeout);
   if (words.join('').trim() === '') throw new CommandError(STATUS.usage, 'the command is empty; write it after --');
   const setup = loadSshSetup(command);
-  const hosts = await findHosts(setup, flags, port, terminal);
+  const [selection, leaf] = [readSelection(flags), flags.leaf ?? ''];
+  const response = await fetchNodes(setup.config, leaf);
+  const hosts = selectHosts(response, selection, { leaf, port }, terminal);
+  // Only a success becomes a partial result, because that status would hide a failure or a signal.
+  const succeed = (): number => {
+    if (response.omission !== undefined) markPartial('the list of nodes is incomplete, so more nodes may match');
+    return STATUS.ok;
+  };
   const names = [...hosts.keys()];
   if (flags.dryRun === true) {
     terminal.out(flags.json === true ? formatJsonOutput({ nodes: names }) : `${names.join('\n')}\n`);
-    return STATUS.ok;
+    return succeed();
   }
   const report = new ExecReport(names, flags.json === true, terminal);
   const cancel = new AbortController();
@@ -128,7 +134,7 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
     report.finish(host, offline ? { kind: 'offline' } : await runExecJob(job, timeoutMs, cancel.signal));
   });
   report.summarize();
-  return signalStatus ?? (report.hasSucceeded ? STATUS.ok : STATUS.failed);
+  return signalStatus ?? (report.hasSucceeded ? succeed() : STATUS.failed);
 }
 
 export function addExecCommand(program: Command, terminal: Terminal): void {
