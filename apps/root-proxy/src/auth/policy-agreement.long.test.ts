@@ -111,7 +111,7 @@ describe('policy check and the CONNECT proxy', () => {
       rules: together.flatMap((policy, index) => policy.rules.map((each) => ownRule(each, index))),
       cutOpenConnections: true,
     });
-    const request = { yaml, expectedVersion: BigInt(version - 1), checkOnly: false };
+    const request = { yaml, expectedVersion: BigInt(version - 1), checkOnly: false, allowShorter: true };
     const { problems } = await admin.unary(AdminService.setPolicy, request, WAIT_MS);
     assert.deepEqual(problems, []);
     await eventually(`version ${version}`, () => proxy.status().policyVersion === version);

@@ -1,5 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { decodeText, escapeUnprintable } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
 import { editForeignFile } from '@xylem/platform';
 import { formatColumns } from '@xylem/status';
 import { expandHome } from '@xylem/pki';
@@ -20,7 +21,7 @@ import { addPolicyEditCommands } from './policy-edits.ts';
 import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
 import { findBlankPolicyProblem } from '@xylem/policy';
-import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
+import { DEFAULT_MAX_REMOVALS } from '@xylem/policy/review';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
@@ -47,6 +48,7 @@ export interface SetPolicyOptions {
   /** The version that must be active. Defaults to the version in the header, or else to the current version. */
   readonly expected: number | undefined;
   readonly checkOnly: boolean;
+  readonly allowShorter?: boolean;
 }
 
 /**
@@ -58,7 +60,7 @@ export async function setPolicy({ channel, deadlineMs }: Registry, options: SetP
   const yaml = options.text.slice(header.length);
   const expected = options.expected ?? (named === undefined ? undefined : Number(named));
   const expectedVersion = expected === undefined ? await fetchActiveVersion({ channel, deadlineMs }) : BigInt(expected);
-  const request = { yaml, expectedVersion, checkOnly: options.checkOnly };
+  const request = { yaml, expectedVersion, checkOnly: options.checkOnly, allowShorter: options.allowShorter };
   const { version, warnings, problems, unconfirmed } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
   const listed = (lines: readonly string[], prefix: string): string =>
     lines.map((line) => `${prefix}${escapeUnprintable(line)}\n`).join('');
@@ -152,12 +154,20 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
       const blank = findBlankPolicyProblem(text);
       if (blank !== undefined) throw new CommandError(STATUS.usage, blank);
       const { expect: expected, check: checkOnly = false } = options;
-      if (!checkOnly && options.yes !== true) await confirmShrinkage({ file, text }, self, terminal);
-      const from = file === '-' ? {} : { file };
-      await printFromRegistry(terminal, self, async (registry) => {
-        if (!checkOnly) await warnIfManaged(registry, { kind: 'Policy', name: 'policy' }, terminal);
-        return setPolicy(registry, { text, ...from, expected, checkOnly });
-      });
+      const request = { text, ...(file !== '-' && { file }), expected, checkOnly, allowShorter: options.yes === true };
+      try {
+        await printFromRegistry(terminal, self, async (registry) => {
+          if (!checkOnly) await warnIfManaged(registry, { kind: 'Policy', name: 'policy' }, terminal);
+          return setPolicy(registry, request);
+        });
+      } catch (error) {
+        const { cause } = error instanceof CommandError ? error : {};
+        if (!(cause instanceof StatusError && cause.reason === 'shorter-policy' && seemsInteractive(file === '-')))
+          throw error;
+        // The remedy follows the first semicolon.
+        await confirmInTime(`${escapeUnprintable(cause.detail.replace(/;.*/s, ''))}; set it anyway?`, terminal);
+        await printFromRegistry(terminal, self, (registry) => setPolicy(registry, { ...request, allowShorter: true }));
+      }
     });
   withAdminOptions(policy.command('check <user> <[account@]node[.site][:port]>'))
     .description(
@@ -181,23 +191,6 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .action(async (options: { json?: boolean }, self: Command) => {
       await printFromRegistry(terminal, self, (registry) => policyHistory(registry, options.json === true));
     });
-}
-
-/** Asks before a policy is replaced by a much shorter one. Without a terminal, rejects with a CommandError instead. */
-async function confirmShrinkage(
-  { file, text }: { readonly file: string; readonly text: string },
-  command: Command,
-  terminal: Terminal,
-): Promise<void> {
-  const { yaml } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
-    channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs),
-  );
-  const lost = measurePolicyShrinkage(yaml, text);
-  if (lost <= DEFAULT_MAX_REMOVALS) return;
-  const problem = `the file has ${lost} rules and apps fewer than the active policy`;
-  if (seemsInteractive(file === '-')) return confirmInTime(`${problem}; set it anyway?`, terminal);
-  const remedy = 'check with xylem policy diff that it is not truncated; if this is intended, add --yes';
-  throw new CommandError(STATUS.usage, `${problem}, so nothing was changed; ${remedy}`);
 }
 
 function addDiffCommand(policy: Command, terminal: Terminal): void {

@@ -4,10 +4,11 @@ import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { formatExpiry, isAdmin, requiresMfaToLogIn } from '@xylem/policy';
+import { DEFAULT_MAX_REMOVALS, measurePolicyShrinkage } from '@xylem/policy/review';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from './active-policy.ts';
-import type { SetPolicyResult } from './policies.ts';
+import type { SetPolicyResult, StoredPolicy } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -41,10 +42,14 @@ export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
     rateLimit: { perSecond: 1, burst: 60 },
     // Fits the largest policy with JSON escapes.
     maxBodyBytes: 4 * MIB,
-    handle: async ({ yaml, expectedVersion, checkOnly }, { policies, activePolicy, actor }) => {
+    handle: async ({ yaml, expectedVersion, checkOnly, allowShorter }, { policies, activePolicy, actor }) => {
+      const shrinkage =
+        allowShorter === true ? undefined : describeShrinkage(await policies.get(), yaml, expectedVersion);
+      if (shrinkage !== undefined && !checkOnly) throw shorterPolicyError(shrinkage);
       const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
       if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
-      return outcomeToWire(outcome);
+      const response = outcomeToWire(outcome);
+      return shrinkage === undefined ? response : { ...response, warnings: [shrinkage, ...response.warnings] };
     },
   }),
   operation(AdminService.editPolicy, {
@@ -175,6 +180,20 @@ function explainMissingLogin(
   const rule = activePolicy.decisions.findRequestableLogin(question, login, groups);
   if (rule === undefined) return `; no rule grants the SSH login ${login}`;
   return `; the SSH login ${login} requires an approved request under rule ${rule.name}`;
+}
+
+/** A text that is based on an earlier version is not compared, because the version conflict explains it better. */
+function describeShrinkage(active: StoredPolicy, yaml: string, expectedVersion: bigint): string | undefined {
+  const lost = expectedVersion < active.version ? 0 : measurePolicyShrinkage(active.yaml, yaml);
+  if (lost <= DEFAULT_MAX_REMOVALS) return undefined;
+  return `the new policy has ${lost} rules and apps fewer than the active policy, and may be truncated`;
+}
+
+function shorterPolicyError(shrinkage: string): RegistryRequestError {
+  const remedy =
+    'nothing was changed; check it with xylem policy diff, and if this is intended, ' +
+    'add --yes to xylem policy set (release 0.9 or later), or allowShorter: true to the API request';
+  return new RegistryRequestError('invalid', shrinkage, remedy, { reason: 'shorter-policy' });
 }
 
 function outcomeToWire(outcome: SetPolicyResult): admin.SetPolicyResponse {

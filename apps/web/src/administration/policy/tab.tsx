@@ -145,7 +145,9 @@ async function reviewAndApply(draft: PolicyDraft, reviewed: Signal<ReviewedText 
   const review = { ...local, warnings: checked.warnings.map((message) => ({ line: 0, column: 0, message })) };
   if (!(await askToConfirm(buildPolicyReview(active, text, review, baseVersion !== Number(expectedVersion))))) return;
   try {
-    const { problems } = await call(AdminService.setPolicy, { yaml: text, expectedVersion, checkOnly: false });
+    // If the policy is much shorter, the user has confirmed the registry's warning of that.
+    const request = { yaml: text, expectedVersion, checkOnly: false, allowShorter: true };
+    const { problems } = await call(AdminService.setPolicy, request);
     if (problems.length > 0) throw new Error(problems.join('; '));
   } finally {
     // After a version conflict, refreshing shows what the other administrator changed.

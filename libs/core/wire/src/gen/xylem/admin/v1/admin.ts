@@ -679,6 +679,11 @@ export interface SetPolicyRequest {
   expectedVersion: bigint;
   /** Validates the policy without applying it. */
   checkOnly: boolean;
+  /**
+   * Accepts a policy with over five rules and apps fewer than the active one. Otherwise such a policy is refused,
+   * because it may be truncated, and `check_only` warns of it.
+   */
+  allowShorter?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7369,7 +7374,7 @@ export const GetPolicyResponse: MessageFns<GetPolicyResponse> = {
 };
 
 function createBaseSetPolicyRequest(): SetPolicyRequest {
-  return { yaml: "", expectedVersion: 0n, checkOnly: false, _unknownFields: {} };
+  return { yaml: "", expectedVersion: 0n, checkOnly: false, allowShorter: undefined, _unknownFields: {} };
 }
 
 export const SetPolicyRequest: MessageFns<SetPolicyRequest> = {
@@ -7385,6 +7390,9 @@ export const SetPolicyRequest: MessageFns<SetPolicyRequest> = {
     }
     if (message.checkOnly !== false) {
       writer.uint32(24).bool(message.checkOnly);
+    }
+    if (message.allowShorter !== undefined) {
+      writer.uint32(32).bool(message.allowShorter);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7434,6 +7442,14 @@ export const SetPolicyRequest: MessageFns<SetPolicyRequest> = {
             message.checkOnly = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.allowShorter = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7464,6 +7480,7 @@ export const SetPolicyRequest: MessageFns<SetPolicyRequest> = {
       ? BigInt(object.expectedVersion)
       : 0n;
     message.checkOnly = object.checkOnly ?? false;
+    message.allowShorter = object.allowShorter ?? undefined;
     return message;
   },
 };
