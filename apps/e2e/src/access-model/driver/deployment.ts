@@ -397,7 +397,7 @@ export class ModelDeployment {
       .call(AdminService.getPolicy, admin.GetPolicyRequest.fromPartial({}))
       .catch(() => ({ version: 0n }));
     const yaml = formatPolicy(policy, this, expiring);
-    const request = admin.SetPolicyRequest.fromPartial({ yaml, expectedVersion: version });
+    const request = admin.SetPolicyRequest.fromPartial({ yaml, expectedVersion: version, allowShorter: true });
     const { problems } = await this.registry.call(AdminService.setPolicy, request);
     if (problems.length > 0) throw new Error(`the policy is invalid: ${problems.join('; ')}`);
   }
