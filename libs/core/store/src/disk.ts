@@ -14,8 +14,8 @@ const TEST_WRITE_BYTES = 64 * 1024;
 export function diskProblem(directory: string): string | undefined {
   try {
     accessSync(directory, constants.W_OK);
-    const { bavail, bsize } = statfsSync(directory);
-    if (bavail * bsize < LOW_BYTES) testWrite(directory);
+    const { bavail, bsize, files, ffree } = statfsSync(directory);
+    if (bavail * bsize < LOW_BYTES || (files > 0 && ffree === 0)) testWrite(directory);
     return undefined;
   } catch (error) {
     const code = errorCode(error);

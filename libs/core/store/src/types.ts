@@ -82,7 +82,7 @@ export type StoreFailure =
   | 'lease-not-found'
   /** The requested revision was compacted. */
   | 'compacted'
-  /** The store is out of space and rejects writes. */
+  /** The store rejects writes, because it is out of space or its disk is unwritable. */
   | 'no-space'
   /** The store rejected the request because of credentials, limits or invalid input. */
   | 'refused';

@@ -5,6 +5,8 @@ import type { StoreOutcome } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { EmbeddedEngine } from './engine.ts';
 
+const CLAIM = '/xylem/v1/claim';
+
 /** A fake store file whose commits can be made to fail. */
 class TestFile {
   readonly commits: (readonly MvccChange[])[] = [];
@@ -25,8 +27,8 @@ function engineWith(file: TestFile): EmbeddedEngine {
   return new EmbeddedEngine({ config: {}, opened: { file, state: undefined, clusterId: 1n }, clock });
 }
 
-function put(engine: EmbeddedEngine, key: string): Promise<StoreOutcome> {
-  return engine.run({ type: 'txn', compares: [], success: [{ type: 'put', key, value: '', lease: 0n }], failure: [] });
+function put(engine: EmbeddedEngine, key: string, lease = 0n): Promise<StoreOutcome> {
+  return engine.run({ type: 'txn', compares: [], success: [{ type: 'put', key, value: '', lease }], failure: [] });
 }
 
 function revisionOf(outcome: StoreOutcome): bigint {
@@ -56,29 +58,45 @@ test('a reader sees only committed data', async () => {
   const engine = engineWith(file);
   const seen: bigint[] = [];
   engine.follow(() => {
-    seen.push(engine.durableRevision);
+    seen.push(engine.visibleRevision);
     if (seen.length === 1) void put(engine, 'from within');
-    assert.equal(engine.durableRevision, BigInt(file.commits.flat().length) + 1n);
+    assert.equal(engine.visibleRevision, BigInt(file.commits.flat().length) + 1n);
   });
   await put(engine, 'a');
   await eventually(() => seen.at(-1) === 3n);
   engine.close();
 });
 
-test('operations fail while the file is unwritable, and memory and file agree after recovery', async () => {
+test('a failed commit is undone; then only leases and session keys change, and the file catches up', async () => {
   const file = new TestFile();
   const engine = engineWith(file);
-  await put(engine, 'before');
+  const grant = async (): Promise<bigint> => {
+    const outcome = await engine.run({ type: 'leaseGrant', ttlMs: 60_000 });
+    return outcome.status === 'done' && outcome.result.type === 'leaseGrant' ? outcome.result.lease : assert.fail();
+  };
+  const listKeys = (): string[] => engine.store.list('', '~').map(({ key }) => key);
+  const lease = await grant();
+  const before = revisionOf(await put(engine, 'before', lease));
   file.failing = true;
-  assert.equal((await put(engine, 'unknown')).status, 'unknown');
-  assert.equal((await put(engine, 'refused')).status, 'failed');
+  const lost = await Promise.all([put(engine, 'lost'), engine.run({ type: 'leaseRevoke', lease })]);
+  assert.partialDeepStrictEqual(lost, [{ status: 'unknown' }, { status: 'unknown' }]);
+  assert.deepEqual([listKeys(), engine.store.leases()], [['before'], [lease]]);
+  const history = engine.store.changesSince(before + 1n, engine.visibleRevision, { start: '', end: '~' });
+  assert.deepEqual(history, { type: 'changes', events: [], revision: before + 2n });
+
+  assert.partialDeepStrictEqual(await put(engine, 'refused'), { status: 'failed', cause: 'no-space' });
+  const session = await grant();
+  await engine.run({ type: 'leaseRevoke', lease: await grant() });
+  await put(engine, CLAIM, session);
+  const revision = revisionOf(await put(engine, CLAIM, session));
+  assert.deepEqual(listKeys(), [CLAIM, 'before']);
+
   file.failing = false;
-  const after = await eventually(
-    () => put(engine, 'after'),
-    ({ status }) => status === 'done',
-  );
-  assert.equal(revisionOf(after), 4n);
-  assert.equal(file.commits.flat().length, 3);
+  await eventually(() => engine.failure === undefined);
+  const kv = { key: CLAIM, value: '', createRevision: revision - 1n, modRevision: revision, lease: session };
+  assert.partialDeepStrictEqual(file.commits.at(-1)?.[0], { type: 'leaseGranted', lease: { id: session } });
+  assert.deepEqual(file.commits.at(-1)?.slice(1), [{ type: 'committed', revision, events: [{ type: 'put', kv }] }]);
+  assert.equal(revisionOf(await put(engine, 'after')), revision + 1n);
   engine.close();
 });
 

@@ -1,6 +1,7 @@
 import { closeSync, openSync, readSync, rmSync, statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
+import { StoreFormatError } from '../format.ts';
 
 /** The store file is unusable and was left unchanged. The message names the file and the remedy. */
 export class StoreFileError extends Error {}
@@ -37,7 +38,7 @@ export function checkStoreFile(path: string): void {
 }
 
 /** Reads the header without SQLite, which would create auxiliary files next to an unrelated database. */
-function checkHeader(path: string): void {
+export function checkHeader(path: string): void {
   const header = Buffer.alloc(HEADER_BYTES);
   const descriptor = openSync(path, 'r');
   try {
@@ -69,12 +70,16 @@ function checkPages(path: string): void {
   if (!fileExists(`${path}-wal`)) location.searchParams.set('immutable', '1');
   const database = new DatabaseSync(location, { readOnly: true });
   try {
-    const result = database.prepare('PRAGMA quick_check(1)').get();
-    if (result?.['quick_check'] !== 'ok') throw corruptFileError(path, String(result?.['quick_check']));
+    checkIntegrity(path, database);
   } finally {
     database.close();
     if (!hadIndex) rmSync(index, { force: true });
   }
+}
+
+export function checkIntegrity(path: string, database: DatabaseSync): void {
+  const result = database.prepare('PRAGMA quick_check(1)').get();
+  if (result?.['quick_check'] !== 'ok') throw corruptFileError(path, String(result?.['quick_check']));
 }
 
 export function fileExists(path: string): boolean {
@@ -88,18 +93,21 @@ export function corruptFileError(path: string, what: string): StoreFileError {
   );
 }
 
+export function inUseError(path: string, cause?: unknown): StoreFileError {
+  const message = `${path} is in use by another process; stop it, or use a different data directory`;
+  return new StoreFileInUseError(message, { cause });
+}
+
 /** Converts any error from accessing the file to a StoreFileError with a remedy. */
 export function toStoreFileError(path: string, error: unknown): StoreFileError {
   if (error instanceof StoreFileError) return error;
+  if (error instanceof StoreFormatError) return new StoreFileError(error.message, { cause: error });
   if (error instanceof RangeError) return corruptFileError(path, error.message);
   const { code, message } = describe(error);
   const cause = { cause: error };
   switch (code) {
     case SQLITE_BUSY:
-      return new StoreFileInUseError(
-        `${path} is in use by another process; stop it, or use a different data directory`,
-        cause,
-      );
+      return inUseError(path, error);
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
       return corruptFileError(path, message);

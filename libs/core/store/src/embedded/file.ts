@@ -5,13 +5,12 @@ import { DatabaseSync } from 'node:sqlite';
 import type { StatementSync } from 'node:sqlite';
 import { makeDirectory, syncDirectory } from '@xylem/platform';
 import type { KeyValue, StoreEvent } from '../types.ts';
-import { checkStoreFormat, FORMAT_KEY, StoreFormatError } from '../format.ts';
+import { checkStoreFormat, FORMAT_KEY } from '../format.ts';
 import type { LeaseGrant } from '../mvcc/leases.ts';
 import type { MvccChange, MvccState } from '../mvcc/store.ts';
 import {
   APPLICATION_ID,
   SCHEMA_VERSION,
-  StoreFileError,
   StoreFileInUseError,
   checkStoreFile,
   corruptFileError,
@@ -51,10 +50,10 @@ const REVISION = 'compact_revision';
 const CLUSTER_ID = 'cluster_id';
 
 /** Files open in this process. They must not be reopened: closing a second descriptor releases the lock (fcntl(2)). */
-const openPaths = new Set<string>();
+export const openPaths = new Set<string>();
 
 export interface OpenedStore {
-  readonly file: SqliteFile;
+  readonly file: Pick<SqliteFile, 'commit' | 'copyTo' | 'close'>;
   readonly state: MvccState;
   /** Random ID assigned when the file is created. */
   readonly clusterId: bigint;
@@ -76,9 +75,7 @@ export function openStoreFile(dataDir: string): OpenedStore {
     checkStoreFile(path);
     return load(path);
   } catch (error) {
-    throw error instanceof StoreFormatError
-      ? new StoreFileError(error.message, { cause: error })
-      : toStoreFileError(path, error);
+    throw toStoreFileError(path, error);
   }
 }
 
@@ -119,23 +116,28 @@ function load(path: string): OpenedStore {
   try {
     // The lock lasts as long as the connection. The kernel releases the lock on exit, so it can never be stale.
     database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN IMMEDIATE; ROLLBACK');
-    const metadata = readMetadata(database);
-    const revision = metadata.get(REVISION);
-    const clusterId = metadata.get(CLUSTER_ID);
-    if (revision === undefined || clusterId === undefined) throw corruptFileError(path, 'required metadata is missing');
-    const contents = readKeys(path, database, revision);
-    // A lease without keys has no holder after a restart, and restarts would otherwise renew it for ever.
-    const used = new Set(contents.keys.map(({ lease }) => lease));
-    const leases = readLeases(database).map((lease) => (used.has(lease.id) ? lease : { ...lease, ttlSeconds: 1 }));
-    const state = { ...contents, leases };
-    checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
+    const contents = readContents(path, database);
     database.exec('CREATE INDEX IF NOT EXISTS writes_by_key ON writes (key)');
     database.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
-    return { file: new SqliteFile(path, database), state, clusterId };
+    return { file: new SqliteFile(path, database), ...contents };
   } catch (error) {
     database.close();
     throw error;
   }
+}
+
+export function readContents(path: string, database: DatabaseSync): Omit<OpenedStore, 'file'> {
+  const metadata = readMetadata(database);
+  const revision = metadata.get(REVISION);
+  const clusterId = metadata.get(CLUSTER_ID);
+  if (revision === undefined || clusterId === undefined) throw corruptFileError(path, 'required metadata is missing');
+  const contents = readKeys(path, database, revision);
+  // A lease without keys has no holder after a restart, and restarts would otherwise renew it for ever.
+  const used = new Set(contents.keys.map(({ lease }) => lease));
+  const leases = readLeases(database).map((lease) => (used.has(lease.id) ? lease : { ...lease, ttlSeconds: 1 }));
+  const state = { ...contents, leases };
+  checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
+  return { state, clusterId };
 }
 
 /** Writes commits to the database. The open connection also holds the file lock. */

@@ -2,14 +2,10 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskProblem } from '../disk.ts';
 import type { StoreHealth, StoreMaintenance } from '../record-store.ts';
+import { DISK_REMEDY } from './engine.ts';
 import type { EmbeddedEngine } from './engine.ts';
 import { STORE_FILE_NAME } from './file.ts';
 
-const DISK_REMEDY = 'free space on that disk or repair it; the registry then recovers automatically';
-
-/**
- * Returns the health checks of the embedded store. They never write, because a failed commit would also block reads.
- */
 export function embeddedMaintenance(engine: EmbeddedEngine, dataDir: string): StoreMaintenance {
   const file = join(dataDir, STORE_FILE_NAME);
   const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;

@@ -3,8 +3,8 @@ import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
 import type { RecordStore, StoreClient, StoreClientOptions } from '../record-store.ts';
 import { PauseAwareClock } from './clock.ts';
 import { EmbeddedEngine } from './engine.ts';
-import { openStoreFile } from './file.ts';
 import { embeddedMaintenance } from './maintenance.ts';
+import { openStoreFileOnAnyDisk } from './read-only-file.ts';
 
 export interface EmbeddedOptions {
   /** Directory of the store file. It is created if it does not exist. */
@@ -24,7 +24,7 @@ const BATCH_REVISIONS = 1_000n;
  */
 export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
   const { dataDir, keepRevisions = 10_000 } = options;
-  const opened = openStoreFile(dataDir);
+  const opened = openStoreFileOnAnyDisk(dataDir);
   const engine = new EmbeddedEngine({
     config: { keepRevisions, quotaBytes: QUOTA_BYTES },
     opened,
@@ -92,7 +92,7 @@ class EmbeddedClient implements StoreClient {
   /** Delivers all committed events from revision `from` onwards, and returns the next revision to deliver. */
   #deliverEvents(watch: number, from: bigint): bigint {
     const { onNotification, watched } = this.#options;
-    const { store, durableRevision: kept } = this.#engine;
+    const { store, visibleRevision: kept } = this.#engine;
     let next = from;
     while (this.#watch?.id === watch && next <= kept) {
       const upTo = kept - next < BATCH_REVISIONS ? kept : next + BATCH_REVISIONS;

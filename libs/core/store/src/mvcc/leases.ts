@@ -58,9 +58,11 @@ export class Leases {
     return lease;
   }
 
-  /** Removes a lease. Returns false if it does not exist. */
-  end(id: LeaseId): boolean {
-    return this.#leases.delete(id);
+  /** Removes a lease. Returns a function that puts it back, or undefined if it does not exist. */
+  end(id: LeaseId): (() => void) | undefined {
+    const lease = this.#leases.get(id);
+    this.#leases.delete(id);
+    return lease && (() => void this.#add(lease, lease.expiresAt - lease.ttlSeconds * 1_000));
   }
 
   /** Returns the expired leases in order of expiry. */

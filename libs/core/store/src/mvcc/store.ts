@@ -22,6 +22,11 @@ export interface MvccConfig {
   readonly keepRevisions?: number;
   /** Called with each change, which must be persisted before the operation's result is delivered. */
   readonly onChange?: (change: MvccChange) => void;
+  /**
+   * Called with a function that takes back a step of a change. Undo the newest step first, and only while nobody has
+   * seen it. Its revision stays used, and has no events.
+   */
+  readonly onUndoable?: (undo: () => void) => void;
 }
 
 /** The durable state of a store. It is immutable, so stores created from the same state are independent. */
@@ -107,6 +112,7 @@ export class MvccStore {
         const seconds = Math.max(MIN_LEASE_SECONDS, Math.ceil(operation.ttlMs / 1_000));
         const lease = this.#leases.grant(seconds, this.#random, now);
         this.#config.onChange?.({ type: 'leaseGranted', lease });
+        this.#config.onUndoable?.(() => this.#leases.end(lease.id));
         return { type: 'leaseGrant', lease: lease.id, ttlMs: lease.ttlSeconds * 1_000 };
       }
       case 'leaseRevoke':
@@ -219,19 +225,28 @@ export class MvccStore {
     const { key } = step;
     const before = this.#keys.get(key);
     if (step.type === 'get') return before;
-    if (before !== undefined) this.#keyBytes -= bytesOf(before);
     const modRevision = this.#revision + 1n;
     if (step.type === 'put') {
       const createRevision = before?.createRevision ?? modRevision;
       const kv = { key, value: step.value, createRevision, modRevision, lease: step.lease };
-      this.#keys.set(key, kv);
-      this.#keyBytes += bytesOf(kv);
+      this.#set(key, kv);
       events.push({ type: 'put', kv });
-    } else if (this.#keys.delete(key)) events.push({ type: 'delete', key, modRevision });
+    } else if (before !== undefined) {
+      this.#set(key, undefined);
+      events.push({ type: 'delete', key, modRevision });
+    }
+    this.#config.onUndoable?.(() => this.#set(key, before));
     return undefined;
   }
 
-  #commit(events: readonly StoreEvent[]): void {
+  #set(key: string, kv: KeyValue | undefined): void {
+    const before = this.#keys.get(key);
+    this.#keyBytes += (kv ? bytesOf(kv) : 0) - (before ? bytesOf(before) : 0);
+    if (kv === undefined) this.#keys.delete(key);
+    else this.#keys.set(key, kv);
+  }
+
+  #commit(events: StoreEvent[]): void {
     if (events.length === 0) return;
     this.#revision += 1n;
     this.#history.push(events);
@@ -241,6 +256,9 @@ export class MvccStore {
     if (this.#history.length > keepRevisions * 1.125) this.#keepHistory(keepRevisions);
     if (this.#historyBytes > quotaBytes / 4) this.#keepHistory(Math.ceil(this.#history.length / 2));
     this.#config.onChange?.({ type: 'committed', revision: this.#revision, events });
+    this.#config.onUndoable?.(() => {
+      if (this.#history.includes(events)) this.#historyBytes -= sizeOf(events.splice(0));
+    });
   }
 
   #keepHistory(revisions: number): void {
@@ -249,7 +267,9 @@ export class MvccStore {
   }
 
   #endLease(lease: LeaseId): boolean {
-    if (!this.#leases.end(lease)) return false;
+    const undo = this.#leases.end(lease);
+    if (undo === undefined) return false;
+    this.#config.onUndoable?.(undo);
     const events: StoreEvent[] = [];
     const keys = [...this.#keys.values()].filter((kv) => kv.lease === lease).map(({ key }) => key);
     for (const key of keys.sort()) this.#perform({ type: 'delete', key }, events);
@@ -264,7 +284,7 @@ export class MvccStore {
   }
 }
 
-function keyOf(event: StoreEvent): string {
+export function keyOf(event: StoreEvent): string {
   return event.type === 'put' ? event.kv.key : event.key;
 }
 
