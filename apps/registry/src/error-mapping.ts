@@ -5,14 +5,22 @@ import { UNANSWERED } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError } from '@xylem/policy/labels';
-import { RecordError, StoreDownError, UnknownCommitError } from './store/registry-store.ts';
+import { RecordError, StoreDownError, UnknownCommitError, isStoreUnwritable } from './store/registry-store.ts';
 import { currentRequest } from './store/request-progress.ts';
+
+const DOCTOR_REMEDY = 'ask an administrator to run xylem doctor, and try again';
 
 /** Returns the error to send to an HTTP client, who may be anonymous, or undefined for an internal error. */
 export function toRequestError(error: unknown): RegistryRequestError | undefined {
   if (error instanceof RegistryRequestError) return error;
   if (error instanceof UnknownCommitError)
     return new RegistryRequestError('unavailable', 'the store is unavailable', '', { reason: UNANSWERED });
+  if (isStoreUnwritable(error))
+    return new RegistryRequestError(
+      'unavailable',
+      "the server's store or its disk is full or read-only",
+      DOCTOR_REMEDY,
+    );
   if (error instanceof StoreDownError)
     return new RegistryRequestError('unavailable', 'the store is unavailable', 'try again');
   if (error instanceof AuditError)

@@ -78,7 +78,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The store of registry {{ $labels.instance }} rejects writes ({{ $labels.cause }}). Logins, renewals and revocations fail.
+          summary: The store of registry {{ $labels.instance }} rejects writes ({{ $labels.cause }}). Logins, joins and revocations fail.
 
       - alert: XylemStoreRolledBack
         expr: xylem_store_rolled_back == 1
@@ -98,7 +98,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The audit file of {{ $labels.instance }} cannot be written. On a registry, logins, renewals and revocations fail.
+          summary: The audit file of {{ $labels.instance }} cannot be written. On a registry, logins, joins and revocations fail.
 
       - alert: XylemRecordingsUnwritable
         expr: xylem_recordings_writable == 0

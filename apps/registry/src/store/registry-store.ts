@@ -11,10 +11,18 @@ import { waitFor } from './waits.ts';
 
 /** The store is temporarily unable to complete an operation. The message is a single line. */
 export class StoreDownError extends Error {
-  constructor(detail: string) {
+  /** Whether the store refuses writes, but still answers reads. */
+  readonly isUnwritable: boolean;
+
+  constructor(detail: string, isUnwritable = false) {
     super(`the store is unavailable: ${detail}`);
+    this.isUnwritable = isUnwritable;
     this.name = 'StoreDownError';
   }
+}
+
+export function isStoreUnwritable(error: unknown): boolean {
+  return error instanceof StoreDownError && error.isUnwritable;
 }
 
 /** A transaction was sent, and may have been applied or may still be. */
@@ -152,8 +160,10 @@ class Store implements RegistryStore {
         // The doubtful attempt may itself have caused the conflict, and been overwritten since.
         throw new UnknownCommitError(doubt);
       }
-      if ((outcome.status === 'failed' && outcome.cause !== 'unavailable') || !this.#mayRetry(deadline))
-        throw doubt === undefined ? new StoreDownError(outcome.detail) : new UnknownCommitError(doubt);
+      if ((outcome.status === 'failed' && outcome.cause !== 'unavailable') || !this.#mayRetry(deadline)) {
+        const isUnwritable = outcome.status === 'failed' && outcome.cause === 'no-space';
+        throw new (doubt === undefined ? StoreDownError : UnknownCommitError)(doubt ?? outcome.detail, isUnwritable);
+      }
       await waitFor('the store', sleep(RETRY_MS));
     }
   }

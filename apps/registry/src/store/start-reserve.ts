@@ -1,4 +1,4 @@
-/** The embedded store must write in order to start, so a file holds space back for a start on a full disk. */
+/** A file holds space back, so that a registry that starts on a full disk accepts logins and withdrawals for a while. */
 import { randomBytes } from 'node:crypto';
 import { statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -17,6 +17,7 @@ export {
   findDeletionLevel,
   findLastDeletionLevel,
   formatMebibytes,
+  isDiskFault,
   isDiskLow,
   measureDisk,
 } from './disk.ts';

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { isDiskFault } from '@xylem/audit';
 import { activeRoot, installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
 import type { Identity, IssuedCertificate, TlsSource } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
@@ -34,6 +35,7 @@ export class OwnIdentity {
   readonly #source: ReturnType<typeof memoryTlsSource>;
   #own: IssuedCertificate;
   #admin: IssuedCertificate | undefined;
+  #unsaved: Error | undefined;
   #enrolPort = 1;
 
   private constructor(options: OwnIdentityOptions, own: IssuedCertificate) {
@@ -56,6 +58,11 @@ export class OwnIdentity {
     return this.#options.now() > Math.min(this.#own.notAfterMs, this.#admin?.notAfterMs ?? Infinity);
   }
 
+  /** Why the disk did not take the administrator's credentials. Each call of `renewIfDue` tries again. */
+  get unsaved(): Error | undefined {
+    return this.#unsaved;
+  }
+
   /** Writes the administrator's credentials, which record `enrolPort` as the enrolment port. */
   async start(enrolPort: number): Promise<void> {
     this.#enrolPort = enrolPort;
@@ -74,7 +81,8 @@ export class OwnIdentity {
       this.#own = await issueOwn(this.#options);
       this.#source.replace(toTlsMaterial(this.#own));
     }
-    if (changed || this.#admin === undefined || isDue(this.#admin, now)) await this.#renewAdmin();
+    if (changed || this.#admin === undefined || this.#unsaved !== undefined || isDue(this.#admin, now))
+      await this.#renewAdmin();
     return isOwnDue;
   }
 
@@ -82,11 +90,17 @@ export class OwnIdentity {
     const { domain, registry, keyring, userTtlMs, adminDirectory } = this.#options;
     const identity: Identity = { kind: 'user', user: `${ADMIN_PREFIX}${registry}` };
     const issued = await keyring.issuer.issue(identity, userTtlMs);
-    installIssuedCertificate(adminDirectory, identity, issued, {
-      domain,
-      trustGeneration: keyring.trust.generation,
-      enrol: [{ host: this.#options.enrolHost ?? '127.0.0.1', port: this.#enrolPort }],
-    });
+    try {
+      installIssuedCertificate(adminDirectory, identity, issued, {
+        domain,
+        trustGeneration: keyring.trust.generation,
+        enrol: [{ host: this.#options.enrolHost ?? '127.0.0.1', port: this.#enrolPort }],
+      });
+      this.#unsaved = undefined;
+    } catch (error) {
+      if (!(error instanceof Error && [error, error.cause].some(isDiskFault))) throw error;
+      this.#unsaved = error;
+    }
     this.#admin = issued;
   }
 }

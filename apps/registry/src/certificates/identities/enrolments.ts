@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/audit';
+import { AuditError } from '@xylem/audit';
+import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import {
   announcesHandovers,
@@ -36,6 +37,7 @@ import type { LateRenewal, ReturnQueue } from './returns.ts';
 import { planSiteJoin } from './site-removals.ts';
 import { buildCutRevocation, decideReturnSuccession, describeSuperseded } from './succession.ts';
 import type { RenewedCertificate, Succession } from './succession.ts';
+import { isStoreUnwritable } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { listPlannedLabels } from '../../store/records/label-record.ts';
 import { mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
@@ -167,7 +169,7 @@ export class EnrolmentService {
       // A machine that repeats its last renewal holds the newest key, so withdraw its pending return requests.
       const withdrawal = decision.repeat ? await returns.planWithdrawal(name) : [];
       return this.issue(
-        decision,
+        { ...decision, mayGoUnrecorded: true },
         request,
         address,
         (issued) => mergeTransactions(planRenewal(decision, identity, certificate.key, issued), ...withdrawal),
@@ -268,6 +270,8 @@ export class EnrolmentService {
       readonly ttlMs?: number | undefined;
       readonly succession?: Succession | undefined;
       readonly chooseIssueTime?: WorkloadIssuance['chooseIssueTime'];
+      /** Whether an unwritable store only checks the plan's conditions. `decideRenewal` accepts the newer key later. */
+      readonly mayGoUnrecorded?: boolean;
     },
     request: string,
     address: string,
@@ -279,7 +283,7 @@ export class EnrolmentService {
       readonly change?: object;
     },
   ): Promise<EnrolmentResult | undefined> {
-    const { keyring, store, audit, domain } = this.#deps;
+    const { keyring, store, domain } = this.#deps;
     const identity = parseIdentity([`spiffe://${domain}/${grant.identity}`], domain);
     if (identity.kind === 'problem') throw new RegistryRequestError('invalid', 'invalid name', '');
     const ttlMs = grant.ttlMs ?? (identity.kind === 'user' ? this.#deps.userTtlMs : this.#deps.certificateTtlMs);
@@ -307,13 +311,16 @@ export class EnrolmentService {
       { compares: [], steps },
       ...(site ? [site.plan] : []),
     );
-    if (!(await store.commit(plan))) return undefined;
+    const isCurrent = await store.commit(plan).catch((error: unknown) => {
+      if (grant.mayGoUnrecorded !== true || !isStoreUnwritable(error)) throw error;
+      return store.commit({ compares: plan.compares, steps: [] });
+    });
+    if (!isCurrent) return undefined;
     // Log the key's details, which a restore needs to determine each identity's current key and each ID token's bound
     // key.
     const isKeyLogged = line.kind !== 'user.login' || 'idToken' in line.details;
     const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs, root, ...follows };
-    // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
-    await audit.commit({
+    await this.#audit({
       ...line,
       subject: grant.identity,
       outcome: 'done',
@@ -327,6 +334,18 @@ export class EnrolmentService {
       },
     });
     return { identity: grant.identity, generation: grant.generation, certificate, trustGeneration: trust };
+  }
+
+  /**
+   * Rejects unless the entry is written, which withholds the certificate. The client can safely retry with the same key.
+   * The entry of a renewal waits in memory instead, because tunnels depend on renewals.
+   */
+  async #audit(entry: AuditEntry): Promise<void> {
+    const { audit } = this.#deps;
+    await audit.commit(entry).catch((error: unknown) => {
+      if (entry.kind !== 'identity.renewed' || !(error instanceof AuditError || isStoreUnwritable(error))) throw error;
+      audit.record(entry);
+    });
   }
 
   /**

@@ -114,7 +114,7 @@ export class RegistryMaintenance {
     this.#schedule = schedule;
   }
 
-  /** Returns the problems that make logins, renewals and revocations fail even though the store is readable. */
+  /** Returns the problems that make logins, joins and revocations fail even though the store is readable. */
   writeProblems(): Problem[] {
     const store = this.#monitor.problem;
     const audit = this.#deps.auditHealth.problem;
