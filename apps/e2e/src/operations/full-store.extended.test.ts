@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, statfsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -73,7 +73,6 @@ test('a full disk under the embedded store and the audit file is reported until 
   const invite = ['tokens', 'add', '--leaf', 'berlin', '--admin-dir', join(dir, 'admin')];
   // Either the store or the audit file is the first to fail.
   assert.match(await machine.run(invite), /^69 .*(?:disk is full|no space left)/);
-  // A login writes to the store first. After that failure, the embedded store refuses reads too.
   assert.doesNotMatch(await machine.logIn(), /^0 /);
   await machine.waitUntilReachable('web');
   const doctor = await machine.run(['doctor']);
@@ -82,6 +81,83 @@ test('a full disk under the embedded store and the audit file is reported until 
   free();
   await eventually(() => machine.run(['doctor']), /^0 /, LONG_WAIT);
   assert.match(await machine.run(invite), /^0 /);
+});
+
+for (const [fault, audit] of [
+  ['read-only', 'registry.audit'],
+  ['read-only', undefined],
+  ['full', 'registry.audit'],
+] as const)
+  test(`a server on a ${fault} disk, with ${audit ?? 'the default audit file'}, restarts, renews and recovers`, async (t) => {
+    const machine = new Machine(t);
+    const dir = join(machine.home, 'server');
+    const admin = ['--admin-dir', join(dir, 'admin')];
+    const keys = { authority: { certificateTtlMs: 10_000 }, audit: { file: audit && join(dir, audit) } };
+    let server = await machine.server(dir, keys);
+    const agent = await machine.agent(dir, 'web');
+    await machine.waitUntilReachable('web');
+    await server.stop();
+
+    // The namespace outlives the server's processes.
+    const copy = 'cp -a "$0" "$0.old" && mount -t tmpfs -o size=4m,mode=700 tmpfs "$0" && rm -f "$0.old/start-reserve"';
+    const script = `${copy} && cp -a "$0.old/." "$0" && echo ready && exec cat`;
+    const holder = spawn('unshare', ['--map-root-user', '--mount', 'sh', '-c', script, dir]);
+    t.after(() => holder.kill());
+    await once(holder.stdout, 'data');
+    const enter = ['--target', String(holder.pid), '--user', '--mount', '--preserve-credentials'];
+    const [wrapper, mounted] = [['nsenter', ...enter], `/proc/${holder.pid}/root${dir}`];
+    const start = () => machine.start(['server', '--dir', dir], { wrapper });
+    const remount = (mode: string) => execFileSync('nsenter', [...enter, 'mount', '-o', `remount,bind,${mode}`, dir]);
+    const waitForRenewals = async (): Promise<void> => {
+      const read = () => readFileSync(join(machine.home, 'web', 'identity.json'), 'utf8');
+      const { notAfterMs } = JSON.parse(read());
+      await eventually(() => JSON.parse(read()).issuedAtMs > notAfterMs, LONG_WAIT);
+      await machine.waitUntilReachable('web');
+    };
+    if (fault === 'full') {
+      server = start();
+      await server.until(/more machines/);
+      writeFileSync(join(mounted, 'filler'), Buffer.alloc(statfsSync(mounted).bavail * statfsSync(mounted).bsize));
+      await waitForRenewals();
+      await server.stop('SIGKILL');
+      writeFileSync(join(mounted, 'filler'), Buffer.alloc(statfsSync(mounted).bavail * statfsSync(mounted).bsize), {
+        flag: 'a',
+      });
+    } else remount('ro');
+
+    for (const isRestart of fault === 'full' ? [true] : [false, true]) {
+      if (isRestart) await server.stop('SIGKILL');
+      server = start();
+      await server.until(/more machines/);
+      await waitForRenewals();
+    }
+    const report = new RegExp(`^1 [^]*^fail {2}store: .*store.db is ${fault}; free space`, 'm');
+    assert.match(await machine.run(['doctor']), report);
+    const change = ['users', 'add', 'bob', '--password-file', join(machine.home, 'password'), ...admin];
+    assert.match(await machine.run(change, { wrapper }), /^69 .*(?:read-only|full|no space).*repair/s);
+
+    if (fault === 'full') rmSync(join(mounted, 'filler'));
+    else remount('rw');
+    await eventually(() => machine.run(change, { wrapper }), /^0 /, LONG_WAIT);
+    await server.stop();
+    const last = start();
+    await last.until(/more machines/);
+    await waitForRenewals();
+    assert.match(await machine.logIn(), /^0 /);
+    assert.doesNotMatch(server.text() + last.text() + agent.text(), /rolled back|rivals|renewal_refused/);
+  });
+
+test("a server starts on a read-only disk after the local administrator's certificate has expired", async (t) => {
+  const machine = new Machine(t);
+  const dir = join(machine.home, 'server');
+  await (await machine.server(dir, { authority: { userTtlMs: 60_000 } })).stop('SIGTERM');
+  const { notAfterMs } = JSON.parse(readFileSync(join(dir, 'admin', 'identity.json'), 'utf8'));
+  await eventually(() => Date.now() > notAfterMs + 1_000, LONG_WAIT);
+  const script = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
+  const wrapper = ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, dir];
+  await machine.start(['server', '--dir', dir], { wrapper }).until(/the server is running, but cannot write/);
+  await eventually(() => fetchOpsEndpoint(join(dir, 'root-proxy.yaml'), '/readyz'), /^200 /, LONG_WAIT);
+  assert.match(await fetchOpsEndpoint(join(dir, 'registry.yaml'), '/readyz'), /^503 .*store\.db is read-only/);
 });
 
 test('an agent on a read-only disk keeps renewing, and restarts after the certificate on disk has expired', async (t) => {

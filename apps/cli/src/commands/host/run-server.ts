@@ -3,6 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
 import { errorMessage, isName } from '@xylem/base';
 import { isPrivateAddress, parseHostPort } from '@xylem/net';
+import { readIdentityMetadata } from '@xylem/pki';
 import { runService } from '@xylem/service';
 import { isCredentialProblem, formatCaPin } from '@xylem/api';
 import { withRegistry } from '@xylem/client/admin/admin-client';
@@ -141,7 +142,14 @@ async function serve(
     async start(config) {
       const [, { runOwnProxy }] = await Promise.all([registry.startFirst(), import('../../host/server/own-proxy.ts')]);
       const server = await runOwnProxy({ config, files, registry, hasOwnAccount, note });
-      if (onStarted !== undefined) await registry.supervise(onStarted);
+      // The instructions need the local administrator's certificate, which expires on a disk that cannot be written.
+      if (onStarted !== undefined)
+        await registry.supervise(onStarted).catch((error: unknown) => {
+          if ((readIdentityMetadata(files.admin)?.notAfterMs ?? 0) > Date.now()) throw error;
+          note(
+            `warning: the server is running, but cannot write ${files.admin}; free space on that disk or repair it\n`,
+          );
+        });
       return server;
     },
     isConfiguration: isCredentialProblem,

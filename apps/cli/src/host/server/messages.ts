@@ -24,6 +24,8 @@ export const requestSchema = z.discriminatedUnion('kind', [
    * the directory.
    */
   z.object({ kind: z.enum(['rotate-audit', 'remove-audit']), suffix: z.string().regex(/^\.\d{13}$/) }),
+  /** Asks where the registry renews certificates. A root proxy whose certificate has expired cannot learn that otherwise. */
+  z.object({ kind: z.literal('locate') }),
   z.object({ kind: z.literal('stop') }),
 ]);
 export type ServerRequest = z.output<typeof requestSchema>;
@@ -32,6 +34,8 @@ export const responseSchema = z.object({
   error: z.string().optional(),
   /** Answers a `check` while the registry has no valid certificate, so that no root proxy can join or renew. */
   isCaExpired: z.boolean().optional(),
+  /** Answers `locate` with host:port. */
+  enrol: z.string().optional(),
   join: z
     .object({
       cause: z.enum(['new', 'revoked', 'away', 'stranded']),

@@ -44,7 +44,11 @@ const RETRY_MS = 5_000;
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const { config, registry, note } = deps;
   if (config.memoryLimitMb === undefined) setMemoryAside(REGISTRY_MIB);
-  const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
+  const start = async (): Promise<RunningProxy> => {
+    const { enrol } = config.registries.length === 1 ? await registry.ask({ kind: 'locate' }) : {};
+    const identity = { ...config.identity, ...(enrol !== undefined && { enrol: config.identity.enrol ?? [enrol] }) };
+    return startProxy({ ...config, identity }, { auditOwner: delegateAuditFiles(deps) });
+  };
   // Keep the registry running, because only it can replace an expired CA. It logs the remedy.
   while ((await registry.supervise(() => enrolIfNeeded(deps, false))) === 'ca-expired') await sleep(POLL_MS);
   let proxy: RunningProxy | undefined = await registry.supervise(start);

@@ -5,6 +5,7 @@ import { Socket, createServer } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isCredentialProblem } from '@xylem/api';
 import { errorMessage, foldCase } from '@xylem/base';
+import { formatHostPort } from '@xylem/net';
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import { serviceStopSignals } from '@xylem/platform';
 import { start as startRegistry, tuneHeapForStore } from '@xylem/registry';
@@ -99,6 +100,7 @@ async function serve(socket: Socket, own: OwnRegistry): Promise<void> {
 
 async function respond(request: Exclude<ServerRequest, { kind: 'stop' }>, own: OwnRegistry): Promise<ServerResponse> {
   const { settings, files, proxy: name } = own;
+  if (request.kind === 'locate') return { enrol: formatHostPort(localAddressOf(settings.enrol.listen)) };
   if (request.kind === 'rotate-audit') rotateProxyAudit(files, request.suffix);
   if (request.kind === 'remove-audit') rmSync(`${files.proxyAudit}${request.suffix}`, { force: true });
   if (request.kind === 'check' && own.registry.authority.isExpired) return { isCaExpired: true };

@@ -4,7 +4,7 @@
  */
 import { chmodSync, existsSync, lstatSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { findAuditIndex, findUploadCursor } from '@xylem/audit';
+import { findAuditIndex, findUploadCursor, isDiskFault } from '@xylem/audit';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import type { ServerFiles } from './files.ts';
 
@@ -13,21 +13,33 @@ const WRITABLE = 0o660;
 
 /**
  * Sets the modes of the registry's files, because a file copied into the directory may be too permissive. Returns the
- * files that other accounts own and that the root proxy can read but does not need.
+ * files whose mode it cannot change and that the root proxy can read but does not need.
  */
 export function shareProxyFiles({ directory, proxy, proxyAudit, proxyIdentity }: ServerFiles): readonly string[] {
   const exposed: string[] = [];
   const written = [proxyAudit, findUploadCursor(proxyAudit), findAuditIndex(proxyAudit)];
-  for (const path of written) writeFileSync(path, '', { flag: 'a' });
+  for (const path of written) ignoreDiskFault(() => writeFileSync(path, '', { flag: 'a' }));
   for (const path of readdirSync(directory).map((name) => join(directory, name))) {
     const stats = lstatSync(path);
     if (stats.isSymbolicLink() || path === proxyIdentity) continue;
     const isRead = path === proxy || path.startsWith(`${proxyAudit}.`);
-    if (stats.uid === process.getuid?.())
-      chmodSync(path, written.includes(path) ? WRITABLE : isRead ? READABLE : stats.mode & 0o700);
-    else if (!isRead && (stats.mode & (stats.gid === process.getgid?.() ? 0o044 : 0o004)) !== 0) exposed.push(path);
+    const mode = written.includes(path) ? WRITABLE : isRead ? READABLE : stats.mode & 0o700;
+    if (stats.uid === process.getuid?.() && ignoreDiskFault(() => chmodSync(path, mode))) continue;
+    if (!isRead && !written.includes(path) && (stats.mode & (stats.gid === process.getgid?.() ? 0o044 : 0o004)) !== 0)
+      exposed.push(path);
   }
   return exposed;
+}
+
+/** Returns false if the disk is full or read-only, which must not keep the server from starting. */
+function ignoreDiskFault(write: () => void): boolean {
+  try {
+    write();
+    return true;
+  } catch (error) {
+    if (!isDiskFault(error)) throw error;
+    return false;
+  }
 }
 
 export function rotateProxyAudit({ proxyAudit }: ServerFiles, suffix: string): void {

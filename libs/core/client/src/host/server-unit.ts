@@ -63,7 +63,8 @@ export function renderServerProcesses(directory: string, command: readonly strin
   const unprivileged = ['setpriv', '--inh-caps=-setuid', '--ambient-caps=-setuid'];
   const asProxy = [...unprivileged, `--reuid=${proxy}`];
   const repeat = ['sh', '-c', 'trap "" INT TERM; while :; do "$@"; sleep 1; done &', 'sh'];
-  return `ExecStartPre=+/bin/sh -c 'mkdir -p ${identity} && chown -hR ${proxy}:${group} ${identity}'
+  return `# This fails on a read-only disk, which must not keep the server from starting.
+ExecStartPre=-+/bin/sh -c 'mkdir -p ${identity} && chown -hR ${proxy}:${group} ${identity}'
 ExecStart=${systemdCommand([...asProxy, ...command, ...args, REGISTRY_SOCKET_FLAG, socket])}
 ExecStartPost=${systemdCommand([...unprivileged, ...repeat, ...command, SERVER_REGISTRY_COMMAND, directory, socket])}
 SyslogIdentifier=${basename(command[0] ?? '')}
