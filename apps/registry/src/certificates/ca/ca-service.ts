@@ -184,6 +184,7 @@ export class CaService {
         this.#options.onEvent({ kind: 'renewed', notAfterMs: this.#own.notAfterMs });
         for (const listener of [...this.#listeners]) listener();
       }
+      if (this.#own.unsaved !== undefined) throw this.#own.unsaved;
       await this.#sweep();
     } catch (error) {
       nextMs = Math.min(nextMs, MAINTENANCE_RETRY_MS);
