@@ -144,7 +144,7 @@ const TRAITS = {
   /** A sign-in to the first app with OpenID Connect, which involves no agent. */
   openid: { targets: ['web:http'], by: 'login' },
   'http-connect': { targets: STREAMS, by: 'login' },
-  'published-tcp': { targets: ['web:echo', 'db:echo'], by: 'anyone' },
+  'published-tcp': { targets: ['web:echo', 'db:echo', 'app:echo'], by: 'anyone' },
   'published-udp': { targets: ['web:udp'], by: 'anyone' },
   /** A key of the web app. */
   'published-app': { targets: ['web:http'], by: 'anyone' },

@@ -51,7 +51,9 @@ const FIRST_SLOW_STEP = 400;
 
 const none = (): object => ({});
 const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
-const ofReset = (source: Source) => ({ ...ofUser(source), keepPublications: source.index % 2 === 0 });
+/** Holds for every second action. */
+const isEven = ({ index }: Source): boolean => Math.floor(index / (TRIES_PER_ACTION + 1)) % 2 === 0;
+const ofReset = (source: Source) => ({ ...ofUser(source), keepPublications: isEven(source) });
 const KEYS = ['hook', 'phone'];
 /** Short runs leave the limits by source to the opening `sources-and-certificates`. */
 const hasSources = ({ index }: Source): boolean => index >= FIRST_SLOW_STEP;
@@ -67,7 +69,7 @@ const someGroups = (random: Random) => [...(random.chance(0.4) ? OTHER_GROUPS : 
 const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: someGroups(random) });
 const ofNewUser = (source: Source) => ({
   ...withGroups(source),
-  ...(source.index % 8 < 4 && { inherits: true as const }),
+  ...(isEven(source) && { inherits: true as const }),
 });
 const isInactive = ({ provisioned }: State, user: string) => (provisioned.get(user) ?? true) !== true;
 const slow = (weight: number) => (source: Source) => (source.index < FIRST_SLOW_STEP ? 0 : weight);
@@ -275,8 +277,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   // Only one topology has an uplink. It has its own opening.
   setUplink: [0, () => ({ uplink: 'up' })],
   renewTokyo: [0.7, none],
-  revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
-  readmitTokyo: [6, none],
+  revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'machines rm', 'sites rm']) })],
+  readmitTokyo: [6, (source) => (isEven(source) ? { isNewcomer: true } : {})],
   // The end of a site follows that of its token by seconds, which only the openings wait for.
   addTokyoToken: [0, none],
   endTokyoToken: [0, none],
@@ -291,7 +293,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   restartAgent: [0.3, none],
   handOverAgent: [0.5, none],
   lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
-  backUp: [(source) => 0.5 + slow(2.5)(source), ({ index }) => (index % 2 === 0 ? { isSnapshot: true } : {})],
+  backUp: [(source) => 0.5 + slow(2.5)(source), (source) => (isEven(source) ? { isSnapshot: true } : {})],
   revokeKeys: [slow(2), ({ random }) => ({ except: random.pick(KEYS) })],
   applyOldFiles: [slow(2), none],
   restore: [

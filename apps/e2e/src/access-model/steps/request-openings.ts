@@ -63,6 +63,12 @@ export const LONG_REQUEST_OPENINGS = {
     { do: 'revokeTokyo', command: 'sites rm' },
     { do: 'readmitTokyo' },
     ...everyHost('new-tokyo'),
+    ...approved('awaited', { targets: ['app:echo'] }),
+    { do: 'addTokyoToken' },
+    { do: 'revokeTokyo', command: 'machines rm' },
+    { do: 'endTokyoToken' },
+    { do: 'readmitTokyo' },
+    ...everyHost('returned'),
     REPORT,
   ],
   'extended-requests': [
