@@ -7,7 +7,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { readPolicyFile } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
-import { formatRestoreReport } from './restore-report.ts';
+import { formatRestoreReport, markUndecided } from './restore-report.ts';
 
 /** The registry reads its whole store, and its audit log since the snapshot. */
 const MIN_DEADLINE_MS = 300_000;
@@ -26,6 +26,7 @@ export async function acceptRollbackOnline({ channel, deadlineMs }: Registry, fl
   const toItem = ({ text, command }: admin.RollbackItem): { text: string; command?: string } =>
     command === '' ? { text } : { text, command };
   const report = { logs: [], ignoredLogs: [], withdrawn, gaps, lost, undecided: undecided.map(toItem) };
+  if (!request.checkOnly) markUndecided(report);
   const [createdAtMs, verb] = [Number(sinceMs), request.checkOnly ? 'would accept' : 'accepted'];
   const lines = formatRestoreReport({ report, createdAtMs, unprovenPolicy }, request.checkOnly, () => '');
   return [

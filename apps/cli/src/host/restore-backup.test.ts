@@ -122,6 +122,7 @@ test("stops if another registry's log is left out, and goes on with it, or with 
   const whole = await runCommand(withLog.with(-2, join(home, 'r2.audit')));
   assert.match(whole.out, /user\/bob: disabled/, whole.err);
   assert.doesNotMatch(whole.out, /UNDECIDED/);
+  assert.deepEqual([whole.status, whole.err], [0, '']);
   const part = await runCommand([...readRemedy(err.replace('then run: ', 'then run:\n'), 'then run:'), '--force']);
   assert.match(part.out, /everyone must log in again.*the log of registry r2 is missing.*UNDECIDED/s, part.err);
 });
@@ -147,6 +148,21 @@ test('stops without a log, also with --policy, and its remedy does not replace a
   const remedy = readRemedy(first.err.replace('is lost: ', 'is lost:\n'), 'is lost:');
   assert.match((await runCommand(remedy)).out, /^restored the backup/);
   assert.match((await runCommand(remedy)).err, /already contains a deployment/);
+});
+
+test('undecided entries fail a restore after it has completed, unless a part is accepted', async () => {
+  const dir = join(home, 'undecided');
+  const restore = ['restore', '--no-replay', '--dir', dir, backup];
+  assert.equal((await runCommand([...restore, '--check'])).status, 0);
+  for (const args of [restore, ['restore', '--no-replay', '--dir', dir, '--snapshot-time', '2020-01-01T00:00:00Z']]) {
+    const { status, out, err } = await runCommand(args);
+    assert.equal(status, 69, err);
+    assert.match(out, /^(?:restored the backup|accepted the rollback).*UNDECIDED.*next, start the server/s);
+    assert.match(err, /the store WAS restored, so do not repeat this command; .*2 entries.*--allow-partial/);
+    assert.ok(existsSync(join(dir, 'store.db')));
+    const accepted = await runCommand([...args, '--force', '--allow-partial']);
+    assert.deepEqual([accepted.status, accepted.out.includes('UNDECIDED')], [0, true], accepted.err);
+  }
 });
 
 test("names a log that is not a registry's", async () => {

@@ -34,7 +34,7 @@ import { unlockBackup } from './backup-keys.ts';
 import { describeBackup } from './create-backup.ts';
 import { formatRepeatedRestore, keepForce, readPolicyFile } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
-import { formatRestoreReport } from './restore-report.ts';
+import { formatRestoreReport, markUndecided } from './restore-report.ts';
 
 interface Restored {
   /** Path of the file in which the replaced records were saved, if any. */
@@ -198,6 +198,7 @@ async function write(
   const { savedTo, notes } = await (flags.config === undefined
     ? toServer(prepared, describeFile(file), flags, formatRepeatedRestore(file, flags), isBesideOriginal)
     : toRegistry(prepared, describeFile(file), flags.config, flags));
+  markUndecided(prepared.report);
   return [
     ...(savedTo === undefined ? [] : [`the previous records were saved to ${savedTo}`]),
     ...formatReport(prepared, file, flags),

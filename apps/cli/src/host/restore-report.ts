@@ -1,4 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
+import { markPartial } from '@xylem/client/terminal/partial';
 import type { PreparedBackup, RestoreInput, RestoreReport } from '@xylem/registry/backup';
 
 /** Limits how many ignored logs are listed, because a downloaded bucket contains a log for every agent. */
@@ -39,6 +40,14 @@ export function formatRestoreReport(
     ...section('UNDECIDED; access may be back until you check these', withCommands(report.undecided)),
     ...section('a restore would stop, and save the policy for review', unprovenPolicy ? [unprovenPolicy.cause] : []),
   ];
+}
+
+/** Makes the command fail at its end if entries are undecided. Call this once the store has been written. */
+export function markUndecided({ undecided: { length } }: Pick<RestoreReport, 'undecided'>): void {
+  if (length === 0) return;
+  markPartial(
+    `the store WAS restored, so do not repeat this command; but access may be back until you resolve the ${length === 1 ? 'entry' : `${length} entries`} under UNDECIDED`,
+  );
 }
 
 function describeLogs({ logs, ignoredLogs }: RestoreReport): readonly string[] {

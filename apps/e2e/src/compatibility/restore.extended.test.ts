@@ -36,7 +36,7 @@ async function changeGroups(t: TestContext, program: CompatibilityDeployment['pr
       site.path('registry.yaml'),
       site.path('saved.backup'),
     ]);
-    assert.equal(status, 0, err);
+    assert.equal(status, out.includes('UNDECIDED') ? 69 : 0, err);
     t.diagnostic(out + err);
     await site.start('registry');
     return out + err;

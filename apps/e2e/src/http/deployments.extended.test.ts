@@ -104,7 +104,7 @@ test('a certificate that was trusted on first use is still required after a rest
   rmSync(lost, { recursive: true });
 
   device.setSecureContext(second);
-  assert.match(await machine.run(['restore', file, '--dir', fresh, '--no-replay']), /^0 restored/);
+  assert.match(await machine.run(['restore', file, '--dir', fresh, '--no-replay', '--allow-partial']), /^0 restored/);
   await machine.start(['server', '--dir', fresh]).until(/more machines/);
   assert.match(await machine.logIn(), /^0 /);
   const renewed = (await machine.run(['login', '--print-token'])).slice(2);

@@ -1,6 +1,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { RestoreFlags } from '../../host/restore-command.ts';
 
@@ -35,6 +36,7 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
     .option('--policy <file>', 'restore with this policy instead of the latest one in the audit logs')
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
+    .option(PARTIAL_OPTION[0], 'exit with status 0 even if entries are UNDECIDED (default: XYLEM_ALLOW_PARTIAL)')
     .option(
       '--check',
       'verify the backup and show which revocations and other removals of access would be replayed, without restoring',
