@@ -36,3 +36,30 @@ test('a change of any length and any characters is read back whole, or its loss 
   const { found, gaps } = await read();
   assert.deepEqual([found, gaps.length > 0], [[changes[0], undefined], true]);
 });
+
+test('a torn line is a gap only until the writer has accounted for it', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-audit-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const path = join(directory, 'audit');
+  const append = async () => {
+    const log = await openAuditLog({ path, service: 'registry', instance: 'r1', onAlarm() {} });
+    await log.commit({ kind: 'user.put', actor: 'user/root', subject: 'user/bob', outcome: 'done' });
+    await log.close();
+    return readFileSync(path, 'latin1');
+  };
+  const hasGap = async (text: string) => {
+    writeFileSync(path, text);
+    const [files] = await findAuditLogs([path]);
+    return (await readAuditLog(files, { service: 'registry', sinceMs: 0, onEvent() {} })).gaps.length > 0;
+  };
+  await append();
+  assert.equal(await hasGap((await append()).slice(0, -30)), true);
+  const lines = (await append()).split('\n');
+  for (const [name, edited, expected] of [
+    ['as written', lines, false],
+    ['another length', lines.with(1, 'x'), true],
+    ['a second line', lines.toSpliced(1, 0, lines[1]), true],
+    ['a whole line damaged', lines.with(3, lines[1]), true],
+  ] as const)
+    assert.equal(await hasGap(edited.join('\n')), expected, name);
+});

@@ -132,6 +132,8 @@ interface Position {
 /** Consecutive lines that are not events. */
 interface UnreadableRun extends Position {
   readonly excerpt: string;
+  /** The length of the first line. */
+  readonly bytes: number;
   lastLine: number;
 }
 
@@ -167,6 +169,7 @@ class LogReader {
     if (event.kind === 'log.unreadable' || Number.isNaN(atMs)) return this.#addUnreadable(at, text);
     if (event.service !== this.#options.service) return void (this.#hasOtherService = true);
     this.#instances.add(event.instance);
+    if (event.kind === 'log.recovered') this.#excuseTornLine(at, event.details['tornBytes']);
     this.#lastAtMs = Math.max(this.#lastAtMs, atMs);
     // An older time after a recent one means that the clock was set back, so the event still counts as recent.
     if (atMs < this.#options.sinceMs && !this.#hasRecent) {
@@ -207,7 +210,18 @@ class LogReader {
   #addUnreadable(at: Position, text: string): void {
     const run = this.#unreadable.at(-1);
     if (run?.file === at.file && run.lastLine === at.line - 1) run.lastLine = at.line;
-    else
-      this.#unreadable.push({ ...at, lastLine: at.line, excerpt: JSON.stringify(text.slice(0, EXCERPT_CHARACTERS)) });
+    else {
+      const excerpt = JSON.stringify(text.slice(0, EXCERPT_CHARACTERS));
+      this.#unreadable.push({ ...at, lastLine: at.line, excerpt, bytes: text.length });
+    }
+  }
+
+  /**
+   * A line that a crash tore was never synced, so its change was not made. The writer accounts for it in the next line,
+   * and the hash chain shows that no whole line stood in its place.
+   */
+  #excuseTornLine({ file, line }: Position, tornBytes: unknown): void {
+    const run = this.#unreadable.at(-1);
+    if (run?.file === file && run.line === line - 1 && run.bytes === tornBytes) this.#unreadable.pop();
   }
 }
