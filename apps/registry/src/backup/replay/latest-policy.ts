@@ -9,7 +9,7 @@ import type { VerifiedPolicy } from '../../access/policy/signed-policy.ts';
 import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../../certificates/ca/retired-roots.ts';
 import { RECENT_RESTORE_KEY } from '../../machines/inventory/unknown-agents.ts';
 import { ROLLBACK_KEY } from '../../store/checkpoints.ts';
-import { NO_POLICY_RECORD, decodePolicyRecord, policyTextKey } from '../../store/records/policy-record.ts';
+import { MAX_HISTORY, NO_POLICY_RECORD, decodePolicyRecord, policyTextKey } from '../../store/records/policy-record.ts';
 import { describeMissingLog } from './events.ts';
 import type { History } from './events.ts';
 import type { LoggedChange } from './logged-change.ts';
@@ -121,7 +121,8 @@ function findBase(store: RestoredStore): Version {
   if (record.setAtMs < store.backupAtMs || store.getSaved(ROLLBACK_KEY, String) === undefined) return record;
   const kept = record.history.find(({ setAtMs }) => setAtMs < store.backupAtMs);
   if (kept !== undefined) return { version: kept.version, yaml: store.getSaved(policyTextKey(kept.text), String) };
-  const version = (record.history.at(-1) ?? record).version - 1;
+  // A history that is not full has every version that the store has held. A restore skips the numbers in between.
+  const version = record.history.length < MAX_HISTORY ? 0 : (record.history.at(-1) ?? record).version - 1;
   return { version, yaml: version === 0 ? '' : undefined };
 }
 
