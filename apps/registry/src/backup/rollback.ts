@@ -6,7 +6,14 @@ import { openEmbeddedStore, openEtcdStore, readSnapshot } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { ROLLBACK_KEY, findLastWrite, findRollback, readCheckpointFile } from '../store/checkpoints.ts';
+import {
+  ACCEPTED_STAMP_KEY,
+  ROLLBACK_KEY,
+  describeAcceptance,
+  findLastWrite,
+  findRollback,
+  readCheckpointFile,
+} from '../store/checkpoints.ts';
 import type { RollbackRecord } from '../store/checkpoints.ts';
 import { VERDICTS_PREFIX } from '../store/rollback-hold.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
@@ -40,10 +47,7 @@ export async function readRolledBackStore(
   const lost = !isRestored && (seen?.atMs ?? 0) > (lastWriteMs ?? 0) ? seen : undefined;
   if (recorded === undefined && lost === undefined && !force && snapshotAtMs === undefined)
     throw new BackupError(
-      isRestored
-        ? 'this store has already been restored; start or restart every registry'
-        : 'this store has no rollback to accept, or its registry has accepted it already; if you restored it from a snapshot and have started no registry since, ' +
-            'add --force; otherwise give the time of the snapshot with --snapshot-time',
+      isRestored ? 'this store has already been restored; start or restart every registry' : describeNoRollback(backup),
     );
   // Use the earlier time, because a time that is too late would skip withdrawals.
   const sinceMs = Math.min(snapshotAtMs ?? Infinity, lastWriteMs ?? Infinity);
@@ -54,6 +58,14 @@ export async function readRolledBackStore(
   const declared = { lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
   const logged = seen?.logged && [{ registry: settings.id, at: seen.logged }];
   return withRollback(backup, { ...(recorded ?? declared), sinceMs, logged });
+}
+
+function describeNoRollback({ records }: Backup): string {
+  const accepted = describeAcceptance(records.find(({ key }) => key === ACCEPTED_STAMP_KEY)?.value);
+  const problem = 'this store has no rollback to accept';
+  return accepted === undefined
+    ? `${problem}; if you restored it from a snapshot and have started no registry since, add --force; otherwise give the time of the snapshot with --snapshot-time`
+    : `${problem}: ${accepted}; start the registry, or, if you have restored another snapshot since, give its time with --snapshot-time`;
 }
 
 /** Returns the backup whose restore accepts the rollback. */

@@ -128,6 +128,15 @@ export function findLastWrite(
   return times.length === 0 ? undefined : Math.max(...times);
 }
 
+/** Says when a running registry accepted a rollback, given the value of `ACCEPTED_STAMP_KEY`. */
+export function describeAcceptance(value: string | undefined): string | undefined {
+  const { data } = stamp.safeParse(parseJson(value ?? ''));
+  return (
+    data &&
+    `the last one was accepted at ${new Date(data.atMs).toISOString()}, when registry ${data.registry} replayed its audit log`
+  );
+}
+
 export function findRollback(records: readonly Pick<KeyValue, 'key' | 'value'>[]): RollbackRecord | undefined {
   return decodeRollback(records.find(({ key }) => key === ROLLBACK_KEY)?.value ?? '');
 }

@@ -26,7 +26,7 @@ import {
 import type { Checkpoint, RollbackRecord } from '../../store/checkpoints.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { readHold } from '../../store/rollback-hold.ts';
+import { VERDICTS_PREFIX, readHold } from '../../store/rollback-hold.ts';
 import type { RollbackHold } from '../../store/rollback-hold.ts';
 import { planWrite, retryOnConflict } from '../../store/transaction.ts';
 
@@ -65,6 +65,8 @@ export class RollbackDetector {
   #hold: RollbackHold | undefined;
   /** Why this registry did not accept the rollback itself. */
   #explanation: string | undefined;
+  /** The last description of the hold that was logged. */
+  #logged: string | undefined;
   readonly #listeners = new Set<() => void>();
 
   constructor(deps: RollbackDetectorDeps) {
@@ -92,9 +94,9 @@ export class RollbackDetector {
 
   /** Adds a clause to the problem that is reported. */
   explain(clause: string): void {
-    if (clause === this.#explanation || this.#rollback === undefined) return;
+    if (this.#rollback === undefined) return;
     this.#explanation = clause;
-    this.#deps.telemetry.log.error(EVENT.storeWentBack, { detail: this.#describe(this.#rollback) });
+    this.#logHold();
   }
 
   problems(): access.HealthProblem[] {
@@ -212,12 +214,10 @@ export class RollbackDetector {
 
   /** @param rollback Undefined if there is none, or if it has been accepted. */
   #adopt(rollback: RollbackRecord | undefined): void {
-    const { replica, telemetry } = this.#deps;
-    const isNew = this.#rollback === undefined;
+    const { replica } = this.#deps;
     this.#rollback = rollback;
     if (rollback === undefined) this.#explanation = undefined;
     else if (this.#mustStop(rollback)) replica.feed({ type: 'storeRolledBack', detail: this.#describe(rollback) });
-    else if (isNew) telemetry.log.error(EVENT.storeWentBack, { detail: this.#describe(rollback) });
   }
 
   #updateHold(): void {
@@ -225,7 +225,23 @@ export class RollbackDetector {
     const hold = this.#rollback && readHold(store.mirror, this.#rollback, settings.id);
     if (isDeepStrictEqual(hold, this.#hold)) return;
     this.#hold = hold;
+    this.#logHold();
     for (const listener of this.#listeners) listener();
+  }
+
+  #logHold(): void {
+    const rollback = this.#rollback;
+    const detail = rollback === undefined || this.#mustStop(rollback) ? undefined : this.#describe(rollback);
+    if (detail !== undefined && detail !== this.#logged)
+      this.#deps.telemetry.log.error(EVENT.storeWentBack, { detail });
+    this.#logged = detail;
+  }
+
+  /** Whether a lone registry has yet to find out if it can accept the rollback itself. */
+  #isReplaying(): boolean {
+    const { settings, store } = this.#deps;
+    const outcome = this.#explanation ?? store.mirror.get(VERDICTS_PREFIX + settings.id);
+    return settings.store.kind === 'embedded' && outcome === undefined;
   }
 
   #mustStop({ repeatsRevisions }: RollbackRecord): boolean {
@@ -237,6 +253,8 @@ export class RollbackDetector {
     const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
     const problem = `the store was rolled back to ${state}, so logins and changes are refused`;
     if (this.#mustStop(rollback)) return `${problem}; ${ROLLBACK_REMEDY}`;
+    if (this.#isReplaying())
+      return `${problem} while the registry replays its audit log; if ${EVENT.storeReplayed} follows, nothing needs to be done`;
     const { admins = [], doubts = [], isShared } = this.#hold ?? {};
     const exception = admins.length === 0 ? '' : `, except for the logins of ${admins.join(', ')}`;
     const remedy = isShared === false ? 'run xylem restore --accept-rollback --online' : ROLLBACK_REMEDY;

@@ -20,7 +20,7 @@ import { withRollback } from '../../backup/rollback.ts';
 import { buildBackup } from '../../backup/take.ts';
 import { getRegistryDataDir } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
-import { ACCEPTED_STAMP_KEY, ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
+import { ACCEPTED_STAMP_KEY, ROLLBACK_KEY, describeAcceptance, findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { diffRecords, rewriteRecords } from '../../store/rewrite.ts';
@@ -83,7 +83,10 @@ export class RollbackResolver {
   accept(actor: string, policyFile: PolicyFile | undefined, isCheck: boolean): Promise<PreparedBackup> {
     const attempt = async (): Promise<PreparedBackup | undefined> => {
       const replay = await this.#replay(policyFile);
-      if (replay === undefined) throw new RegistryRequestError('invalid', 'the store has no rollback to accept');
+      if (replay === undefined) {
+        const accepted = describeAcceptance(this.#deps.store.mirror.get(ACCEPTED_STAMP_KEY));
+        throw new RegistryRequestError('invalid', 'the store has no rollback to accept', accepted);
+      }
       const isDone = isCheck || replay.prepared.unprovenPolicy !== undefined || (await this.#commit(replay, actor));
       return isDone ? replay.prepared : undefined;
     };

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { copyFileSync, cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
@@ -107,6 +107,47 @@ test('a lone registry also replays its log on a copy from right after a restore'
   assert.deepEqual(at.registry.services.activePolicy.rules.policy.rules, []);
 });
 
+test('a lone registry replays its log after a restore of its first backup, which has no policy', async (t) => {
+  const [dataDir, copy] = [await createTempDir(t), await createTempDir(t)];
+  const store = { kind: 'embedded', dataDir: await createTempDir(t) } as const;
+  const start = () => startBenchRegistry(t, 'r1', store, dataDir, {}, dataDir);
+  let at = await start();
+  const backup = await at.takeBackup();
+  await setPolicy(at, 'rules: []\n');
+  await setPolicy(at, POLICY, 1n);
+  const target = { ...createTestSettings('r1', store), dataDir };
+  for (const attempt of ['first', 'second']) {
+    await at.registry.kill();
+    const prepared = await prepareBackup(backup, await findAuditLogs([join(dataDir, 'r1.audit')]));
+    assert.deepEqual([prepared.unprovenPolicy, prepared.report.undecided], [undefined, []], attempt);
+    await restoreBackup(prepared, { target, force: true, file: 'backup', actor: 'tester' });
+    cpSync(store.dataDir, copy, { recursive: true });
+    at = await start();
+    await at.putUser('bob');
+    assert.equal(await describeRollback(at), undefined);
+    await at.registry.kill();
+    rmSync(store.dataDir, { recursive: true });
+    cpSync(copy, store.dataDir, { recursive: true });
+    at = await start();
+    await at.registry.services.rollbackResolver.settle();
+    assert.equal(await describeRollback(at), undefined);
+  }
+});
+
+test('a lone registry replays a log whose last line a crash tore, and says that nothing is left to do', async (t) => {
+  const { log, settings, restart, rollBack } = await openLoneRegistry(t);
+  const at = await rollBack(() => appendFileSync(log, '{"time":"20'));
+  assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada', 'bob')], [undefined, [200, 403]]);
+  const [wentBack, ...more] = at.registry.lines.filter((line) => line.includes('"store.went_back"'));
+  assert.deepEqual(more, []);
+  assert.match(wentBack, /replays its audit log; if store\.replayed follows, nothing needs to be done"/);
+  const replayed = /no rollback to accept.*accepted at .*, when registry r1 replayed its audit log/;
+  await assert.rejects(at.call(AdminService.acceptRollback, { checkOnly: false }), replayed);
+  await restart(() =>
+    assert.rejects(readRolledBackStore(settings, { force: false, snapshotAtMs: undefined }), replayed),
+  );
+});
+
 test('the audit log reveals a rollback that took the checkpoint file with it', async (t) => {
   const { checkpoint, rollBack } = await openLoneRegistry(t, undefined, (at) =>
     sleep(1_100).then(() => disableBob(at)),
@@ -156,6 +197,7 @@ for (const [name, spoil] of [
       const at = await start();
       assert.match(await describeRollback(at), /refused; the audit log of registry r1 is incomplete .*accept-rollback/);
       assert.deepEqual(await logInAll(at, 'ada', 'bob'), [503, 503]);
+      await eventually(() => at.registry.lines.join(), /store\.went_back.*is incomplete .*--accept-rollback --online/);
     }
     const at = await restart(async () => {
       const backup = await readRolledBackStore(settings, { force: false, snapshotAtMs: Date.now() });
