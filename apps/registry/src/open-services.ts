@@ -125,15 +125,16 @@ export async function openServices(
   observer: ReplicaObserver,
   overrides: ServiceOverrides,
 ): Promise<OpenedServices> {
-  const ownLog = new OwnLog(given.settings, given.audit);
-  const context = { ...given, audit: ownLog.audit };
-  const { settings, telemetry, audit, backend, closers } = context;
+  const { settings, telemetry, backend, closers } = given;
   const store = openRegistryStore(
     backend,
     (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }),
     settings.id,
   );
   closers.push(() => store.close());
+  const ownLog = new OwnLog(settings, given.audit, store);
+  const { audit } = ownLog;
+  const context = { ...given, audit };
   const logged = await ownLog.findRollback(store);
   const external = openExternalCa(settings, telemetry);
   closers.push(() => external?.tls.close());

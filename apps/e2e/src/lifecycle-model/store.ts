@@ -77,7 +77,9 @@ export async function restore(world: World): Promise<void> {
 async function loseStore(world: World): Promise<void> {
   await deleteStore(world);
   world.hasSnapshot = false;
-  await world.onServer(['restore', '--force', '--dir', world.server.dir, ...world.restoreFlags, backupFile(world)]);
+  // A CA rotation after the backup is undecided.
+  const flags = [...world.restoreFlags, ...(world.caStepsSinceBackup > 0 ? ['--allow-partial'] : [])];
+  await world.onServer(['restore', '--force', '--dir', world.server.dir, ...flags, backupFile(world)]);
   await world.restartServer('--address', world.address);
 }
 

@@ -1,6 +1,6 @@
 /** Compares a registry's own audit log with its store and its checkpoint. */
 import { findAuditLogs, searchAudit } from '@xylem/audit';
-import type { AuditLog, AuditLogFiles } from '@xylem/audit';
+import type { AuditEntry, AuditLog, AuditLogFiles } from '@xylem/audit';
 import { parseJson } from '@xylem/base';
 import type { SnapshotRecord } from '@xylem/store';
 import { access } from '@xylem/wire/access';
@@ -27,7 +27,7 @@ const NO_EVIDENCE = /^(?:upgrade\.signed|backup\.restored|resources\.applied|tok
 const loggedChange = z.object({ time: z.string(), kind: z.string(), outcome: z.string() });
 
 export class OwnLog {
-  /** The registry must write through this object, which notes the time of each change. */
+  /** The registry must write through this object, which adds the store's revision and notes the time of each change. */
   readonly audit: AuditLog;
   readonly #settings: RegistrySettings;
   readonly #startedAtMs = Date.now();
@@ -37,7 +37,9 @@ export class OwnLog {
   #checkpoint: Checkpoint | undefined;
   #announcedMs: number;
 
-  constructor(settings: RegistrySettings, audit: AuditLog) {
+  constructor(settings: RegistrySettings, audit: AuditLog, store: Pick<RegistryStore, 'revision'>) {
+    const addRevision = (entry: AuditEntry): AuditEntry =>
+      store.revision === 0n ? entry : { ...entry, revision: Number(store.revision) + (entry.isAhead === true ? 1 : 0) };
     this.#settings = settings;
     this.#saved = readCheckpointFile(getRegistryDataDir(settings));
     this.#announcedMs = this.#saved?.announcedMs ?? 0;
@@ -48,11 +50,11 @@ export class OwnLog {
       get warning() {
         return audit.warning;
       },
-      record: (entry) => audit.record(entry),
+      record: (entry) => audit.record(addRevision(entry)),
       commit: async (entry) => {
         const fromMs = Date.now();
         this.#announce(fromMs);
-        await audit.commit(entry);
+        await audit.commit(addRevision(entry));
         this.#latest = [fromMs, Date.now()];
       },
       close: () => audit.close(),

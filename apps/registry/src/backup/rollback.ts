@@ -9,12 +9,15 @@ import type { RegistrySettings } from '../config.ts';
 import {
   ACCEPTED_STAMP_KEY,
   ROLLBACK_KEY,
+  STAMPS_PREFIX,
+  findLastRevision,
   describeAcceptance,
   findLastWrite,
   findRollback,
   readCheckpointFile,
 } from '../store/checkpoints.ts';
 import type { RollbackRecord } from '../store/checkpoints.ts';
+import { openRegistryStore } from '../store/registry-store.ts';
 import { VERDICTS_PREFIX } from '../store/rollback-hold.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
@@ -38,7 +41,7 @@ export async function readRolledBackStore(
   settings: RegistrySettings,
   { force, snapshotAtMs }: RollbackOptions,
 ): Promise<Backup> {
-  const backup = await readStore(settings);
+  const { backup, sinceRevision } = await readStore(settings);
   const recorded = findRollback(backup.records);
   const lastWriteMs = recorded === undefined ? findLastWrite(backup.records) : recorded.sinceMs;
   const seen = readCheckpointFile(getRegistryDataDir(settings));
@@ -55,7 +58,7 @@ export async function readRolledBackStore(
     throw new BackupError(
       'the snapshot is from a release that did not record the time of its writes; give the time of the snapshot with --snapshot-time',
     );
-  const declared = { lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
+  const declared = { sinceRevision, lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
   const logged = seen?.logged && [{ registry: settings.id, at: seen.logged }];
   return withRollback(backup, { ...(recorded ?? declared), sinceMs, logged });
 }
@@ -85,12 +88,15 @@ export async function saveRolledBackStore(settings: RegistrySettings, backup: Ba
   return path;
 }
 
-async function readStore(settings: RegistrySettings): Promise<Backup> {
+async function readStore(settings: RegistrySettings): Promise<{ backup: Backup; sinceRevision: number | undefined }> {
   const { store: config } = settings;
   let store: RecordStore | undefined;
   try {
     store = config.kind === 'embedded' ? openEmbeddedStore(config) : openEtcdStore(await loadEtcdOptions(config));
-    return buildBackup(settings, await readSnapshot(store), store.name);
+    const backup = buildBackup(settings, await readSnapshot(store), store.name);
+    const records = openRegistryStore(store, () => undefined);
+    const stamps = await Array.fromAsync(records.scan(STAMPS_PREFIX, '')).finally(() => records.close());
+    return { backup, sinceRevision: findLastRevision(stamps) };
   } catch (error) {
     const saved = join(getRegistryDataDir(settings), 'rolled-back-*.backup');
     const remedy = `; if --accept-rollback was interrupted, replace that option with --force and the newest ${saved}`;

@@ -34,6 +34,10 @@ export class StagedStore implements RegistryStore, RecordSource {
     this.audit = { healthy: true, record, commit: async (entry) => record(entry), close: async () => undefined };
   }
 
+  get revision(): bigint {
+    return this.#live.revision;
+  }
+
   /** The keys that are compared or written. */
   get keys(): readonly string[] {
     return [...this.#compares.keys(), ...this.#steps.keys()];

@@ -10,13 +10,13 @@ export async function runAudited(
   entry: Omit<AuditEntry, 'outcome'>,
   run: () => Promise<boolean>,
 ): Promise<boolean> {
-  await audit.commit({ ...entry, outcome: 'done' });
+  await audit.commit({ ...entry, outcome: 'done', isAhead: true });
   let done = false;
   try {
     done = await run();
     if (done) noteChange();
     return done;
   } finally {
-    if (!done) audit.record({ ...entry, outcome: 'failed' });
+    if (!done) audit.record({ ...entry, outcome: 'failed', isAhead: true });
   }
 }

@@ -43,6 +43,8 @@ const rollback = z.object({
    * stamps.
    */
   sinceMs: z.int().optional(),
+  /** The revision of that write. Releases before 0.9 omit it. */
+  sinceRevision: z.int().optional(),
   /** A write that the rollback lost. Absent if an administrator declared the rollback. */
   lost: checkpoint.optional(),
   /**
@@ -52,6 +54,8 @@ const rollback = z.object({
   repeatsRevisions: z.boolean(),
   /** When the rollback was detected. Changes made after this time are in the store. */
   detectedAtMs: z.int(),
+  /** The store's revision at that time. */
+  detectedRevision: z.int().optional(),
   /** Changes that the audit logs must have. Only the copy of the record that is replayed lists them. */
   logged: z.array(z.object({ registry: z.string(), at: timeRange })).optional(),
 });
@@ -126,6 +130,12 @@ export function findLastWrite(
     .filter((each) => each.atMs < beforeMs && each.registry === (registry ?? each.registry))
     .map(({ atMs }) => atMs);
   return times.length === 0 ? undefined : Math.max(...times);
+}
+
+/** Returns the revision of the last stamp before `before`. */
+export function findLastRevision(stamps: readonly KeyValue[], before: number = Infinity): number | undefined {
+  const revisions = stamps.map(({ modRevision }) => Number(modRevision)).filter((each) => each < before);
+  return revisions.length === 0 ? undefined : Math.max(...revisions);
 }
 
 /** Says when a running registry accepted a rollback, given the value of `ACCEPTED_STAMP_KEY`. */

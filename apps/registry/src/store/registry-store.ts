@@ -59,6 +59,8 @@ export interface RegistryStore {
   commit(plan: TransactionPlan): Promise<boolean>;
   /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
   readonly mirror: StoreMirror;
+  /** The highest revision that a response or the mirror has shown, or 0n. */
+  readonly revision: bigint;
   /** Cancels the watch and all operations. Safe to call more than once. */
   close(): void;
 }
@@ -93,6 +95,7 @@ class Store implements RegistryStore {
   readonly #store: StoreClient;
   readonly #registry: string | undefined;
   #stampKey: string | undefined;
+  #revision = 0n;
   #closed = false;
 
   constructor(store: RecordStore, onWatchLost: (detail: string) => void, registry: string | undefined) {
@@ -110,6 +113,10 @@ class Store implements RegistryStore {
         onWatchLost(detail);
       },
     });
+  }
+
+  get revision(): bigint {
+    return this.#revision > this.mirror.revision ? this.#revision : this.mirror.revision;
   }
 
   async read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>> {
@@ -263,8 +270,10 @@ class Store implements RegistryStore {
     }
   }
 
-  #attempt(operation: StoreOperation): ReturnType<StoreClient['run']> {
-    return waitFor('the store', this.#store.run(operation, OPERATION_MS));
+  async #attempt(operation: StoreOperation): ReturnType<StoreClient['run']> {
+    const outcome = await waitFor('the store', this.#store.run(operation, OPERATION_MS));
+    if (outcome.status === 'done' && outcome.header.revision > this.#revision) this.#revision = outcome.header.revision;
+    return outcome;
   }
 
   #mayRetry(deadline: number): boolean {

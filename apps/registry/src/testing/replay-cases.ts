@@ -82,7 +82,8 @@ async function restore(text: string): Promise<readonly string[]> {
   });
   const { saved, events, options } = readCase(`${TRUST}\n${expanded}`);
   const isRollback = saved.has(ROLLBACK_KEY);
-  if (!isRollback && options.logs !== 'late') events.push(toEvent(100_000, 'backup.created', '', { revision: '7' }));
+  if (!isRollback && options.logs !== 'late')
+    events.push(toEvent(100_000, 'backup.created', '', { revision: '7', storeRevision: 7 }));
   const records = [...saved].map(([key, fields]) => toRecord(key, fields));
   const backup = { records, createdAtMs: isRollback ? ROLLBACK_READ_MS : 100_000, revision: 7n, registry: 'r1' };
   const logs = options.logs === 'none' ? [] : writeLogs(events, options.logs !== 'as-written');
@@ -145,11 +146,22 @@ function toYaml(policy: unknown): string {
 
 /** `user` and `workload` stand for a `change` that holds the whole state of a user or a workload rule. */
 function toEvent(atMs: number, kind: string, subject: string, fields: Fields) {
-  const { actor = 'user/root', outcome = 'done', service = 'registry', instance = 'r1', ...rest } = fields;
+  const {
+    actor = 'user/root',
+    outcome = 'done',
+    service = 'registry',
+    instance = 'r1',
+    storeRevision,
+    ...rest
+  } = fields;
   const { user, workload, signed, change = isRecord(signed) ? sign(atMs, kind, signed) : user, ...details } = rest;
   if (isRecord(signed) && kind === 'policy.set') details['version'] ??= signed['version'];
   const line = { time: new Date(atMs).toISOString(), service, instance, kind, actor, subject, outcome, details };
-  return { ...line, change: isRecord(workload) ? { name: subject, ...WORKLOAD_RULE, ...workload } : change };
+  return {
+    ...line,
+    revision: storeRevision,
+    change: isRecord(workload) ? { name: subject, ...WORKLOAD_RULE, ...workload } : change,
+  };
 }
 
 /** Signs a policy record. `isForeign` uses another deployment's key, and `altered` replaces fields afterwards. */

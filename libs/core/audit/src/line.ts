@@ -34,6 +34,7 @@ export function formatAuditLines(atMs: number, writer: AuditWriter, entry: Audit
     subject: truncateText(entry.subject),
     outcome: entry.outcome,
     details: truncateDetails(entry.details ?? {}),
+    revision: entry.revision,
   };
   const { change } = entry;
   const text = change === undefined ? '' : toAsciiJson(change);

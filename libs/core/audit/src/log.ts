@@ -529,9 +529,9 @@ const NO_FILE: AuditLog = {
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   const log = file === undefined ? NO_FILE : await openAuditLog({ path: file, ...settings });
   if (file !== undefined && settings.isDefault !== true) return withFormat1Kinds(log);
-  // Omit `change`: only a restore needs it, and a restore never reads the regular log.
-  const write = ({ change: _change, isVisitor: _isVisitor, ...entry }: AuditEntry): void => {
-    if (!ALREADY_LOGGED_KINDS.has(entry.kind)) onEntry(entry);
+  // Omit what only a restore needs, because a restore never reads the regular log.
+  const write = ({ kind, actor, subject, outcome, details }: AuditEntry): void => {
+    if (!ALREADY_LOGGED_KINDS.has(kind)) onEntry({ kind, actor, subject, outcome, ...(details && { details }) });
   };
   return withFormat1Kinds({
     get healthy() {

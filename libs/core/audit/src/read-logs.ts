@@ -40,6 +40,8 @@ export interface AuditLogSummary {
 export interface AuditReadOptions {
   readonly service: string;
   readonly sinceMs: number;
+  /** An event with a higher revision is recent, whatever its time. */
+  readonly sinceRevision?: number | undefined;
   readonly onEvent: (event: LocatedAuditLine) => void;
 }
 
@@ -106,7 +108,7 @@ export async function readAuditLog(
   }));
   const gaps: string[] = [];
   try {
-    const { faults, firstSequence } = await verifyAuditSources(observed);
+    const { faults, firstSequence } = await verifyAuditSources(observed).finally(() => reader.flush());
     for (const { path, line, what } of faults) {
       const file = sources.findIndex((source) => source.path === path);
       if (reader.isRecent({ path, file, line })) gaps.push(`${path}:${line}: ${what}`);
@@ -121,6 +123,13 @@ export async function readAuditLog(
   const newest = sources.at(-1)?.path ?? '';
   if (await hasGapMark(newest)) gaps.push(`${newest}: the service went on while it could not write to this file`);
   return reader.summarize(newest, gaps);
+}
+
+function parseLine(text: string): AuditLine {
+  const event = parseAuditLine(text);
+  return event.revision === undefined || Number.isSafeInteger(event.revision)
+    ? event
+    : { ...event, revision: undefined };
 }
 
 interface Position {
@@ -149,6 +158,9 @@ class LogReader {
   #lastAtMs = 0;
   /** The parts of a `change` since the last event. */
   #parts: string[] = [];
+  /** The lines since the first one that only its revision shows as recent. A later line can disprove that revision. */
+  #pending: { readonly at: Position; readonly text: string }[] = [];
+  #revision = 0;
 
   constructor(options: AuditReadOptions) {
     this.#options = options;
@@ -164,7 +176,27 @@ class LogReader {
   }
 
   read(at: Position, text: string): void {
-    const event = parseAuditLine(text);
+    if (this.#hasRecent) return this.#accept(at, text);
+    const event = parseLine(text);
+    const { sinceMs, sinceRevision = Infinity } = this.#options;
+    // The revisions start again if the log has outlived its store.
+    if ((event.revision ?? Infinity) < this.#revision - 1)
+      for (const line of this.#pending.splice(0)) this.#accept(line.at, line.text);
+    this.#revision = event.revision ?? this.#revision;
+    const isOld = event.kind === 'log.unreadable' || !(Date.parse(event.time) >= sinceMs);
+    if (isOld && (this.#pending.length > 0 || this.#revision > sinceRevision))
+      return void this.#pending.push({ at, text });
+    this.flush();
+    this.#accept(at, text, event);
+  }
+
+  /** Passes on the pending lines as recent. */
+  flush(): void {
+    this.#hasRecent ||= this.#pending.length > 0;
+    for (const { at, text } of this.#pending.splice(0)) this.#accept(at, text);
+  }
+
+  #accept(at: Position, text: string, event = parseLine(text)): void {
     const atMs = Date.parse(event.time);
     if (event.kind === 'log.unreadable' || Number.isNaN(atMs)) return this.#addUnreadable(at, text);
     if (event.service !== this.#options.service) return void (this.#hasOtherService = true);

@@ -198,6 +198,13 @@ export interface AuditEntry {
   readonly details?: Readonly<Record<string, string | number | boolean>>;
   /** The data that a restore needs to replay the change. It is written as JSON and never truncated. */
   readonly change?: object | undefined;
+  /** Set if the entry is logged before its change is stored. */
+  readonly isAhead?: boolean | undefined;
+  /**
+   * The highest store revision that the registry has seen, plus one if `isAhead`. A change reads its records before it
+   * is logged, so this orders the changes of all registries, and it exceeds the revision of a backup that lacks them.
+   */
+  readonly revision?: number | undefined;
   /** Set if the client was not signed in although the actor is an identity, such as the publisher of a port. */
   readonly isVisitor?: boolean | undefined;
 }

@@ -8,6 +8,7 @@ export interface AuditLine {
   readonly subject: string;
   readonly outcome: string;
   readonly details: Readonly<Record<string, string | number | boolean>>;
+  readonly revision?: number | undefined;
   /** The `change` of the entry. If it is long, `changeParts` counts the preceding lines that have a `changePart`. */
   readonly change?: unknown;
   readonly changeParts?: number;

@@ -287,13 +287,14 @@ export class LoginService {
     if (read.record?.disabled !== false) throw this.#refused(user, address, 'disabled', problem);
     this.#deps.activePolicy.checkNotHeldBack(read.record);
     await this.#waitUntilUsable(user);
-    const token = this.#accessToken(user, Date.now(), 'ssh-key');
+    const issuedAtMs = Date.now();
+    const token = this.#accessToken(user, issuedAtMs, 'ssh-key');
     // Fail if the key is removed or the user is disabled concurrently.
     const isHeld = read.record.sshKeys.some((line) => extractSshKey(line) === key);
     if (!isHeld || !(await store.commit({ compares: [compareUnchanged(read)], steps: [] }))) {
       throw this.#refused(user, address, 'changed meanwhile', problem);
     }
-    const details = { address, by: 'ssh-key' };
+    const details = { address, by: 'ssh-key', issuedAtMs, notAfterMs: token.notAfterMs };
     await audit.commit({
       kind: 'user.login',
       actor: `user/${user}`,

@@ -107,7 +107,11 @@ function reportHttp2(store: RestoredStore, event: DeploymentEvent, all: readonly
 function replayReceiver(store: RestoredStore, event: DeploymentEvent, all: readonly DeploymentEvent[]): void {
   const name = event.subject;
   const saved = store.get(RECEIVERS_PREFIX + name, decodeReceiver);
-  if (event.kind === 'receiver.removed' && saved !== undefined && saved.createdAtMs <= event.atMs) {
+  if (
+    event.kind === 'receiver.removed' &&
+    saved !== undefined &&
+    (event.isAfterBackup || saved.createdAtMs <= event.atMs)
+  ) {
     store.delete(RECEIVERS_PREFIX + name);
     store.delete(ANNOUNCED_PREFIX + name);
     store.withdrawn.add(`notification receiver ${name}: removed`);

@@ -10,6 +10,8 @@ import { hasWritesUntil, listUnloggedRegistries } from '../../store/records/unlo
 import type { Backup } from '../archive.ts';
 import { toLoggedChange } from './logged-change.ts';
 import type { LoggedChange } from './logged-change.ts';
+import { EventOrder, isEarlier } from './order.ts';
+import type { PlacedLine } from './order.ts';
 
 /**
  * Maps each event kind to the replay topics that handle it. A new kind does not compile until it is listed. An empty
@@ -175,6 +177,8 @@ export interface History {
   readonly damage: readonly string[];
   /** The registries that shared the store, and whose logs are not among those that were read. */
   readonly missingLogs: readonly string[];
+  /** Orders events from different lists. */
+  readonly compare: EventOrder['compare'];
 }
 
 const labelChange = z.object({ labels: z.array(z.string()) });
@@ -194,8 +198,8 @@ export function readChangedLabels({ change }: Pick<LoggedChange, 'change'>): rea
 }
 
 /**
- * Reads the logs from a minute before the backup, because an event is written before its change is stored, and the
- * clocks of registries differ.
+ * Reads the events whose revision is after the backup's, and all others from a minute before the backup, because an
+ * event is written before its change is stored, and the clocks of registries differ.
  */
 export async function readHistory(files: readonly AuditLogFiles[], backup: Backup): Promise<History> {
   const rollback = findRollback(backup.records);
@@ -207,11 +211,13 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const failedPolicies: LoggedChange[] = [];
   const logs: AuditLogSummary[] = [];
   const ignoredLogs: string[] = [];
-  const onEvent = (event: LocatedAuditLine): void => {
+  const sinceRevision = rollback === undefined ? Number(backup.revision) : (rollback.sinceRevision ?? Infinity);
+  const order = new EventOrder({ atMs: backup.createdAtMs, revision: sinceRevision }, rollback);
+  const add = (line: LocatedAuditLine, event: PlacedLine): void => {
     const topics = TOPICS_BY_KIND.get(event.kind);
     if (unseen.length > 0 && !event.kind.startsWith('log.'))
       unseen = unseen.filter(
-        ({ registry, at }) => registry !== event.instance || event.atMs < at[0] || event.atMs > at[1],
+        ({ registry, at }) => registry !== event.instance || line.atMs < at[0] || line.atMs > at[1],
       );
     if (event.kind === 'policy.set' && event.outcome === 'failed') failedPolicies.push(toLoggedChange(event));
     if (topics === undefined) unknown.push(toLoggedChange(event));
@@ -219,11 +225,14 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   };
   const sinceMs = backup.createdAtMs - CLOCK_TOLERANCE_MS;
   for (const each of files) {
-    const log = await readAuditLog(each, { service: 'registry', sinceMs, onEvent });
+    const place = order.beginLog();
+    const onEvent = (line: LocatedAuditLine): void => add(line, place(line));
+    const log = await readAuditLog(each, { service: 'registry', sinceMs, sinceRevision, onEvent });
     if (log === undefined) ignoredLogs.push(each.at(-1)?.path ?? '');
     else logs.push(log);
   }
-  const { events, failed } = changes.finish(logs.length > 1);
+  const { compare } = order;
+  const { events, failed } = changes.finish(compare);
   const dropped = events
     .filter((event) => event.kind === 'log.dropped' && !hasWritesUntil(backup, event.instance, event.values.untilMs))
     .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
@@ -236,8 +245,8 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const missing = [...findMissingLogs({ events, logs }, backup), ...missingLogs.map(describeMissingLog)];
   const gaps = logs.length === 0 ? [] : [...damage, ...new Set(cut), ...missing];
   const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
-  const found = { events, context: context.finish(logs.length > 1).events, failed: failed.filter(isRecent), unknown };
-  return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage, missingLogs };
+  const found = { events, context: context.finish(compare).events, failed: failed.filter(isRecent), unknown };
+  return { logs, ignoredLogs, ...found, failedPolicies, gaps, damage, missingLogs, compare };
 }
 
 export function describeMissingLog(registry: string): string {
@@ -276,8 +285,8 @@ function findRollbackGaps(
 
 /** Pairs each failure with the event that announced the change, and drops duplicate events and superseded renewals. */
 class ChangeList {
-  readonly #done = new Map<string, LocatedAuditLine>();
-  readonly #failed = new Map<string, LocatedAuditLine>();
+  readonly #done = new Map<string, PlacedLine>();
+  readonly #failed = new Map<string, PlacedLine>();
   readonly #keepsRenewals: boolean;
 
   /** @param keepsRenewals After a rollback, only the whole chain of renewals shows which machine holds a name. */
@@ -285,14 +294,14 @@ class ChangeList {
     this.#keepsRenewals = keepsRenewals;
   }
 
-  add(event: LocatedAuditLine): void {
+  add(event: PlacedLine): void {
     const { kind, outcome, subject, atMs } = event;
     const isRenewal = kind === 'identity.renewed' && outcome === 'done' && readChangedLabels(event) === undefined;
     if (isRenewal && !this.#keepsRenewals) {
       // Keep only each identity's last renewal, plus one per unexpired ID token, because such a token could be reused.
       const { idToken, idTokenUntilMs = 0 } = toLoggedChange(event).values;
       const id = `${subject} ${idTokenUntilMs > Date.now() && idToken}`;
-      if (atMs < (this.#done.get(id)?.atMs ?? 0)) return;
+      if (isEarlier(event, this.#done.get(id) ?? event)) return;
       this.#done.delete(id);
       this.#done.set(id, event);
       return;
@@ -304,12 +313,10 @@ class ChangeList {
     else if (outcome === 'failed') this.#failed.set(id, event);
   }
 
-  /** @param isMerged Whether there are several logs. One log keeps its order, which is right even if its clock was not. */
-  finish(isMerged: boolean): Pick<History, 'events' | 'failed'> {
-    const done = [...this.#done.values()];
-    if (isMerged) done.sort((a, b) => a.atMs - b.atMs);
+  finish(compare: History['compare']): Pick<History, 'events' | 'failed'> {
+    const done = [...this.#done.values()].sort(compare);
     const attempts = Map.groupBy(done, describeChange);
-    const cancelled = new Set<LocatedAuditLine>();
+    const cancelled = new Set<PlacedLine>();
     const failures = [...this.#failed.values()].map((failure) => {
       const same = attempts.get(describeChange(failure)) ?? [];
       const attempt = same.findLast(
@@ -323,7 +330,7 @@ class ChangeList {
       return { failure, same };
     });
     const unrepeated = failures.filter(
-      ({ failure, same }) => !same.some((each) => each.atMs >= failure.atMs && !cancelled.has(each)),
+      ({ failure, same }) => !same.some((each) => compare(each, failure) > 0 && !cancelled.has(each)),
     );
     return {
       events: done.filter((each) => !cancelled.has(each)).map(toLoggedChange),
@@ -336,10 +343,10 @@ class ChangeList {
  * Orders two events of one registry. The sequence number breaks ties, because a retry is often logged in the same
  * millisecond as the failure before it.
  */
-function precedes(a: LocatedAuditLine, b: LocatedAuditLine): boolean {
+function precedes(a: PlacedLine, b: PlacedLine): boolean {
   return a.atMs === b.atMs ? (a.sequence ?? 0) <= (b.sequence ?? 0) : a.atMs < b.atMs;
 }
 
-function describeChange({ kind, actor, subject, details }: LocatedAuditLine): string {
+function describeChange({ kind, actor, subject, details }: PlacedLine): string {
   return JSON.stringify([kind, actor, subject, details]);
 }

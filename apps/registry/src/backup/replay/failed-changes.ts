@@ -1,4 +1,4 @@
-/** Replays a withdrawal that was reported as failed, because the store may have applied it. */
+/** Replays the withdrawals that may be in effect although the log says otherwise: failed ones, and ones that were undone. */
 import { userKey } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';
@@ -8,7 +8,9 @@ import { replayLabels } from './labels.ts';
 import type { LoggedChange } from './logged-change.ts';
 import { replayMachines } from './machines.ts';
 import { replayOpenIdClients } from './openid-clients.ts';
+import { findUnprovenReversals } from './order.ts';
 import { replayGrants } from './publications-and-requests.ts';
+import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 import { replayScim } from './scim.ts';
 import { replayUsers } from './users.ts';
@@ -60,4 +62,21 @@ export function replayFailedChanges(
   replayOpenIdClients(store, selectEvents(history, 'openid'), new Set());
   replayLabels(store, selectEvents(history, 'labels'), policy);
   return others;
+}
+
+/** Lets a withdrawal win over another registry's change, unless the logs prove that the change came later. */
+export function replayUnprovenReversals(
+  store: RestoredStore,
+  events: readonly LoggedChange[],
+  trust: TrustRecord,
+  policy: Policy,
+): void {
+  const [known, lost] = [new Set(store.withdrawn), store.lost.length];
+  const reversed = findUnprovenReversals(events).filter((event) => !store.includes(event));
+  replayFailedChanges(store, reversed, trust, policy);
+  // The grants in these events have been reported, or were withdrawn again.
+  store.lost.length = lost;
+  const command = xylem('audit', '--since', new Date(store.backupAtMs).toISOString());
+  for (const line of store.withdrawn.difference(known))
+    store.lost.push({ text: `the logs do not prove whether another registry undid this: ${line}`, command });
 }

@@ -6,8 +6,8 @@
  * earlier releases logged as text become a `TextList`, so that they cannot be used as strings by mistake.
  */
 import { isTruncatedText } from '@xylem/audit';
-import type { LocatedAuditLine } from '@xylem/audit';
 import { UNLISTED } from '../../accounts/users/user-withdrawals.ts';
+import type { PlacedLine } from './order.ts';
 
 const FLAGS = [
   'active',
@@ -98,7 +98,7 @@ export interface TextList {
 
 type Fields<Keys extends readonly string[], Value> = Readonly<Partial<Record<Keys[number], Value>>>;
 
-export interface LoggedChange extends Omit<LocatedAuditLine, 'details'> {
+export interface LoggedChange extends Omit<PlacedLine, 'details'> {
   readonly values: Fields<typeof FLAGS, boolean> & Fields<typeof INTEGERS, number> & Fields<typeof IDENTIFIERS, string>;
   readonly textLists: Fields<typeof TEXT_LISTS, TextList>;
   /** An administrator's comment, which may be shortened. */
@@ -107,7 +107,7 @@ export interface LoggedChange extends Omit<LocatedAuditLine, 'details'> {
   readonly isCut: boolean;
 }
 
-export function toLoggedChange({ details, ...line }: LocatedAuditLine): LoggedChange {
+export function toLoggedChange({ details, ...line }: PlacedLine): LoggedChange {
   const select = (keys: readonly string[], accepts: (value: unknown) => boolean): [string, unknown][] =>
     keys.filter((key) => accepts(details[key])).map((key) => [key, details[key]]);
   const isText = (value: unknown): boolean => typeof value === 'string';

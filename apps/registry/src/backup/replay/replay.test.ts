@@ -133,11 +133,6 @@ with {logs: twice}
 90s token.removed t2 {outcome: failed}
 110s token.removed t1 {outcome: denied}
 110s dial.allowed cut()
-
-# the events of several registries are replayed in order of time
-saved users/bob {groups: [ops]}
-120s user.put user/bob {user: {groups: [ops]}}
-110s user.put user/bob {user: {}, instance: r2}
 `);
 
 // The logs may lack events.

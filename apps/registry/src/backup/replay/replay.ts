@@ -17,7 +17,7 @@ import type { UnprovenPolicy } from '../policy-review.ts';
 import { replayDeployment } from './deployment.ts';
 import { readChangedLabels, readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
-import { replayFailedChanges } from './failed-changes.ts';
+import { replayFailedChanges, replayUnprovenReversals } from './failed-changes.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
 import { listUnverifiedGrants, replayGrants } from './publications-and-requests.ts';
 import { replayLabels } from './labels.ts';
@@ -104,6 +104,7 @@ export async function prepareBackup(
   replayReturns(store, selectEvents(history, 'returns'));
   replayLabels(store, selectEvents(history, 'labels'), policy);
   const failed = replayFailedChanges(store, history.failed, trust, policy);
+  replayUnprovenReversals(store, history.events, trust, policy);
   if (misuses !== undefined) reverseMisuses(store, misuses, policy);
   const unprovenPolicy = policies.finish();
   invalidateSingleUseSecrets(store);
@@ -132,9 +133,11 @@ function splitAtRollback(
   rollback: RollbackRecord,
   readAtMs: number,
 ): { readonly history: History; readonly misuses: Misuses } {
-  const { detectedAtMs } = rollback;
-  const isLost = ({ atMs }: LoggedChange): boolean => atMs <= detectedAtMs || atMs >= readAtMs;
-  const all = [...logged.events, ...logged.context].sort((a, b) => a.atMs - b.atMs);
+  const { detectedAtMs, repeatsRevisions } = rollback;
+  // If revisions repeat, the registries stop, so an event with a later time comes from a fast clock.
+  const isLost = ({ atMs, revision }: LoggedChange): boolean =>
+    atMs <= detectedAtMs || atMs >= readAtMs || (repeatsRevisions && revision !== undefined);
+  const all = [...logged.events, ...logged.context].sort(logged.compare);
   const misuses = findMisuses(store, all, rollback, isLost);
   const misused = new Set(misuses.events);
   const kept = all.filter((event) => !isLost(event) && !misused.has(event) && event.kind !== 'backup.created');

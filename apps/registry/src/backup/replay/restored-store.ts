@@ -39,6 +39,8 @@ export interface UndecidedItem {
 export class RestoredStore {
   readonly backupAtMs: number;
   readonly nowMs: number;
+  /** A later time comes from a fast clock. This is the backup's time if the clock of this machine is behind it. */
+  readonly presentMs: number;
   /**
    * When the store last went back to an earlier state and served it, or 0. Credentials that were withdrawn before that
    * time may have obtained logins since.
@@ -61,6 +63,7 @@ export class RestoredStore {
     this.#records = new Map(this.#saved);
     this.backupAtMs = createdAtMs;
     this.nowMs = nowMs;
+    this.presentMs = Math.max(nowMs, createdAtMs);
   }
 
   get records(): readonly SnapshotRecord[] {

@@ -55,7 +55,7 @@ export function replayScim(store: RestoredStore, events: readonly ScimEvent[]): 
 function removeToken(store: RestoredStore, event: ScimEvent): void {
   const key = `${SCIM_TOKENS_PREFIX}${event.subject}`;
   // Keep a token that was created with the same name after this removal.
-  if (event.atMs < (store.get(key, decodeScimToken)?.createdAtMs ?? 0)) return;
+  if (!event.isAfterBackup && event.atMs < (store.get(key, decodeScimToken)?.createdAtMs ?? 0)) return;
   if (store.delete(key)) store.withdrawn.add(`SCIM token ${event.subject}: removed`);
 }
 

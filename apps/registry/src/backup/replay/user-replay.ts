@@ -13,6 +13,7 @@ import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { DISABLING_REASON } from '../../store/records/user-state-record.ts';
 import { abbreviatePasskey, abbreviateSshKey } from '../../accounts/users/user-withdrawals.ts';
+import { coverLogins } from './ended-logins.ts';
 import type { ReplayEvent } from './events.ts';
 import { GroupReplay } from './group-replay.ts';
 import { hasWithdrawals, mayBeListed, proveMembership } from './legacy-lists.ts';
@@ -41,6 +42,8 @@ export class UserReplay {
   #factors: FactorRecord | undefined;
   #passkeyCount: number;
   #revokedBeforeMs = 0;
+  /** The logins since the last withdrawal that ended all of them. */
+  readonly #logins: UserChange[] = [];
   #needsPassword = false;
   #isPasskeyLost = false;
   #mayHaveOtherKeys = false;
@@ -66,6 +69,7 @@ export class UserReplay {
     // A change made during the backup can wrongly appear to be included, so apply the event's state anyway. Applying it
     // twice is harmless.
     if (!isIncluded || event.atMs >= this.#changedAtMs) this.#applyState(event, isIncluded);
+    if (event.kind === 'user.login') this.#logins.push(event);
     if (isIncluded) return;
     if (event.values.endsLogins === true) this.endLogins(event.atMs);
     switch (event.kind) {
@@ -105,9 +109,10 @@ export class UserReplay {
   }
 
   /** Ends the logins that began before the given time, or all logins if the store has since lost that withdrawal. */
-  endLogins(beforeMs: number): void {
+  endLogins(atMs: number): void {
     const { revivedAtMs, nowMs } = this.#store;
-    this.#revokedBeforeMs = Math.max(this.#revokedBeforeMs, beforeMs, beforeMs < revivedAtMs ? nowMs : 0);
+    const beforeMs = coverLogins(this.#store, atMs, this.#logins.splice(0));
+    this.#revokedBeforeMs = Math.max(this.#revokedBeforeMs, beforeMs, atMs < revivedAtMs ? nowMs : 0);
   }
 
   /**
@@ -289,7 +294,8 @@ export class UserReplay {
     if (method === 'recovery-code') this.#factors = { ...factors, recoveryCodes: [] };
     if (method !== 'totp' || factors.totp === undefined) return;
     // Mark the next time step as used too, because its code would also have been accepted.
-    const lastStep = Math.max(factors.totp.lastStep, Math.floor(event.atMs / TOTP_STEP_MS) + 1);
+    const usedAtMs = Math.min(event.atMs, this.#store.presentMs);
+    const lastStep = Math.max(factors.totp.lastStep, Math.floor(usedAtMs / TOTP_STEP_MS) + 1);
     this.#factors = { ...factors, totp: { ...factors.totp, lastStep } };
   }
 

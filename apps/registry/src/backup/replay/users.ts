@@ -1,5 +1,5 @@
 /** Replays the events of users: removals, logouts, and users whom the backup does not have. */
-import { isUserName, loginRevocationName, userKey, delegationRevocationName } from '@xylem/pki';
+import { isUserName, userKey } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';
 import { factorKey } from '../../accounts/mfa/factor-record.ts';
 import { sshKeyLoginKey } from '../../accounts/users/last-login.ts';
@@ -12,6 +12,7 @@ import {
   decodeApiKey,
   decodeWorkloadRule,
 } from '../../store/records/workload-records.ts';
+import { coverLogins, revokeLogin } from './ended-logins.ts';
 import type { ReplayEvent } from './events.ts';
 import { describeLostUser } from './lost-users.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
@@ -43,7 +44,7 @@ function replayUser(store: RestoredStore, name: string, events: readonly UserEve
   const saved = store.get(userKey(name), decodeUser);
   if (saved === undefined) revokeUnknownUser(store, name, events);
   else if (events.some((event) => event.kind === 'user.removed' && !store.includes(event, saved.changedAtMs)))
-    removeUser(store, name);
+    removeUser(store, name, events);
   else return replayChanges(store, saved, events, policy);
   if (keepRestrictions(store, name, events, policy)) return;
   const lost = describeLostUser(name, events, policy);
@@ -104,26 +105,23 @@ function isChange(event: UserEvent): event is UserChange {
 
 /** Returns false if the event does not identify the login. */
 function endLogin(store: RestoredStore, event: UserEvent): boolean {
-  const { issuedAtMs, notAfterMs } = event.values;
-  if (issuedAtMs === undefined || notAfterMs === undefined) return false;
-  const { delegation } = event.values;
-  const identity =
-    delegation === undefined
-      ? loginRevocationName(event.subject, issuedAtMs)
-      : delegationRevocationName(event.subject.slice('user/'.length), delegation);
-  if (store.revoke({ identity, beforeMs: issuedAtMs + 1, reason: 'logged out' }, notAfterMs))
-    store.withdrawn.add(`${event.subject}: reapplied logouts`);
-  return true;
+  const isNew = revokeLogin(store, event, 'logged out');
+  if (isNew === true) store.withdrawn.add(`${event.subject}: reapplied logouts`);
+  return isNew !== undefined;
 }
 
-function removeUser(store: RestoredStore, name: string): void {
+function removeUser(store: RestoredStore, name: string, events: readonly UserEvent[]): void {
   for (const key of [userKey(name), factorKey(name), sshKeyLoginKey(name)]) store.delete(key);
   const owned = [
     ...store.list(API_KEYS_PREFIX, decodeApiKey),
     ...store.list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule),
   ];
   for (const [key, { account }] of owned) if (account === name) store.delete(key);
-  store.revoke({ identity: `user/${name}`, beforeMs: store.nowMs, reason: 'the user was removed' });
+  store.revoke({
+    identity: `user/${name}`,
+    beforeMs: coverLogins(store, store.nowMs, events),
+    reason: 'the user was removed',
+  });
   store.withdrawn.add(`user/${name}: removed`);
 }
 
@@ -135,7 +133,7 @@ function revokeUnknownUser(store: RestoredStore, name: string, events: readonly 
   const identity = `user/${name}`;
   // Local administrators and the users of an external CA never have a record.
   const hadRecord = events.some(({ kind }) => kind !== 'identity.revoked' && kind !== 'user.logout');
-  const beforeMs = hadRecord ? store.nowMs : (events.at(-1)?.atMs ?? 0);
+  const beforeMs = coverLogins(store, hadRecord ? store.nowMs : (events.at(-1)?.atMs ?? 0), events);
   const isRevoked = store.revoke({ identity, beforeMs, reason: 'the restored backup does not have this user' });
   if (isRevoked && events.some((event) => !store.includes(event)))
     store.withdrawn.add(`${identity}: not in the backup; ended the logins`);

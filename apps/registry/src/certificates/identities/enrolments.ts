@@ -319,7 +319,7 @@ export class EnrolmentService {
     // Log the key's details, which a restore needs to determine each identity's current key and each ID token's bound
     // key.
     const isKeyLogged = line.kind !== 'user.login' || 'idToken' in line.details;
-    const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs, root, ...follows };
+    const issued = { issuedAtMs, notAfterMs, ...(isKeyLogged && { keyFingerprint: key, root, ...follows }) };
     await this.#audit({
       ...line,
       subject: grant.identity,

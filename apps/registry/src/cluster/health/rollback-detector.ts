@@ -18,6 +18,7 @@ import {
   STAMPS_PREFIX,
   decodeCheckpoint,
   decodeRollback,
+  findLastRevision,
   findLastWrite,
   isLost,
   readCheckpointFile,
@@ -182,7 +183,9 @@ export class RollbackDetector {
     const margin = settings.store.kind === 'etcd' ? MIN_BUMP : 0n;
     const repeatsRevisions = store.mirror.revision <= BigInt(lost.revision) + margin;
     const sinceMs = findLastWrite(stamps, lost.atMs);
-    const rollback = { sinceMs, lost, isFromRootProxy, repeatsRevisions, detectedAtMs: Date.now() };
+    const sinceRevision = findLastRevision(stamps, Number(lost.revision));
+    const detected = { detectedAtMs: Date.now(), detectedRevision: Number(store.mirror.revision) };
+    const rollback = { sinceMs, sinceRevision, lost, isFromRootProxy, repeatsRevisions, ...detected };
     this.#unsaved = rollback;
     if (this.#rollback === undefined || this.#mustStop(rollback)) this.#adopt(rollback);
     // If saving fails, the resolver retries it, and the registry detects the rollback again the next time it starts.
@@ -205,7 +208,9 @@ export class RollbackDetector {
       const read = await store.read(ROLLBACK_KEY, decodeRollback);
       const earlier = read.record ?? rollback;
       const isAnother = (rollback.lost?.atMs ?? 0) > earlier.detectedAtMs;
-      const record = isAnother ? { ...rollback, sinceMs: earlier.sinceMs } : earlier;
+      const record = isAnother
+        ? { ...rollback, sinceMs: earlier.sinceMs, sinceRevision: earlier.sinceRevision }
+        : earlier;
       return (await store.commit(planWrite(read, record))) || undefined;
     });
     if (this.#unsaved !== rollback) return this.#save();

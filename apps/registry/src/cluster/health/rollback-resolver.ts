@@ -167,8 +167,8 @@ export class RollbackResolver {
     let verdict: Verdict = { detectedAtMs, admins: [], revoked: [], gap };
     if (gap === undefined) {
       const asOf = { ...backup, createdAtMs: prepared.createdAtMs };
-      const { events, failed } = await readHistory(await ownLog.open(), asOf);
-      const logged = [...events, ...failed].sort((a, b) => a.atMs - b.atMs);
+      const { events, failed, compare } = await readHistory(await ownLog.open(), asOf);
+      const logged = [...events, ...failed].sort(compare);
       const revoked = listRevokedUsers(changed);
       verdict = {
         detectedAtMs,

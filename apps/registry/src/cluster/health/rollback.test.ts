@@ -13,10 +13,11 @@ import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
 import { prepareBackup, readRolledBackStore, restoreBackup } from '../../backup/index.ts';
+import { readHistory } from '../../backup/replay/events.ts';
 import { CHECKPOINT_FILE, ROLLBACK_KEY, STAMPS_PREFIX, findRollback } from '../../store/checkpoints.ts';
 import { StoreDownError, openRegistryStore } from '../../store/registry-store.ts';
 import { DOMAIN, enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
-import { PASSWORD, startBenchRegistry } from '../../testing/restore-bench.ts';
+import { PASSWORD, openRestoreBench, startBenchRegistry } from '../../testing/restore-bench.ts';
 import type { BenchRegistry } from '../../testing/restore-bench.ts';
 import { STORES, createTempDir, createTestSettings } from '../../testing/world.ts';
 import { RollbackDetector } from './rollback-detector.ts';
@@ -300,6 +301,24 @@ function logUnsignedPolicy({ registry }: BenchRegistry, yaml: string) {
   const event = { kind: 'policy.set', actor: 'user/ada', subject: 'policy', outcome: 'done' };
   return registry.services.audit.commit({ ...event, details: { version: 2 }, change: { yaml } });
 }
+
+test("the revisions in the logs order the registries' changes after a backup", async (t) => {
+  const { r1, r2, logs, stop } = await openRestoreBench(t, STORES[0]);
+  await r1.putUser('bob');
+  const backup = await r1.takeBackup();
+  await r2.putUser('bob', { disabled: false });
+  await r1.logIn('bob');
+  await r2.putUser('bob', { disabled: true });
+  await stop();
+  const { events } = await readHistory(await findAuditLogs([logs]), backup);
+  const later = events.filter(({ isAfterBackup, subject }) => isAfterBackup && subject === 'user/bob');
+  assert.deepEqual(
+    later.map(({ kind, instance }) => `${instance} ${kind}`),
+    ['r2 user.put', 'r1 user.login', 'r2 user.put'],
+  );
+  assert.ok(later[0].revision < later[1].revision && later[1].revision < later[2].revision);
+  assert.ok(later[1].values.issuedAtMs < later[1].values.notAfterMs);
+});
 
 test('a root proxy cannot invent a rollback', async (t) => {
   const store = openRegistryStore(await STORES[0].open(t), () => undefined, 'r1');
