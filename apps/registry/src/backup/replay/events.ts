@@ -9,9 +9,8 @@ import type { RollbackRecord } from '../../store/checkpoints.ts';
 import { hasWritesUntil, listUnloggedRegistries } from '../../store/records/unlogged-record.ts';
 import type { Backup } from '../archive.ts';
 import { toLoggedChange } from './logged-change.ts';
-import type { LoggedChange } from './logged-change.ts';
+import type { LoggedChange, PlacedLine } from './logged-change.ts';
 import { EventOrder, isEarlier } from './order.ts';
-import type { PlacedLine } from './order.ts';
 
 /**
  * Maps each event kind to the replay topics that handle it. A new kind does not compile until it is listed. An empty

@@ -6,8 +6,8 @@
  * earlier releases logged as text become a `TextList`, so that they cannot be used as strings by mistake.
  */
 import { isTruncatedText } from '@xylem/audit';
+import type { LocatedAuditLine } from '@xylem/audit';
 import { UNLISTED } from '../../accounts/users/user-withdrawals.ts';
-import type { PlacedLine } from './order.ts';
 
 const FLAGS = [
   'active',
@@ -97,6 +97,13 @@ export interface TextList {
 }
 
 type Fields<Keys extends readonly string[], Value> = Readonly<Partial<Record<Keys[number], Value>>>;
+
+export interface PlacedLine extends LocatedAuditLine {
+  /** The highest revision and time in the event's log up to this event, and a number that rises with each event. */
+  readonly place: { readonly revision: number; readonly atMs: number; readonly index: number };
+  /** Whether the event's revision proves that the backup lacks its change. */
+  readonly isAfterBackup: boolean;
+}
 
 export interface LoggedChange extends Omit<PlacedLine, 'details'> {
   readonly values: Fields<typeof FLAGS, boolean> & Fields<typeof INTEGERS, number> & Fields<typeof IDENTIFIERS, string>;

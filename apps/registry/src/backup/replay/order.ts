@@ -5,14 +5,7 @@
 import type { LocatedAuditLine } from '@xylem/audit';
 import { userChange } from '../../accounts/users/user-change.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
-import type { LoggedChange } from './logged-change.ts';
-
-export interface PlacedLine extends LocatedAuditLine {
-  /** The highest revision and time in the event's log up to this event, and a number that rises with each event. */
-  readonly place: { readonly revision: number; readonly atMs: number; readonly index: number };
-  /** Whether the event's revision proves that the backup lacks its change. */
-  readonly isAfterBackup: boolean;
-}
+import type { LoggedChange, PlacedLine } from './logged-change.ts';
 
 type Placed = Pick<PlacedLine, 'place'>;
 
