@@ -25,13 +25,14 @@ test('a NOSPACE alarm shows in /readyz, metrics and log until it is disarmed, al
       /^xylem_store_writable\S* 0$[^]*^xylem_store_problem\{cause="quota"\} 1$/m,
     );
   }
-  await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)));
+  await assert.rejects(makeToken(registry), /store is unavailable/);
+  assert.equal((await renewIdentity(directory, getEnrolmentAddresses(registry))).facts.generation, 2);
 
   await etcdctl(etcd.endpoint, ['alarm', 'disarm']);
   await waitForLog(registry, /"event":"store\.writable"/);
   assert.equal(await ops(registry, '/readyz'), '200 ok\n');
   assert.doesNotMatch(await ops(registry, '/metrics'), /^xylem_store_problem/m);
-  assert.equal((await renewIdentity(directory, getEnrolmentAddresses(registry))).facts.generation, 2);
+  assert.equal((await renewIdentity(directory, getEnrolmentAddresses(registry))).facts.generation, 3);
 });
 
 test('two registries compact etcd without losing their watches', async (t) => {
