@@ -1,5 +1,5 @@
 /** Recognizes a policy file that was cut short, which is often still a valid policy. */
-import { readPolicy } from '../file/read-policy.ts';
+import { readNewPolicy, readPolicy } from '../file/read-policy.ts';
 
 /** How many things one run of `xylem apply` or `xylem policy set` may remove, unless the user allows more. */
 export const DEFAULT_MAX_REMOVALS = 5;
@@ -9,8 +9,8 @@ export const DEFAULT_MAX_REMOVALS = 5;
  * 0 if either text is invalid, and for `rules: []`, which no truncation produces.
  */
 export function measurePolicyShrinkage(before: string, after: string): number {
-  const [old, next] = [before, after].map((text) => {
-    const read = readPolicy(text);
+  // Only `readNewPolicy` limits the work that a caller's text can cause.
+  const [old, next] = [readPolicy(before), readNewPolicy(after)].map((read) => {
     if (!read.ok) return undefined;
     return read.policy.rules.filter((rule) => rule.reservedFor === undefined).length + (read.policy.apps?.size ?? 0);
   });
