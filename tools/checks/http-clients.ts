@@ -12,8 +12,8 @@ const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
   'libs/core/http-proxy/src/upstream/': "forwards users' requests through a tunnel",
   'libs/core/connection/src/http-pool.ts': 'pools connections within the deployment',
   'libs/core/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
-  'apps/cli/src/admin/json-api.ts': 'uses an open connection within the deployment',
-  'apps/cli/src/commands/connect/app-checks.ts': 'uses an open connection within the deployment',
+  'apps/cli/src/commands/api/json-api.ts': 'uses an open connection within the deployment',
+  'apps/cli/src/commands/apps/checks.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
   'apps/registry/src/access/openid/in-process-http.ts': 'calls a handler in its own process, without a socket',
   'libs/features/service-discovery/src/agent/api-client.ts':

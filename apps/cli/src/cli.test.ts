@@ -13,7 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { StatusError } from '@xylem/grpc';
 import { readToEnd } from '@xylem/testkit';
 import { access } from '@xylem/wire/access';
-import { awaitReady } from './host/readiness.ts';
+import { awaitReady } from './shared/host/readiness.ts';
 import { FakeRootProxy } from './testing/root-proxy.ts';
 import { BIN, runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { CliResult } from './testing/run.ts';

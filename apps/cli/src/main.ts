@@ -13,8 +13,8 @@ import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 import { honourNohup } from '@xylem/client/terminal/signals';
-import type { AddCommand } from './commands/base-program.ts';
-import { SERVICES, startService, superviseService } from './host/services.ts';
+import type { AddCommand } from './program/base-program.ts';
+import { SERVICES, startService, superviseService } from './shared/host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures, loadShortcut } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
@@ -22,9 +22,9 @@ const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|con
 /** Commands that start often or keep running. To save time and memory, they do not load the full command tree. */
 const FREQUENT_COMMANDS = new Map<string, () => Promise<AddCommand>>([
   ['connect', async () => (await import('./commands/connect/connect.ts')).addConnectCommand],
-  ['ls', async () => (await import('./commands/connect/ls.ts')).addListCommand],
-  ['profiles', async () => (await import('./commands/account/profiles.ts')).addProfilesCommand],
-  ['up', async () => (await import('./commands/background/commands.ts')).addBackgroundCommands],
+  ['ls', async () => (await import('./commands/ls/ls.ts')).addListCommand],
+  ['profiles', async () => (await import('./commands/profiles/profiles.ts')).addProfilesCommand],
+  ['up', async () => (await import('./commands/up/up.ts')).addBackgroundCommands],
 ]);
 
 let hasPrinted = false;
@@ -37,8 +37,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
-  if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
-  if (command === REPORT_READINESS_COMMAND) return (await import('./host/readiness.ts')).reportReadiness(rest);
+  if (command === SERVER_REGISTRY_COMMAND)
+    return (await import('./commands/server/own-registry.ts')).runOwnRegistry(rest);
+  if (command === REPORT_READINESS_COMMAND) return (await import('./shared/host/readiness.ts')).reportReadiness(rest);
   honourNohup();
   const words = [command, ...rest];
   const at = findCommandIndex(words);
@@ -50,9 +51,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   const part = own !== undefined || CONNECT_COMMANDS.includes(name) ? 'connect' : 'all';
   // The background client loads its own part of the features.
   const features = name === 'up' ? [] : await loadFeatures(part, name);
-  const { createPartialProgram } = await import('./commands/base-program.ts');
+  const { createPartialProgram } = await import('./program/base-program.ts');
   const { flushClientTraces } = await import('@xylem/client/dial/tracing');
-  const { addLoginHooks } = await import('./commands/login-hooks.ts');
+  const { addLoginHooks } = await import('./program/login-hooks.ts');
   const terminal: Terminal = {
     out: print,
     note,
@@ -69,7 +70,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   };
   const program =
     part === 'all'
-      ? (await import('./commands/program.ts')).createProgram(terminal, features)
+      ? (await import('./program/program.ts')).createProgram(terminal, features)
       : createPartialProgram(terminal, features, await own?.());
   const nameProfile = addLoginHooks(program, features, note);
   try {
@@ -82,7 +83,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
 
 /** Prints a command's error, and exits with its status. */
 async function fail(error: unknown, nameProfile = (text: string): string => text): Promise<never> {
-  const { describeFailure } = await import('./commands/base-program.ts');
+  const { describeFailure } = await import('./program/base-program.ts');
   const { flushClientTraces } = await import('@xylem/client/dial/tracing');
   const { status, text } = describeFailure(error);
   process.exitCode = status;

@@ -5,8 +5,8 @@ import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { setClientTransport } from '@xylem/net';
-import { describeFailure } from '../commands/base-program.ts';
-import { createProgram } from '../commands/program.ts';
+import { describeFailure } from '../program/base-program.ts';
+import { createProgram } from '../program/program.ts';
 import { loadFeatures } from '../features.ts';
 
 export const FEATURES = await loadFeatures('all');

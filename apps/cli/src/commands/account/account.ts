@@ -18,7 +18,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
-import { formatDelegation } from './delegate.ts';
+import { formatDelegation } from '../delegate/delegate.ts';
 
 interface AccountFlags {
   readonly json?: boolean;

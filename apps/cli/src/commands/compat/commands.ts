@@ -3,7 +3,7 @@ import { withRegistry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { parseIdentityArgument } from '../admin/identities.ts';
+import { parseIdentityArgument } from '../identities/identities.ts';
 import { explainUnlock } from './identities.ts';
 import { joinService, skipRegistryJoin } from './join.ts';
 import type { LegacyJoinFlags } from './join.ts';

@@ -1,6 +1,6 @@
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { fetchIdentities } from '../../admin/admin-lists.ts';
+import { fetchIdentities } from '../../shared/admin/admin-lists.ts';
 
 /**
  * Implements `identities unlock`, which explains how a revoked identity can rejoin. As in 0.1, it exits with

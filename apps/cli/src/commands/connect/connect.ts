@@ -6,7 +6,7 @@ import { StdioDuplex } from '@xylem/client/terminal/stdio';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { connectTo } from '@xylem/client/dial/single-connection';
-import { applyFullNames } from './full-names.ts';
+import { applyFullNames } from '../../shared/options/full-names.ts';
 
 export function addConnectCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   const command = addClientCommand(

@@ -6,9 +6,9 @@ import { isDrillDirectory } from '@xylem/client/admin/admin-route';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Finding } from '@xylem/client/terminal/finding';
 import type { access } from '@xylem/wire/access';
-import { fetchAddressUsage, findLagging, findUnserved, nameMachine, portOf } from '../../admin/address-usage.ts';
-import type { AddressUsage } from '../../admin/address-usage.ts';
-import { describeUnserved, formatServerCommand, readListeners } from '../../host/server/ports.ts';
+import { fetchAddressUsage, findLagging, findUnserved, nameMachine, portOf } from '../../shared/admin/address-usage.ts';
+import type { AddressUsage } from '../../shared/admin/address-usage.ts';
+import { describeUnserved, formatServerCommand, readListeners } from '../../shared/server-files/ports.ts';
 
 const MAX_NAMED = 5;
 

@@ -10,8 +10,8 @@ import { agentConfigFile } from '@xylem/client/host/installations';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Finding } from '@xylem/client/terminal/finding';
-import type { LocalAgentStatus } from '../../host/agent-status.ts';
-import type { LocalServiceStatus } from '../../host/service-status.ts';
+import type { LocalAgentStatus } from '../../shared/host/agent-status.ts';
+import type { LocalServiceStatus } from '../../shared/host/service-status.ts';
 import { describeTransport } from './transport.ts';
 
 const MEGABYTE = 1_000_000;

@@ -14,8 +14,8 @@ import type { Finding as CheckResult, Sources } from '@xylem/status/problems';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { UpgradeService } from '@xylem/wire/upgrade';
-import { resolveAccess } from '../admin/agents.ts';
-import { aimAtDrill } from '../../host/server/drill-remedies.ts';
+import { resolveAccess } from '../machines/agents.ts';
+import { aimAtDrill } from '../../shared/server-files/drill-remedies.ts';
 import { diagnoseAddresses } from './addresses.ts';
 
 const SEARCH_TIMEOUT_MS = 20_000;

@@ -8,8 +8,8 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { markPartial } from '@xylem/client/terminal/partial';
-import { fetchSiteReport } from '../../host/site-files.ts';
-import { formatTable } from '../admin/agents.ts';
+import { fetchSiteReport } from '../../shared/host/site-files.ts';
+import { formatTable } from '../machines/agents.ts';
 import { findSite, readDuration } from './state.ts';
 import type { SiteFlags } from './state.ts';
 

@@ -15,7 +15,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { assertConfigEditable } from '@xylem/client/host/installations';
-import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../host/site-files.ts';
+import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../shared/host/site-files.ts';
 import { installSiteKey, readGivenSiteKey } from './site-key.ts';
 import { confirmState, findSite, formatSigners, printState, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';

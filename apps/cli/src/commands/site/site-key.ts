@@ -9,7 +9,7 @@ import { formatSiteLine, formatSshFingerprint } from '@xylem/pki/signers';
 import type { SiteKey } from '@xylem/pki/signers';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
-import { writeAgentFile } from '../../host/site-files.ts';
+import { writeAgentFile } from '../../shared/host/site-files.ts';
 
 export interface SiteKeySummary {
   readonly fingerprint: string;

@@ -22,8 +22,8 @@ import type { Finding } from '@xylem/client/terminal/finding';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { fetchSiteReport, writeAgentFile } from '../../host/site-files.ts';
-import { formatTable } from '../admin/agents.ts';
+import { fetchSiteReport, writeAgentFile } from '../../shared/host/site-files.ts';
+import { formatTable } from '../machines/agents.ts';
 import { summarizeSiteKey } from './site-key.ts';
 import { readUnsaved } from './unsaved.ts';
 

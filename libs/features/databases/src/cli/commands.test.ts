@@ -128,8 +128,8 @@ test('add names the flag that is wrong, even without a check', async (t) => {
 });
 
 test('neither the commands nor the background client load a driver', async () => {
-  await import('@xylem/cli/commands/background/commands');
-  await import('@xylem/cli/background/background-client');
+  await import('@xylem/cli/commands/up/up');
+  await import('@xylem/cli/commands/up/background-client');
   await loadFeatures('background');
   const loaded = Object.keys(createRequire(import.meta.url).cache);
   assert.ok(loaded.some((file) => file.includes('node_modules/yaml/')));

@@ -1,0 +1,83 @@
+/** The setup that every command tree needs, whichever commands it contains. */
+import { VERSION } from '@xylem/service/version';
+import { Command, CommanderError } from 'commander';
+import * as z from 'zod';
+import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { normalizeInput } from '@xylem/client/terminal/normalize-input';
+import { withConnectionOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { CliFeature } from '@xylem/client/feature';
+import { setNameWatchers } from '@xylem/client/cluster/name-cache';
+import { addLegacyOptions } from '../commands/compat/options.ts';
+import { addPartialOption } from './partial-option.ts';
+import { addTransportOption } from './transport-option.ts';
+
+export type AddCommand = (program: Command, terminal: Terminal, features: readonly CliFeature[]) => void;
+
+/** Builds a partial command tree. `add` registers one core command, or by default the features' commands. */
+export function createPartialProgram(
+  terminal: Terminal,
+  features: readonly CliFeature[],
+  add: AddCommand = addFeatures,
+): Command {
+  // Disable zod's JIT: these commands parse too few values to repay the cost of compiling a parser.
+  z.config({ jitless: true });
+  const program = createBaseProgram(terminal);
+  add(program, terminal, features);
+  addLegacyOptions(program, terminal);
+  setNameWatchers(features);
+  return finishProgram(program);
+}
+
+export function createBaseProgram(terminal: Terminal): Command {
+  return withConnectionOptions(new Command('xylem'))
+    .description('Secure access to servers behind firewalls and NAT.')
+    .version(VERSION, '--version', 'print the version')
+    .helpOption('-h, --help', 'show help')
+    .helpCommand(false)
+    .showSuggestionAfterError()
+    .configureOutput({
+      writeOut: (text) => terminal.out(text),
+      writeErr: (text) => terminal.note(text),
+      outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
+    })
+    .enablePositionalOptions()
+    .exitOverride();
+}
+
+/** Adds the features' commands, and registers the features to be notified when node names are cached. */
+export function addFeatures(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
+  for (const { addCommands } of features) addCommands?.(program, terminal);
+  setNameWatchers(features);
+}
+
+/** Adds the options and hooks that apply to all commands. Call it once, after all commands have been added. */
+export function finishProgram(program: Command): Command {
+  checkAddressOptions(program);
+  addTransportOption(program);
+  addPartialOption(program);
+  normalizeInput(program);
+  pointToHelp(program, 'xylem');
+  return program;
+}
+
+/** Makes usage errors suggest the help of the command at `path`, such as "xylem tokens add". */
+function pointToHelp(command: Command, path: string): void {
+  command.showHelpAfterError(`Try: ${path} --help`);
+  for (const each of command.commands) pointToHelp(each, `${path} ${each.name()}`);
+}
+
+/**
+ * Maps a command's error to an exit status and a message for standard error. The message is empty if the error has
+ * already been printed.
+ */
+export function describeFailure(error: unknown): { readonly status: number; readonly text: string } {
+  if (error instanceof CommanderError) return { status: error.exitCode === 0 ? STATUS.ok : STATUS.usage, text: '' };
+  if (error instanceof CommandError) {
+    return { status: error.status, text: error.message === '' ? '' : `xylem: ${error.message}\n` };
+  }
+  const isBug = !(error instanceof Error) || error instanceof TypeError || error instanceof ReferenceError;
+  const text = error instanceof Error ? (isBug ? (error.stack ?? error.message) : error.message) : String(error);
+  return { status: isBug ? STATUS.internal : STATUS.failed, text: `xylem: ${text}\n` };
+}
