@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { compareVersions } from '@xylem/base/versions';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
@@ -171,7 +172,7 @@ export class AgentUpgrader {
     const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
     directory.write({ ...directory.read(), trial, outcome: undefined });
     this.#update({ phase: 'restarting', detail: `from ${VERSION} to ${order.version}` });
-    this.#deps.restart(order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0);
+    this.#deps.restart(compareVersions(order.version, VERSION) < 0);
   }
 
   #sources(): ReleaseSource[] {

@@ -1,4 +1,5 @@
 /** Summarizes the versions and upgrade states that agents report. */
+import { compareVersions } from '@xylem/base/versions';
 import { ACTIVE_UPGRADE_PHASES, MAX_DESCRIBED_AGENTS } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
 
@@ -23,14 +24,6 @@ export interface UpgradeProgress {
 
 const FAILED_PHASES: ReadonlySet<string> = new Set(['rolled-back', 'failed', 'refused']);
 const CONCURRENT_CALLS = 4;
-const ORDER = new Intl.Collator('en', { numeric: true });
-
-/** Compares two versions. A pre-release such as `1.0.0-rc.1` sorts before its release. */
-function compareVersions(a: string, b: string): number {
-  const [[coreOfA = ''], [coreOfB = '']] = [a.split('-'), b.split('-')];
-  const isRelease = (version: string): number => Number(!version.includes('-'));
-  return ORDER.compare(coreOfA, coreOfB) || isRelease(a) - isRelease(b) || ORDER.compare(a, b);
-}
 
 export type DescribeAgents = (request: upgrade.DescribeAgentsRequest) => Promise<upgrade.DescribeAgentsResponse>;
 

@@ -1,3 +1,4 @@
+import { compareVersions } from '@xylem/base/versions';
 import { escapeUnprintable } from '@xylem/base';
 import { clientTransport } from '@xylem/net';
 import type { TransportChoice } from '@xylem/net';
@@ -122,7 +123,7 @@ function formatVersions({ leaves }: StatusMatrix): string[] {
     rows.map(({ agent, version = 'unknown' }) => ({ name: `${leaf}/${agent}`, version })),
   );
   const parts = [...Map.groupBy(agents, ({ version }) => version)]
-    .toSorted(([a], [b]) => b.localeCompare(a, 'en', { numeric: true }))
+    .toSorted(([a], [b]) => compareVersions(b, a))
     .map(([version, group]) => {
       const who = group.length > MAX_NAMED_AGENTS ? `${group.length} agents` : group.map(({ name }) => name).join(', ');
       return `${version} (${who})`;

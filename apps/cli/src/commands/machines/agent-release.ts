@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import { readFile, readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { compareVersions } from '@xylem/base/versions';
 import { errorCode, errorMessage } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -26,11 +27,6 @@ const CHECKSUM_LINE = /^([0-9a-f]{64}) [ *](.+)$/i;
 const MAX_CHECKSUM_FILE_BYTES = 1024 * 1024;
 const REMEDY = "set --from to a release's SHA256SUMS file, a file such as xylem-1.2.0-linux-x64.gz, or their directory";
 
-/** Orders versions such as `1.10.0` numerically. */
-export function compareAgentVersions(a: string, b: string): number {
-  return a.localeCompare(b, 'en', { numeric: true });
-}
-
 /**
  * Reads a release from a directory, a release file or a checksum file. Rejects with a CommandError.
  *
@@ -42,7 +38,7 @@ export async function readAgentRelease(path: string, wanted: string | undefined)
       const [, version, platform] = RELEASE_FILE.exec(name) ?? [];
       return version === undefined || platform === undefined ? [] : { version, platform, hash };
     });
-    const versions = [...new Set(files.map((file) => file.version))].toSorted(compareAgentVersions);
+    const versions = [...new Set(files.map((file) => file.version))].toSorted(compareVersions);
     const version = wanted?.replace(/^v/, '') ?? versions.at(-1);
     if (version === undefined || versions.length === 0) throw new Error('it has no release files');
     if (!versions.includes(version))

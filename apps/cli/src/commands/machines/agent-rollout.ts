@@ -1,12 +1,12 @@
 /** Upgrades agents in waves. It performs no I/O of its own, apart from waiting. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { compareVersions } from '@xylem/base/versions';
 import { errorMessage } from '@xylem/base';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatAccessDuration } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
-import { compareAgentVersions } from './agent-release.ts';
 import type { AgentRelease } from './agent-release.ts';
 
 /** Access to the registry and the root proxies. Agents are named as `site/agent`. */
@@ -66,7 +66,7 @@ function findSkipReason(agent: upgrade.ConnectedAgent | undefined, options: Roll
   const obstacle = findUpgradeObstacle(agent);
   if (obstacle !== undefined || agent?.status === undefined) return obstacle;
   if (agent.version === version) return `already runs ${version}`;
-  if (compareAgentVersions(agent.version, version) > 0 && !options.allowsDowngrade)
+  if (compareVersions(agent.version, version) > 0 && !options.allowsDowngrade)
     return `newer than ${version}; add --allow-downgrade to downgrade it`;
   const { platform } = agent.status;
   return hashes.has(platform) ? undefined : `the release has no file for ${platform}`;
@@ -126,12 +126,11 @@ export async function rollOutUpgrade(
 function describeSessions(connected: upgrade.ConnectedAgent | undefined, release: AgentRelease): readonly string[] {
   const { agent = '', version = '', status } = connected ?? {};
   const kinds = 'recorded, database and kubectl sessions';
-  if (compareAgentVersions(version, '0.5.0') < 0)
-    return [`${agent}: version ${version} closes its ${kinds}, if it has any`];
+  if (compareVersions(version, '0.5.0') < 0) return [`${agent}: version ${version} closes its ${kinds}, if it has any`];
   if (status?.sessions === undefined) return [];
   const { count, examples, deadlineMs } = status.sessions;
   const fate =
-    compareAgentVersions(version, release.version) > 0
+    compareVersions(version, release.version) > 0
       ? 'are closed by a downgrade'
       : `continue on version ${version} for at most ${formatAccessDuration(deadlineMs)}`;
   return [`${agent}: ${kinds} ${fate} (${count} open)`, ...examples.map((example) => `  ${example}`)];

@@ -5,6 +5,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
+import { compareVersions } from '@xylem/base/versions';
 import { BoundedMap, foldCase } from '@xylem/base';
 import { expandHome } from '@xylem/pki';
 import {
@@ -218,7 +219,7 @@ export class OwnerGate {
       );
     // Refuse downgrades, because the signature of an earlier release stays valid even if that release has a known
     // vulnerability.
-    if (order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0) return refuse('accepts no downgrade');
+    if (compareVersions(order.version, VERSION) < 0) return refuse('accepts no downgrade');
     if (release === undefined) return refuse('no SSH signature came with the release (SHA256SUMS.sig)');
     return refuse(findReleaseProblem(list, release, order));
   }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
+import { compareVersions } from '@xylem/base/versions';
 import { errorCode, errorMessage } from '@xylem/base';
 import { detectExecutablePlatform, EXECUTABLE_PLATFORMS, releaseFileName } from './platforms.ts';
 import type { ExecutablePlatform } from './platforms.ts';
@@ -132,8 +133,7 @@ export function selectExecutables(entries: readonly CatalogEntry[], version: str
 }
 
 function newestFirst(a: { readonly version: string }, b: { readonly version: string }): number {
-  const [left = [], right = []] = [a, b].map(({ version }) => version.split('.').map(Number));
-  return right.map((part, index) => part - (left[index] ?? 0)).find((difference) => difference !== 0) ?? 0;
+  return compareVersions(b.version, a.version);
 }
 
 async function findReleaseFiles(directory: string): Promise<readonly ExecutableFile[]> {
