@@ -16,7 +16,7 @@ export { findDelegatedTarget } from './delegation.ts';
 export type { DelegatedTarget, Delegation } from './delegation.ts';
 export { Driver } from './driver.ts';
 export { parseDuration } from './duration.ts';
-export { CODE_FENCE, CODE_FENCE_PROBLEM, decodeText, EncodingError } from './encoding.ts';
+export { CODE_FENCE, CODE_FENCE_PROBLEM } from './code-fence.ts';
 export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
 export { findJsonExcess, isRecord, MAX_REQUEST_VALUES, parseJson } from './json.ts';

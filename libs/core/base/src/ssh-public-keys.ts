@@ -1,4 +1,4 @@
-import { CODE_FENCE, CODE_FENCE_PROBLEM } from './encoding.ts';
+import { CODE_FENCE, CODE_FENCE_PROBLEM } from './code-fence.ts';
 
 // Node and browsers both provide atob. It is declared here because this library is compiled without Node or DOM type
 // definitions.

@@ -1,5 +1,5 @@
 /** Detects the characters that editors and copy-and-paste insert into YAML. */
-import { CODE_FENCE, CODE_FENCE_PROBLEM } from './encoding.ts';
+import { CODE_FENCE, CODE_FENCE_PROBLEM } from './code-fence.ts';
 
 /** Lines and columns start at 1. */
 export interface StrayCharacter {

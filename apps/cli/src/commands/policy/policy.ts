@@ -1,5 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
-import { decodeText, escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
+import { decodeText } from '@xylem/base/encoding';
 import { StatusError } from '@xylem/grpc';
 import { editForeignFile } from '@xylem/platform';
 import { formatColumns } from '@xylem/status';

@@ -12,7 +12,8 @@ import {
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import { randomUUID } from 'node:crypto';
-import { decodeText, errorCode, errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
+import { decodeText } from '@xylem/base/encoding';
 import { describeSystemError } from '@xylem/net';
 import {
   WINDOWS_CREATE_UNSHARED,

@@ -1,6 +1,7 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
 import type { Stats } from 'node:fs';
-import { decodeText, errorCode, errorMessage } from '@xylem/base';
+import { errorCode, errorMessage } from '@xylem/base';
+import { decodeText } from '@xylem/base/encoding';
 import { expandHome } from './home.ts';
 
 const DEFAULT_MAX_BYTES = 1_048_576;
