@@ -1,5 +1,6 @@
 /** Describes a plan to the person who reviews it: the changed fields, who gains and loses access, and likely mistakes. */
-import { lineDiff, parsePort } from '@xylem/base';
+import { parsePort } from '@xylem/base';
+import { lineDiff } from '@xylem/base/line-diff';
 import { isAdmin, mayPublish, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels } from '@xylem/policy/labels';

@@ -15,7 +15,7 @@ const MAX_NAME_LENGTH = 64;
 
 /** Remembers which agent last answered for each route and target, provided that the agent accepts early data. */
 export class EarlyDataRecipients {
-  readonly #latest = new BoundedMap<string, EarlyDataRecipient | undefined>(MAX_RECIPIENTS);
+  readonly #latest = new BoundedMap<string, EarlyDataRecipient>(MAX_RECIPIENTS);
 
   find(route: LaneRoute, target: Target): EarlyDataRecipient | undefined {
     return this.#latest.get(keyOf(route, target));

@@ -1,32 +1,11 @@
-/** A map of bounded size that evicts the least recently used entry. */
-export class BoundedMap<Key, Value> {
-  readonly #limit: number;
-  readonly #entries = new Map<Key, Value>();
+import { LRUCache } from 'lru-cache';
 
+/** A map that evicts the least recently used entry. Unlike the option `max`, a size reserves no memory in advance. */
+export class BoundedMap<Key extends NonNullable<unknown>, Value extends NonNullable<unknown>> extends LRUCache<
+  Key,
+  Value
+> {
   constructor(limit: number) {
-    this.#limit = limit;
-  }
-
-  get size(): number {
-    return this.#entries.size;
-  }
-
-  values(): Iterable<Value> {
-    return this.#entries.values();
-  }
-
-  get(key: Key): Value | undefined {
-    const value = this.#entries.get(key);
-    if (value === undefined) return undefined;
-    this.#entries.delete(key);
-    this.#entries.set(key, value);
-    return value;
-  }
-
-  set(key: Key, value: Value): void {
-    this.#entries.delete(key);
-    this.#entries.set(key, value);
-    const [oldest] = this.#entries.keys();
-    if (this.#entries.size > this.#limit && oldest !== undefined) this.#entries.delete(oldest);
+    super({ maxSize: limit, sizeCalculation: () => 1 });
   }
 }

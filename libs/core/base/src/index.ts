@@ -1,5 +1,5 @@
 /**
- * Shared primitives with no dependencies or I/O: identifiers and name validation, ports and targets, clocks and
+ * Shared primitives with no I/O: identifiers and name validation, ports and targets, clocks and
  * deadlines, backoff, rate limits, small collections, and the driver that runs state machines. Runs in Node and in
  * browsers.
  */
@@ -20,7 +20,6 @@ export { CODE_FENCE, CODE_FENCE_PROBLEM } from './code-fence.ts';
 export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
 export { findJsonExcess, isRecord, MAX_REQUEST_VALUES, parseJson } from './json.ts';
-export { lineDiff } from './line-diff.ts';
 export { decodeLosslessUtf8, encodeLosslessUtf8, escapeInvalidBytes, LosslessUtf8Decoder } from './lossless-utf8.ts';
 export {
   NAME_SYNTAX,

@@ -1,4 +1,5 @@
-import { escapeUnprintable, lineDiff } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
+import { lineDiff } from '@xylem/base/line-diff';
 import { formatPolicyProblem } from '@xylem/policy';
 import { reviewPolicyText } from '@xylem/policy/review';
 import type { PolicyReview } from '@xylem/policy/review';

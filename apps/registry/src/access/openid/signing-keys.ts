@@ -22,7 +22,7 @@ const MAX_CACHED_KEYS = 8;
 export class OpenIdSigningKeys {
   readonly #secrets: Pick<SshSecrets, 'withSuccessors'>;
   readonly #records: Collection<string>;
-  readonly #keys = new BoundedMap<string, Promise<JWK> | undefined>(MAX_CACHED_KEYS);
+  readonly #keys = new BoundedMap<string, Promise<JWK>>(MAX_CACHED_KEYS);
 
   constructor(store: RegistryStore, secrets: Pick<SshSecrets, 'withSuccessors'>) {
     this.#secrets = secrets;

@@ -1,4 +1,4 @@
-import { lineDiff } from '@xylem/base';
+import { lineDiff } from '@xylem/base/line-diff';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { YamlText } from '@xylem/service/yaml-text';
 import { decodeOwner, getResourceId, ownerKey } from '../../store/records/apply-records.ts';

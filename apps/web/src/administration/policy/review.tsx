@@ -1,4 +1,5 @@
-import { formatAccessDiffLimits, formatAffectedUsers, lineDiff } from '@xylem/base';
+import { formatAccessDiffLimits, formatAffectedUsers } from '@xylem/base';
+import { lineDiff } from '@xylem/base/line-diff';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import type { admin, resources } from '@xylem/wire/admin';
 import type { Confirmation } from '../../ui/confirm.tsx';

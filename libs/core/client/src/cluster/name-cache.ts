@@ -1,5 +1,6 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { findClosestNames } from '@xylem/base/closest-names';
 import {
   isName,
   escapeUnprintable,
@@ -148,10 +149,7 @@ function linesOf(file: string): readonly string[] {
 
 /** Returns the known names that are closest to a mistyped one, including ties. */
 export function closestNames(name: string, known: readonly string[]): readonly string[] {
-  const steps = new Map(known.map((other) => [other, distance(name, other)]));
-  const least = Math.min(...steps.values());
-  if (least > Math.max(2, Math.floor(name.length / 4))) return [];
-  return known.filter((other) => steps.get(other) === least).slice(0, MAX_SUGGESTIONS);
+  return findClosestNames(name, known, Math.max(2, Math.floor(name.length / 4))).slice(0, MAX_SUGGESTIONS);
 }
 
 /** Returns a suffix for an unknown-name error: the closest known names, or else the command that lists them all. */
@@ -169,27 +167,4 @@ export function formatNodeSuggestion(name: string, known: readonly string[]): st
     return `; for profile ${profile}, write ${short} with --profile ${profile}, or ${short}.${suffix} in other programs`;
   }
   return formatSuggestion(name, known, 'xylem ls');
-}
-
-/** Returns the edit distance between two strings, counting a transposition as one edit (optimal string alignment). */
-function distance(a: string, b: string): number {
-  let [before, last]: readonly number[][] = [[], Array.from({ length: b.length + 1 }, (_, index) => index)];
-  for (let row = 1; row <= a.length; row += 1) {
-    const next = [row];
-    for (let column = 1; column <= b.length; column += 1) {
-      const at = (line: readonly number[] | undefined, index: number): number => line?.[index] ?? Infinity;
-      const change = a[row - 1] === b[column - 1] ? 0 : 1;
-      const isSwapped = a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1];
-      next.push(
-        Math.min(
-          at(last, column) + 1,
-          at(next, column - 1) + 1,
-          at(last, column - 1) + change,
-          isSwapped ? at(before, column - 2) + 1 : Infinity,
-        ),
-      );
-    }
-    [before, last] = [last, next];
-  }
-  return last?.[b.length] ?? Infinity;
 }

@@ -1,3 +1,4 @@
+import { findClosestNames } from '@xylem/base/closest-names';
 import { compareText, escapeUnprintable } from '@xylem/base';
 
 /** A configuration error. All problems are reported together. */
@@ -25,26 +26,5 @@ export function formatProblems(service: string, problems: readonly ConfigProblem
 
 /** Returns the candidate closest to a misspelt name, or undefined if none is close. */
 export function findClosestName(name: string, candidates: readonly string[]): string | undefined {
-  const limit = Math.max(1, Math.floor(name.length / 3));
-  let best: string | undefined;
-  let bestDistance = limit + 1;
-  for (const candidate of candidates) {
-    const distance = editDistance(name, candidate);
-    if (distance < bestDistance) [best, bestDistance] = [candidate, distance];
-  }
-  return best;
-}
-
-/** Levenshtein distance, one row at a time. */
-function editDistance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, index) => index);
-  for (let i = 1; i <= a.length; i += 1) {
-    const next = [i];
-    for (let j = 1; j <= b.length; j += 1) {
-      const replace = (row[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1);
-      next.push(Math.min(replace, (row[j] ?? 0) + 1, (next[j - 1] ?? 0) + 1));
-    }
-    row = next;
-  }
-  return row[b.length] ?? 0;
+  return findClosestNames(name, candidates, Math.max(1, Math.floor(name.length / 3)))[0];
 }

@@ -36,7 +36,7 @@ export interface Provisioning {
 export class Accounts {
   readonly #server: DatabaseServer;
   readonly #admin: Admin;
-  readonly #recent = new BoundedMap<string, Provisioning | undefined>(10_000);
+  readonly #recent = new BoundedMap<string, Provisioning>(10_000);
   /** Set once the server has refused a SCRAM verifier but accepted the plain password. */
   #needsPlainPasswords = false;
 

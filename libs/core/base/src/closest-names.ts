@@ -1,0 +1,8 @@
+import { distance } from 'fastest-levenshtein';
+
+/** Returns the known names that are closest to a misspelt one, unless they differ from it by more than `maxEdits`. */
+export function findClosestNames(name: string, known: readonly string[], maxEdits: number): readonly string[] {
+  const edits = known.map((other) => distance(name, other));
+  const least = edits.reduce((a, b) => Math.min(a, b), maxEdits);
+  return known.filter((_, index) => edits[index] === least);
+}
