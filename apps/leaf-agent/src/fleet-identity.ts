@@ -17,15 +17,15 @@ import {
 import {
   UNFINISHED_JOIN_FILE,
   deviceFilePath,
-  expandHome,
   hasIdentity,
   isClonedDevice,
-  isMissingFile,
   parseJoinToken,
   readDeviceFile,
   readIdentityMetadata,
   readSecret,
 } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
+import { expandHome } from '@xylem/platform/home';
 import type { EnrolmentAddress, JoinToken } from '@xylem/pki';
 
 export interface FleetIdentityDeps {

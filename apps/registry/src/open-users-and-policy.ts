@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
-import { TextFileError, readTextFile } from '@xylem/pki';
+import { TextFileError, readTextFile } from '@xylem/platform/read-text';
 import { formatPolicyProblem, readPolicy } from '@xylem/policy';
 import { OperatingError, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';

@@ -1,5 +1,5 @@
 import { errorMessage } from '@xylem/base';
-import { readTextFile } from '@xylem/pki';
+import { readTextFile } from '@xylem/platform/read-text';
 import { OperatingError } from '@xylem/service';
 import {
   openEmbeddedStore,

@@ -183,8 +183,6 @@ export type { PresentedCertificate, SignedRequest } from './credentials/signed-r
 export type { TlsFiles, TlsMaterial } from './credentials/tls-material.ts';
 export { fileTlsSource, memoryTlsSource } from './credentials/tls-source.ts';
 export type { FileTlsSource, TlsSource } from './credentials/tls-source.ts';
-export { expandHome } from './files/home.ts';
-export { TextFileError, isMissingFile, readTextFile } from './files/read-text.ts';
 export {
   readAccountStates,
   signAccountStates,

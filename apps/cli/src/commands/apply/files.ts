@@ -2,7 +2,9 @@
 import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { TextFileError, expandHome, writeKeyFile } from '@xylem/pki';
+import { writeKeyFile } from '@xylem/pki';
+import { TextFileError } from '@xylem/platform/read-text';
+import { expandHome } from '@xylem/platform/home';
 import type { resources } from '@xylem/wire/admin';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';

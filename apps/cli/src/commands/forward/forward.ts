@@ -3,7 +3,7 @@ import { resolve as resolvePath } from 'node:path';
 import { formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
 import type { DatagramEndpoint } from '@xylem/connection';
 import { exitWithSignal, parseNamedPipe, usesNamedPipes } from '@xylem/platform';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { loadClientConfig } from '@xylem/client/profiles/config';

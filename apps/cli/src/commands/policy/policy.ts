@@ -4,7 +4,7 @@ import { decodeText } from '@xylem/base/encoding';
 import { StatusError } from '@xylem/grpc';
 import { editForeignFile } from '@xylem/platform';
 import { formatColumns } from '@xylem/status';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';

@@ -6,7 +6,7 @@ import { REVOKED_REMEDY, locateRevokedKeys, readLock } from '@xylem/agent/owner/
 import type { LockSettings } from '@xylem/agent/owner/lock';
 import { identifySignerLine } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import { isMissingFile, readTextFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
 import { parseAllowedSigners, parseRevokedKeys, verifySignedLogin } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 import { failsAsAgent } from '@xylem/client/host/agent-account';

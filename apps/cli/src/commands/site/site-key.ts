@@ -4,7 +4,9 @@ import { closeSync, constants, fchownSync, fstatSync, openSync, renameSync, stat
 import type { AgentConfig } from '@xylem/agent/config';
 import { locateSiteKey, readPrivateSiteKey, readSiteKey } from '@xylem/agent/owner/site-key';
 import { errorMessage } from '@xylem/base';
-import { expandHome, isMissingFile, sshKeyLine, sshPublicKey, writeKeyFile } from '@xylem/pki';
+import { sshKeyLine, sshPublicKey, writeKeyFile } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
+import { expandHome } from '@xylem/platform/home';
 import { formatSiteLine, formatSshFingerprint } from '@xylem/pki/signers';
 import type { SiteKey } from '@xylem/pki/signers';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';

@@ -13,7 +13,7 @@ import { listUnsavedWarnings, narrowLock } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
 import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { isVolatile } from '@xylem/platform';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';

@@ -6,7 +6,7 @@ import { DEFAULT_AGENT_OPS } from '@xylem/agent/owner/report';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import type { Opening, SiteSwitch, SwitchSettings } from '@xylem/agent/owner/switch';
 import { errorMessage, matchesNetworkPattern } from '@xylem/base';
-import { isMissingFile } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
 import { syncDirectory } from '@xylem/platform';
 import { readServiceSetting } from '@xylem/client/admin/admin-route';
 import { findServiceInput, readOverride } from '@xylem/client/host/container';

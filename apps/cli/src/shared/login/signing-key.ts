@@ -10,7 +10,8 @@ import { isatty } from 'node:tty';
 import { promisify } from 'node:util';
 import type { LoginSigner } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import { isMissingFile, sshKeyLine, writeKeyFile } from '@xylem/pki';
+import { sshKeyLine, writeKeyFile } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
 import {
   LOGIN_NAMESPACE,
   MAX_SIGNED_LOGIN_MS,

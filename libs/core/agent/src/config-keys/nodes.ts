@@ -13,7 +13,7 @@ import type { PortRange } from '@xylem/base';
 import { formatHostPort, parseAddress, quoteAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import { LABEL_LIMITS, formatLabels } from '@xylem/policy/labels';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { tunnel } from '@xylem/wire';
 import * as z from 'zod';
 import { MAX_NODE_LIST_BYTES, NodeList } from '../nodes/list.ts';

@@ -7,7 +7,7 @@ import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { compareVersions } from '@xylem/base/versions';
 import { BoundedMap, foldCase } from '@xylem/base';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import {
   createSiteProof,
   findReleaseProblem,

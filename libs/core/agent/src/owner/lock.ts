@@ -1,7 +1,8 @@
 /** The files of a site's lock. */
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { expandHome, isMissingFile, readTextFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
+import { expandHome } from '@xylem/platform/home';
 import { parseAllowedSigners, parseRevokedKeys } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 

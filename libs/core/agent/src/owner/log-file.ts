@@ -2,7 +2,7 @@
 import { open, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { errorMessage, parseJson } from '@xylem/base';
-import { isMissingFile } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
 import { syncDirectoryAsync } from '@xylem/platform';
 
 const MAX_FILE_BYTES = 4 * 1_024 * 1_024;

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseJson } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
-import { isMissingFile } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
 import * as z from 'zod';
 import type { OwnerState } from './gate.ts';
 import { SiteLogFile, formatLine, isAnonymous } from './log-file.ts';

@@ -3,7 +3,8 @@ import { createPrivateKey, createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { isMissingFile, readTextFile, sshPublicKey } from '@xylem/pki';
+import { sshPublicKey } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
 import { parseRevokedKeys, parseSshKey } from '@xylem/pki/signers';
 import type { SiteKey, SshKey } from '@xylem/pki/signers';
 

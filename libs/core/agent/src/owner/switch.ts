@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { errorMessage, parseJson } from '@xylem/base';
-import { isMissingFile, readTextFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
 import * as z from 'zod';
 
 /** An exception to the closure. It opens one node or, if `node` is omitted, the whole site. */

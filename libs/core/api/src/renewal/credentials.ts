@@ -8,7 +8,6 @@ import {
   readIdentityDirectory,
   isFormat1Certificate,
   describeIdentity,
-  isMissingFile,
   formatTokenCommand,
   parseIdentity,
   parseJoinToken,
@@ -17,6 +16,7 @@ import {
   repairIdentityDirectory,
   readUriSansFromPem,
 } from '@xylem/pki';
+import { isMissingFile } from '@xylem/platform/read-text';
 import type { EnrolmentAddress, StoredIdentity, Identity, Secret } from '@xylem/pki';
 import { AutoRenewingIdentity, REFUSAL_RETRY } from './auto-renewing-identity.ts';
 import type { IdentityEvent } from './auto-renewing-identity.ts';

@@ -4,7 +4,8 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { isMissingFile, readTextFile, writeKeyFile } from '@xylem/pki';
+import { writeKeyFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
 
 const SIGNATURE_FILE = 'login.sig';
 

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import { errorCode } from '@xylem/base';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { TransportMode } from '@xylem/net';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { editForeignFile, makeDirectory } from '@xylem/platform';
 import { domainName } from '@xylem/service';
 import { Document, isMap, parseDocument } from 'yaml';

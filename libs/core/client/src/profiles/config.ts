@@ -6,7 +6,7 @@ import { TRANSPORT_MODES } from '@xylem/net';
 import type { DialRedirect, TransportMode } from '@xylem/net';
 import { address, domainName, durationMs, loadConfig } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import * as z from 'zod';
 import { checkAddressPath } from '../terminal/address-paths.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';

@@ -1,6 +1,7 @@
 /** A delegated login in the environment is the only login that a command may use. `selectLogin` applies this rule. */
 import { join, resolve } from 'node:path';
-import { KeyFileError, certificateFingerprint, expandHome, pemToDer, readIdentityMetadata } from '@xylem/pki';
+import { KeyFileError, certificateFingerprint, pemToDer, readIdentityMetadata } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { readForeignFile } from '@xylem/platform';
 import { variable } from '../terminal/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';

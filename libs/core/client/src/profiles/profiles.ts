@@ -9,7 +9,8 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldCase, isName } from '@xylem/base';
-import { expandHome, writeCertificateFile } from '@xylem/pki';
+import { writeCertificateFile } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { userConfigDirectory } from '@xylem/platform';
 import { variable } from '../terminal/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';

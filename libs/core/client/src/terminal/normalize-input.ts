@@ -1,6 +1,6 @@
 import { foldCase, isName, parseDuration } from '@xylem/base';
 import { formatHostPort, parseAddress } from '@xylem/net';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import type { Command, Option } from 'commander';
 import { CommandError, STATUS } from './exit.ts';
 

@@ -1,4 +1,5 @@
-import { readTextFile as read, TextFileError } from '@xylem/pki';
+import { readTextFile as read } from '@xylem/pki';
+import { TextFileError } from '@xylem/platform/read-text';
 import { CommandError, STATUS } from './exit.ts';
 
 /** Reads a text file named on the command line; `-` is standard input. Throws a CommandError that names the file. */

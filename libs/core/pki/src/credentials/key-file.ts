@@ -24,8 +24,8 @@ import {
   restrictAcl,
   syncDirectory,
 } from '@xylem/platform';
-import { expandHome } from '../files/home.ts';
-import { readTextFileWithStats, TextFileError } from '../files/read-text.ts';
+import { expandHome } from '@xylem/platform/home';
+import { readTextFileWithStats, TextFileError } from '@xylem/platform/read-text';
 import { isMountedSecret } from './mounted-secret.ts';
 import { Secret } from './secret.ts';
 

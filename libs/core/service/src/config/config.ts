@@ -1,6 +1,7 @@
 import { errorCode, isRecord, quote } from '@xylem/base';
 import { describeAddressPath, parseHostPort } from '@xylem/net';
-import { expandHome, readTextFile, TextFileError } from '@xylem/pki';
+import { readTextFile, TextFileError } from '@xylem/platform/read-text';
+import { expandHome } from '@xylem/platform/home';
 import type { z } from 'zod';
 import { helpText } from './help.ts';
 import { configKeys } from './key.ts';

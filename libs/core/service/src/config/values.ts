@@ -1,5 +1,5 @@
 import { foldCase, parseDuration } from '@xylem/base';
-import { expandHome } from '@xylem/pki';
+import { expandHome } from '@xylem/platform/home';
 import { toFlagName, toEnvVariable } from './key.ts';
 import type { ConfigKey } from './key.ts';
 import type { AcceptedKey } from '../compat/legacy-keys.ts';

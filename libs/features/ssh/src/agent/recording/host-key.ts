@@ -1,7 +1,8 @@
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
-import { createKeyFile, isMissingFile, readTextFile } from '@xylem/pki';
+import { createKeyFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/platform/read-text';
 
 /**
  * Returns the host key of the agent's own SSH server. The agent attests the key on every dial, so any key works. It is
