@@ -32,7 +32,7 @@ const FEATURES: readonly Parts[] = [
   {
     all: () => import('@xylem/ssh/cli'),
     connect: () => import('@xylem/ssh/cli/connect'),
-    connectCommands: ['ssh', 'scp', 'ssh-prepare', 'ssh-login'],
+    connectCommands: ['ssh', 'scp', 'ssh-prepare'],
     background: () => import('@xylem/ssh/cli/background'),
   },
   { all: () => import('@xylem/names/cli'), background: () => import('@xylem/names/client') },

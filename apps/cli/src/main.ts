@@ -14,6 +14,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 import { honourNohup } from '@xylem/client/terminal/signals';
 import type { AddCommand } from './program/base-program.ts';
+import { describeRemoval } from './program/removed.ts';
 import { SERVICES, startService, superviseService } from './shared/host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures, loadShortcut } from './features.ts';
 
@@ -34,15 +35,19 @@ void run(process.argv.slice(2));
 /** Imports only what the command needs, so that services and `--version` start quickly. */
 async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === '--version') return print(`${VERSION}\n`);
-  // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
-  if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
+  const words = [command, ...rest];
+  const at = findCommandIndex(words);
+  const removal = describeRemoval(words.slice(at), process.env);
+  if (removal !== undefined) {
+    const { CommandError, STATUS } = await import('@xylem/client/terminal/exit');
+    return fail(new CommandError(STATUS.usage, removal));
+  }
+  if (SERVICES.has(command)) return startService(command, rest);
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
   if (command === SERVER_REGISTRY_COMMAND)
     return (await import('./commands/server/own-registry.ts')).runOwnRegistry(rest);
   if (command === REPORT_READINESS_COMMAND) return (await import('./shared/host/readiness.ts')).reportReadiness(rest);
   honourNohup();
-  const words = [command, ...rest];
-  const at = findCommandIndex(words);
   const name = words[at] ?? '';
   const shortcut = await loadShortcut(name);
   process.exitCode = await shortcut?.(words.slice(0, at), words.slice(at + 1), note).catch(fail);

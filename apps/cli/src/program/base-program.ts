@@ -9,7 +9,6 @@ import { withConnectionOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
-import { addLegacyOptions } from '../commands/compat/options.ts';
 import { addPartialOption } from './partial-option.ts';
 import { addTransportOption } from './transport-option.ts';
 
@@ -25,7 +24,6 @@ export function createPartialProgram(
   z.config({ jitless: true });
   const program = createBaseProgram(terminal);
   add(program, terminal, features);
-  addLegacyOptions(program, terminal);
   setNameWatchers(features);
   return finishProgram(program);
 }
@@ -54,12 +52,23 @@ export function addFeatures(program: Command, terminal: Terminal, features: read
 
 /** Adds the options and hooks that apply to all commands. Call it once, after all commands have been added. */
 export function finishProgram(program: Command): Command {
+  completeConnectionOptions(program);
   checkAddressOptions(program);
   addTransportOption(program);
   addPartialOption(program);
   normalizeInput(program);
   pointToHelp(program, 'xylem');
   return program;
+}
+
+/** Lets every command that uses a login take all connection options after its name, as well as before it. */
+function completeConnectionOptions(command: Command): void {
+  const has = (flag: string | undefined): boolean => command.options.some(({ long }) => long === flag);
+  if (has('--profile') && has('--identity-dir')) {
+    for (const option of withConnectionOptions(new Command()).options)
+      if (!has(option.long)) command.addOption(option.hideHelp());
+  }
+  for (const subcommand of command.commands) completeConnectionOptions(subcommand);
 }
 
 /** Makes usage errors suggest the help of the command at `path`, such as "xylem tokens add". */

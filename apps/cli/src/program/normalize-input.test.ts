@@ -45,6 +45,7 @@ test('a leading ~ in a path is the home directory', async () => {
 test('timeouts take a unit', async () => {
   assert.equal((await parse(['ls'], '--timeout', '1m30s'))['timeoutMs'], '90000');
   assert.equal((await parse(['ls'], '--timeout-ms', '2s'))['timeoutMs'], '2000');
+  assert.equal((await parse(['users', 'ls'], '--timeout', '2s'))['timeoutMs'], '2000');
   await assert.rejects(parse(['ls'], '--timeout', '30'), /invalid --timeout "30"; write a number with a unit/);
 });
 

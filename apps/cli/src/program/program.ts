@@ -49,7 +49,6 @@ import { addTopCommands } from '../commands/top/top.ts';
 import { addUninstallCommand } from '../commands/uninstall/uninstall.ts';
 import { addUsersCommand } from '../commands/users/users.ts';
 import { addWorkloadRulesCommand } from '../commands/workload-rules/workload-rules.ts';
-import { addLegacyCommands } from '../commands/compat/commands.ts';
 import { SERVICES } from '../shared/host/services.ts';
 import { addDelegateCommand } from '../commands/delegate/delegate.ts';
 
@@ -166,7 +165,6 @@ export function createProgram(terminal: Terminal, features: readonly CliFeature[
       .allowExcessArguments()
       .allowUnknownOption();
   }
-  addLegacyCommands(program, terminal);
   return useFirstScreen(inGroups(finishProgram(program), features));
 }
 

@@ -161,11 +161,6 @@ describe('plain ssh with two deployments', () => {
     await reaches('ssh web.dev', 'root@production');
   });
 
-  test("an earlier release's entries cause no error about the laptop's account", async () => {
-    writeFileSync(config, `Match host *.dev exec "xylem ssh-login '%r'@%h:%p"\n`);
-    await reaches('xylem ssh web.dev', 'deploy@production');
-  });
-
   test('--install adds one line, which sets the certificate, host key and account', async () => {
     writeFileSync(config, USER_CONFIG);
     await run('xylem ssh-config --install');

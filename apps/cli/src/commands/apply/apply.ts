@@ -5,7 +5,6 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isExportPartial } from '@xylem/client/profiles/config';
 import { seemsInteractive } from '@xylem/client/options/interactive';
 import { confirmInTime } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -66,10 +65,10 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .option('--owner <name>', 'export only the resources of this owner')
     .option(
       '--partial',
-      'omit the Deployment document; the files can then be applied to any deployment, and xylem apply removes resources that are not in the files only with --prune (default: XYLEM_EXPORT_PARTIAL)',
+      'omit the Deployment document; the files can then be applied to any deployment, and xylem apply removes resources that are not in the files only with --prune',
     )
     .addHelpText('after', EXAMPLE)
-    .action(async ({ out, owner = '', partial = isExportPartial() }: ExportFlags, self: Command) => {
+    .action(async ({ out, owner = '', partial = false }: ExportFlags, self: Command) => {
       const { files, warnings } = await call(self, ({ channel, deadlineMs }) =>
         channel.unary(ResourceService.exportResources, { owner, declareDeployment: !partial }, deadlineMs),
       );

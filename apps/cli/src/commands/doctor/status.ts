@@ -30,7 +30,6 @@ import { findWriteFailures } from './deployment.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../../shared/host/local-services.ts';
 import type { LocalServices } from '../../shared/host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../nodes/nodes.ts';
-import { withFormat1Fields } from '../compat/status-json.ts';
 
 const MAX_NAMED_AGENTS = 3;
 
@@ -60,7 +59,7 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
     waitingRequests ? formatWaitingRequests(waitingRequests, config.identityDir) : '',
   ].join('');
   return {
-    json: { ...withFormat1Fields(matrix, response), connection, waitingRequests, omission, siteProxies },
+    json: { ...matrix, connection, waitingRequests, omission, siteProxies },
     text,
     note,
   };

@@ -105,11 +105,19 @@ async function describeFutureLogins(registry: Registry, name: string): Promise<s
     : `their Unix accounts stay open; to block future logins: xylem users disable ${word}`;
 }
 
-/** Returns the identities of all enrolled services and all users. */
+/** Revoking a registry would have no effect, because a registry can issue itself a new certificate. */
+function refuseRegistryRevocation(identity: string): void {
+  if (!identity.startsWith('registry/')) return;
+  throw new CommandError(
+    STATUS.usage,
+    `cannot revoke ${JSON.stringify(identity)}: a registry holds the CA key; remove its access to the store, then run xylem ca rotate`,
+  );
+}
+
 /**
  * Parses an identity as it appears in certificates, without the trust domain. Throws a CommandError if it is invalid.
  */
-export function parseIdentityArgument(identity: string): string {
+function parseIdentityArgument(identity: string): string {
   if (IDENTITY.test(identity)) return identity;
   const user = identity.startsWith('user/') ? normalizeUserName(identity.slice('user/'.length)) : undefined;
   if (user !== undefined) return `user/${user}`;
@@ -136,6 +144,7 @@ export function addIdentitiesCommand(program: Command, terminal: Terminal): void
     .option('--reason <text>', 'reason to show in the audit log and in listings', '')
     .option('--force', 'revoke a name that the registry does not know, for example after a restore')
     .action(async (identity: string, flags: RevokeFlags, self: Command) => {
+      refuseRegistryRevocation(identity);
       const known = parseIdentityArgument(identity);
       await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
     });

@@ -234,8 +234,6 @@ function toLoginError(error: unknown): unknown {
 }
 
 interface LoginFlags extends WorkloadLoginFlags, ConnectionFlags {
-  /** The addresses that later commands use instead of `root`. */
-  readonly access?: readonly string[];
   readonly user?: string;
   readonly oidc?: boolean;
   readonly device?: boolean;
@@ -293,9 +291,6 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
       'address of a root proxy or its load balancer (default port: 7200, or else 443); repeat to add fallbacks',
       append,
     )
-    .addOption(
-      new Option('--access <host:port>', 'root proxy address to save for later commands').argParser(append).hideHelp(),
-    )
     .option('--user <name>', 'log in as this user with a password')
     .option('--oidc', 'log in with single sign-on')
     .addOption(
@@ -352,7 +347,6 @@ async function runLogin(given: LoginFlags, typedRoots: readonly string[], termin
   if ((given.root ?? last.root).length === 0) throw missingAddressError(selected);
   const { name: expected } = chooseLoginMethod(given, last);
   if (expected !== undefined) readUserName(expected);
-  for (const address of given.access ?? []) parseRootAddress(address);
 
   const answers = (address: string): Promise<boolean> => servesLogins(address, given.domain ?? DEFAULT_DOMAIN);
   const chosen = await Promise.all(typedRoots.map((text) => chooseLoginAddress(text, last.root, answers)));
@@ -367,7 +361,7 @@ async function runLogin(given: LoginFlags, typedRoots: readonly string[], termin
   const options = { ...deployment, root, directory: planned.directory, user, method };
   const store = await loginUser(options, createLoginPrompts(flags, options, note));
 
-  const saved = flags.access ?? (flags.renew === true && last.root.length > 0 ? last.root : root);
+  const saved = flags.renew === true && last.root.length > 0 ? last.root : root;
   const how = method === undefined ? { user, oidc: user === undefined } : { user: undefined, oidc: false };
   const save = async () => {
     const destination =

@@ -14,7 +14,6 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchTokens } from '../../shared/admin/admin-lists.ts';
 import { addFleetToken, fleetTokenRequest, formatTokenUses, withdrawToken } from './fleet-tokens.ts';
 import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
-import { printRegistryToken } from '../compat/registry-token.ts';
 import { warnOfJoinLabels } from '../../shared/admin/preview.ts';
 
 interface AddTokenOptions {
@@ -37,6 +36,7 @@ const ROLES: ReadonlyMap<string, admin.Role> = new Map([
 export function tokenRequest(options: AddTokenOptions): admin.AddTokenRequest {
   const { role, leaf, name, ttl, source, label, unattendedReturn } = options;
   const usage = (text: string): CommandError => new CommandError(STATUS.usage, text);
+  if (role === 'registry') throw usage('a registry needs no token; start it on the shared store');
   const code = ROLES.get(role);
   if (code === undefined) throw usage(`invalid role ${JSON.stringify(role)}; use agent or proxy`);
   if (role === 'agent' && leaf === undefined) throw usage('an agent token requires a site; add --site <name>');
@@ -214,7 +214,6 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     .option('--json', 'print as JSON, including the token')
     .action(async (options: TokenFlags, self: Command) => {
       const { json, ...rest } = options;
-      if (options.role === 'registry') return printRegistryToken(terminal, json === true);
       const ttl = self.getOptionValueSource('ttl') === 'default' ? DEFAULT_FLEET_TOKEN_TTL : rest.ttl;
       const request = fleetTokenRequest({ ...rest, ttl }) ?? tokenRequest(rest);
       const added = await withRegistry(adminFlags(self), async (registry) => {

@@ -9,12 +9,10 @@ type Normalizer = (text: string, command: Command) => string;
 
 export const ROOT_PORT = 7_200;
 export const REGISTRY_PORT = 7_100;
-const ENROLMENT_PORT = 7_101;
 
 const BY_FLAG = new Map<string | undefined, Normalizer>([
   ['--root', (text) => normalizeAddress(text, ROOT_PORT)],
-  ['--access', (text) => normalizeAddress(text, ROOT_PORT)],
-  ['--registry', (text, command) => normalizeAddress(text, command.name() === 'join' ? ENROLMENT_PORT : REGISTRY_PORT)],
+  ['--registry', (text) => normalizeAddress(text, REGISTRY_PORT)],
   ['--domain', (text) => foldCase(text).replace(/\.$/, '')],
   ['--leaf', normalizeName],
   ['--agent', normalizeName],

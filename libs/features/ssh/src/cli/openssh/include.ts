@@ -2,7 +2,7 @@
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { editForeignFile, readForeignFile } from '@xylem/platform';
-import { removeEarlierEntries } from '../compat/printed-entries.ts';
+import { removeEarlierEntries } from './printed-entries.ts';
 import { formatInclude, SSH_INSTALLATION, sshInstallationPath } from './installation.ts';
 
 const INCLUDED = `/xylem/${SSH_INSTALLATION}/config`;

@@ -8,8 +8,8 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
-import { runCommand, runXylem } from '../../testing/run.ts';
-import { ServiceProcesses } from '../../testing/services.ts';
+import { runCommand, runXylem } from './testing/run.ts';
+import { ServiceProcesses } from './testing/services.ts';
 
 const POLICY = "rules:\n  - { name: staff, allow: [everyone], leaves: [berlin], nodes: ['*'] }\n";
 const portOf = (address: string): number => Number(address.split(':')[1]);

@@ -9,10 +9,10 @@ import { freeAddress } from '@xylem/testkit';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
-import { runCommand, runXylem } from '../../testing/run.ts';
-import type { CliResult } from '../../testing/run.ts';
-import { ServiceProcesses } from '../../testing/services.ts';
-import type { ServiceProcess } from '../../testing/services.ts';
+import { runCommand, runXylem } from './testing/run.ts';
+import type { CliResult } from './testing/run.ts';
+import { ServiceProcesses } from './testing/services.ts';
+import type { ServiceProcess } from './testing/services.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
