@@ -1,3 +1,4 @@
+import { BoundedMap } from '@xylem/base';
 import { now } from '@xylem/proxy/clock';
 import type { access } from '@xylem/wire/access';
 
@@ -6,17 +7,15 @@ const MAX_SITES = 8;
 
 /** Remembers each site's latest dial that failed with `overloaded`, for `xylem doctor` to report. */
 export class RecentOverloads {
-  readonly #latest = new Map<string, { readonly at: number; readonly detail: string }>();
+  readonly #latest = new BoundedMap<string, { readonly at: number; readonly detail: string }>(MAX_SITES);
 
   record(leaf: string, detail: string): void {
-    this.#latest.delete(leaf);
     this.#latest.set(leaf, { at: now(), detail });
-    const [oldest = ''] = this.#latest.keys();
-    if (this.#latest.size > MAX_SITES) this.#latest.delete(oldest);
   }
 
   describe(): access.HealthProblem[] {
     return [...this.#latest]
+      .reverse()
       .filter(([, { at }]) => now() - at < REMEMBER_MS)
       .map(([leaf, { at, detail }]) => ({
         component: 'capacity',

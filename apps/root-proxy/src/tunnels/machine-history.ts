@@ -1,3 +1,4 @@
+import { BoundedMap } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import type { Tunnel } from './tunnel.ts';
 
@@ -29,7 +30,7 @@ type MachineFacts = Pick<access.MachineReport, 'samples' | 'seenAtMs' | 'softwar
 
 /** Stores each agent's description and its last hour of traffic and latency, even after the agent disconnects. */
 export class MachineHistory {
-  readonly #records = new Map<string, MachineRecord>();
+  readonly #records = new BoundedMap<string, MachineRecord>(MAX_MACHINES);
   readonly #unixMs: () => number;
 
   constructor(unixMs: () => number = Date.now) {
@@ -53,7 +54,7 @@ export class MachineHistory {
 
   /** Returns what is known about an agent. Minutes without a measurement have no sample. */
   read(leaf: string, agent: string): MachineFacts {
-    const record = this.#records.get(`${leaf}/${agent}`);
+    const record = this.#records.peek(`${leaf}/${agent}`);
     if (record === undefined) return { samples: [], seenAtMs: 0n, software: '', host: undefined, source: '' };
     const { ring, seenAtMs, software, host, source } = record;
     const samples: access.MachineSample[] = [];
@@ -97,9 +98,7 @@ export class MachineHistory {
       host: undefined,
       source: '',
     };
-    this.#records.delete(key);
     this.#records.set(key, record);
-    if (this.#records.size > MAX_MACHINES) this.#records.delete(this.#records.keys().next().value ?? '');
     return record;
   }
 }

@@ -6,6 +6,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from 'node:tls';
+import { BoundedMap } from '@xylem/base';
 import { pemToDer } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 
@@ -91,12 +92,12 @@ export class SessionOffer {
    * wastes a connection.
    */
   readonly isShort: boolean;
-  readonly #sessions: Map<string, TlsClientSession>;
+  readonly #sessions: BoundedMap<string, TlsClientSession>;
   readonly #name: string;
   readonly #previous: TlsClientSession | undefined;
 
   constructor(material: TlsMaterial, name: string, mayBeShort: boolean) {
-    this.#sessions = clientSessions.get(material) ?? new Map<string, TlsClientSession>();
+    this.#sessions = clientSessions.get(material) ?? new BoundedMap<string, TlsClientSession>(MAX_SESSIONS);
     clientSessions.set(material, this.#sessions);
     this.#name = name;
     this.#previous = this.#sessions.get(name);
@@ -125,13 +126,11 @@ export class SessionOffer {
     if (this.isShort || sessions.get(this.#name) !== this.#previous) return;
     sessions.delete(this.#name);
     if (session.state.length <= MAX_SESSION_BYTES) sessions.set(this.#name, session);
-    const [oldest] = sessions.keys();
-    if (oldest !== undefined && sessions.size > MAX_SESSIONS) sessions.delete(oldest);
   }
 }
 
 /** Sessions by server name or agent. They exist only in memory, and are dropped together with the credentials. */
-const clientSessions = new WeakMap<TlsMaterial, Map<string, TlsClientSession>>();
+const clientSessions = new WeakMap<TlsMaterial, BoundedMap<string, TlsClientSession>>();
 
 type ChainLink = PeerCertificate & Partial<Pick<DetailedPeerCertificate, 'issuerCertificate'>>;
 

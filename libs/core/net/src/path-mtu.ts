@@ -5,6 +5,7 @@
 import type { Socket } from 'node:net';
 import { connect } from 'node:tls';
 import type { ConnectionOptions } from 'node:tls';
+import { BoundedMap } from '@xylem/base';
 import { ConnectError } from './connect-error.ts';
 import { withDeadline } from './deadline.ts';
 
@@ -83,10 +84,10 @@ interface PathState {
 
 /** Caches the results of path MTU probes and limits their rate, so that clients do not add to a slow server's load. */
 export class PathProbes {
-  readonly #paths = new Map<string, PathState>();
+  readonly #paths = new BoundedMap<string, PathState>(MAX_PATHS);
 
   markWorking(path: string): void {
-    this.#set(path, { dueAt: Infinity });
+    this.#paths.set(path, { dueAt: Infinity });
   }
 
   /**
@@ -101,21 +102,14 @@ export class PathProbes {
     waitMs?: number,
   ): Promise<LossDirection | undefined> {
     const [known, now] = [this.#paths.get(path), performance.now()];
-    if (known?.dueAt === Infinity) this.#set(path, { dueAt: now });
+    if (known?.dueAt === Infinity) this.#paths.set(path, { dueAt: now });
     else if (known === undefined || known.dueAt <= now) {
       const state: PathState = { dueAt: now + REPEAT_MS, loss: known?.loss };
       state.probing = probe().then((loss) => (state.loss = loss));
-      this.#set(path, state);
+      this.#paths.set(path, state);
     }
     const state = this.#paths.get(path);
     await (waitMs === undefined ? state?.probing : withDeadline(state?.probing, waitMs));
     return state?.loss;
-  }
-
-  #set(path: string, state: PathState): void {
-    this.#paths.delete(path);
-    this.#paths.set(path, state);
-    const [oldest = path] = this.#paths.keys();
-    if (this.#paths.size > MAX_PATHS) this.#paths.delete(oldest);
   }
 }

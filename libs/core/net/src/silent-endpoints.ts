@@ -1,3 +1,4 @@
+import { BoundedMap } from '@xylem/base';
 /** How long an unresponsive endpoint stays at the end of the order. */
 const REMEMBER_MS = 60_000;
 const MAX_REMEMBERED = 256;
@@ -9,7 +10,7 @@ const MAX_REMEMBERED = 256;
 export class SilentEndpoints<Endpoint> {
   readonly #keyOf: (endpoint: Endpoint) => string;
   /** When each endpoint was last silent, oldest first. */
-  readonly #silentAt = new Map<string, number>();
+  readonly #silentAt = new BoundedMap<string, number>(MAX_REMEMBERED);
 
   constructor(keyOf: (endpoint: Endpoint) => string) {
     this.#keyOf = keyOf;
@@ -19,16 +20,12 @@ export class SilentEndpoints<Endpoint> {
   order(endpoints: readonly Endpoint[]): readonly Endpoint[] {
     if (this.#silentAt.size === 0) return endpoints;
     const since = performance.now() - REMEMBER_MS;
-    const rank = (endpoint: Endpoint): number => Number((this.#silentAt.get(this.#keyOf(endpoint)) ?? since) > since);
+    const rank = (endpoint: Endpoint): number => Number((this.#silentAt.peek(this.#keyOf(endpoint)) ?? since) > since);
     return endpoints.toSorted((a, b) => rank(a) - rank(b));
   }
 
   markSilent(endpoint: Endpoint): void {
-    const key = this.#keyOf(endpoint);
-    this.#silentAt.delete(key);
-    this.#silentAt.set(key, performance.now());
-    const [oldest] = this.#silentAt.keys();
-    if (oldest !== undefined && this.#silentAt.size > MAX_REMEMBERED) this.#silentAt.delete(oldest);
+    this.#silentAt.set(this.#keyOf(endpoint), performance.now());
   }
 
   markResponsive(endpoint: Endpoint): void {
