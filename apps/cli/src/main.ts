@@ -25,7 +25,7 @@ const FREQUENT_COMMANDS = new Map<string, () => Promise<AddCommand>>([
   ['connect', async () => (await import('./commands/connect/connect.ts')).addConnectCommand],
   ['ls', async () => (await import('./commands/ls/ls.ts')).addListCommand],
   ['profiles', async () => (await import('./commands/profiles/profiles.ts')).addProfilesCommand],
-  ['up', async () => (await import('./commands/up/up.ts')).addBackgroundCommands],
+  ['up', async () => (await import('./commands/up/up.ts')).addUpCommand],
 ]);
 
 let hasPrinted = false;

@@ -1,56 +1,65 @@
 import type { Command } from 'commander';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
-import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts';
-import type { AddCommand } from './base-program.ts';
 import { addAccessCommand } from '../commands/access/access.ts';
-import { addAccountCommands } from '../commands/account/account.ts';
-import { addNotificationsCommand } from '../commands/notifications/notifications.ts';
 import { addAddressesCommand } from '../commands/addresses/addresses.ts';
-import { addAgentsCommand } from '../commands/machines/agents.ts';
-import { addApiCommand } from '../commands/api/api.ts';
 import { addApiKeysCommand } from '../commands/api-keys/api-keys.ts';
-import { addMfaCommands } from '../commands/account/mfa.ts';
+import { addApiCommand } from '../commands/api/api.ts';
+import { addApplyCommand } from '../commands/apply/apply.ts';
+import { addAppsCommand } from '../commands/apps/apps.ts';
 import { addAuditCommands } from '../commands/audit/audit.ts';
-import { addCaCommand } from '../commands/ca/ca.ts';
 import { addBackupCommand } from '../commands/backup/backup.ts';
+import { addCaCommand } from '../commands/ca/ca.ts';
 import { addCompletionCommand } from '../commands/completion/completion.ts';
 import { addConnectCommand } from '../commands/connect/connect.ts';
+import { addDelegateCommand } from '../commands/delegate/delegate.ts';
+import { addDiffCommand } from '../commands/diff/diff.ts';
 import { addDoctorCommand } from '../commands/doctor/doctor.ts';
-import { useFirstScreen } from './first-screen.ts';
+import { addStatusCommand } from '../commands/doctor/status.ts';
+import { addDownCommand } from '../commands/down/down.ts';
+import { addExportCommand } from '../commands/export/export.ts';
 import { addForwardCommand } from '../commands/forward/forward.ts';
-import { addHelpCommands } from './help.ts';
-import { addDevicesCommand } from '../commands/machines/devices.ts';
 import { addIdentitiesCommand } from '../commands/identities/identities.ts';
 import { addJoinCommand } from '../commands/join/join.ts';
-import { addKubernetesTokensCommand } from '../commands/tokens/kubernetes-tokens.ts';
-import { addLabelsCommand } from '../commands/machines/labels.ts';
+import { addKillCommand } from '../commands/kill/kill.ts';
+import { addLicensesCommand } from '../commands/licenses/licenses.ts';
+import { addLoginCommand } from '../commands/login/login.ts';
+import { addLogoutCommand } from '../commands/logout/logout.ts';
 import { addListCommand } from '../commands/ls/ls.ts';
-import { addLoginCommands } from '../commands/login/login.ts';
+import { addAgentsCommand } from '../commands/machines/agents.ts';
+import { addDevicesCommand } from '../commands/machines/devices.ts';
+import { addLabelsCommand } from '../commands/machines/labels.ts';
 import { addMachinesCommand } from '../commands/machines/machines.ts';
+import { addSitesCommand } from '../commands/machines/sites.ts';
+import { addMfaCommands } from '../commands/mfa/mfa.ts';
 import { addNodesCommand } from '../commands/nodes/nodes.ts';
-import { addPasskeyCommands } from '../commands/account/passkeys.ts';
+import { addNotificationsCommand } from '../commands/notifications/notifications.ts';
+import { addPasskeyCommands } from '../commands/passkeys/passkeys.ts';
+import { addPasswdCommand } from '../commands/passwd/passwd.ts';
 import { addPolicyCommand } from '../commands/policy/policy.ts';
 import { addProfilesCommand } from '../commands/profiles/profiles.ts';
-import { addBackgroundCommands } from '../commands/up/up.ts';
 import { addProxyCommand } from '../commands/proxy/proxy.ts';
-import { addAppsCommand } from '../commands/apps/apps.ts';
 import { addPublishCommand } from '../commands/publish/publish.ts';
 import { addReadyCommand } from '../commands/ready/ready.ts';
-import { addResourceCommands } from '../commands/apply/apply.ts';
 import { addRestoreCommand } from '../commands/restore/restore.ts';
 import { addServerCommand } from '../commands/server/server.ts';
 import { addServiceAccountsCommand } from '../commands/service-accounts/service-accounts.ts';
 import { addSiteCommand } from '../commands/site/site.ts';
-import { addSitesCommand } from '../commands/machines/sites.ts';
-import { addStatusCommand } from '../commands/doctor/status.ts';
+import { addSshKeysCommand } from '../commands/ssh-keys/ssh-keys.ts';
+import { addKubernetesTokensCommand } from '../commands/tokens/kubernetes-tokens.ts';
 import { addTokensCommand } from '../commands/tokens/tokens.ts';
-import { addTopCommands } from '../commands/top/top.ts';
+import { addTopCommand } from '../commands/top/top.ts';
 import { addUninstallCommand } from '../commands/uninstall/uninstall.ts';
+import { addUpCommand } from '../commands/up/up.ts';
 import { addUsersCommand } from '../commands/users/users.ts';
+import { addVersionCommand } from '../commands/version/version.ts';
+import { addWhoamiCommand } from '../commands/whoami/whoami.ts';
 import { addWorkloadRulesCommand } from '../commands/workload-rules/workload-rules.ts';
+import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts';
+import type { AddCommand } from './base-program.ts';
+import { useFirstScreen } from './first-screen.ts';
 import { SERVICES } from '../shared/host/services.ts';
-import { addDelegateCommand } from '../commands/delegate/delegate.ts';
+import { addHelpCommand } from './help.ts';
 
 export { useFullHelp } from './first-screen.ts';
 
@@ -107,48 +116,57 @@ const GROUPS = new Map([
 
 const COMMANDS: readonly AddCommand[] = [
   addAccessCommand,
-  addAccountCommands,
   addAddressesCommand,
   addAgentsCommand,
   addApiCommand,
   addApiKeysCommand,
-  addMfaCommands,
-  addNotificationsCommand,
+  addApplyCommand,
+  addAppsCommand,
   addAuditCommands,
   addBackupCommand,
   addCaCommand,
   addCompletionCommand,
   addConnectCommand,
   addDelegateCommand,
-  addDoctorCommand,
-  addForwardCommand,
-  addHelpCommands,
   addDevicesCommand,
+  addDiffCommand,
+  addDoctorCommand,
+  addDownCommand,
+  addExportCommand,
+  addForwardCommand,
+  addHelpCommand,
   addIdentitiesCommand,
   addJoinCommand,
+  addKillCommand,
   addLabelsCommand,
+  addLicensesCommand,
   addListCommand,
-  addLoginCommands,
+  addLoginCommand,
+  addLogoutCommand,
   addMachinesCommand,
+  addMfaCommands,
   addNodesCommand,
+  addNotificationsCommand,
   addPasskeyCommands,
+  addPasswdCommand,
   addPolicyCommand,
   addProfilesCommand,
-  addBackgroundCommands,
   addProxyCommand,
-  addAppsCommand,
   addPublishCommand,
   addReadyCommand,
-  addResourceCommands,
   addRestoreCommand,
   addServerCommand,
   addServiceAccountsCommand,
   addSiteCommand,
   addSitesCommand,
+  addSshKeysCommand,
   addStatusCommand,
-  addTopCommands,
+  addTopCommand,
   addUninstallCommand,
+  addUpCommand,
   addUsersCommand,
+  addVersionCommand,
+  addWhoamiCommand,
   addWorkloadRulesCommand,
 ];
 

@@ -20,7 +20,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { markPartial } from '@xylem/client/terminal/partial';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatReportTables } from './report-tables.ts';
-import { readUserName } from '../users/users.ts';
+import { readUserName } from '../../shared/options/user-name.ts';
 
 interface ReportFlags {
   readonly label?: readonly string[];

@@ -26,15 +26,12 @@ import {
   ADMIN_DIR_OPTION,
   CERTIFICATE_OPTION,
   appendSource,
-  describeKey,
   describeSources,
   explainPrivateSources,
-  makePrivate,
-  makePublic,
-  publish,
-  unpublish,
-} from '../publish/publish.ts';
-import type { PublishFlags } from '../publish/publish.ts';
+} from '../../shared/publications/options.ts';
+import { makePrivate, makePublic } from './public-access.ts';
+import { describeKey, publish, unpublish } from '../../shared/publications/publications.ts';
+import type { PublishFlags } from '../../shared/publications/publications.ts';
 
 const MAX_NAMED_USERS = 10;
 

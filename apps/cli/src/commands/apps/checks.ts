@@ -6,23 +6,20 @@ import { get } from 'node:http';
 import type { IncomingMessage, RequestOptions } from 'node:http';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
-import { connect } from 'node:tls';
-import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import { ACCESS_TOKEN_FILE, OPENID_PATHS } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import { ConnectError, openTls, parseHostPort, readBody, trustedCas, withDeadline } from '@xylem/net';
+import { ConnectError, parseHostPort, readBody, trustedCas, withDeadline } from '@xylem/net';
 import { HOST_REFUSALS, MAX_REFUSAL_BYTES, describeAnswer } from '@xylem/status/app-answers';
 import type { admin } from '@xylem/wire/admin';
-import { identityFiles, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import type { Finding } from '@xylem/client/terminal/finding';
+import { TIMEOUT_MS, connectToRoot } from '../../shared/publications/public-tls.ts';
 
 type Result = Omit<Finding, 'what'>;
 
-const TIMEOUT_MS = 15_000;
 const MAX_DISCOVERY_BYTES = 65_536;
-/** Failures of a handshake that do not show who has the port. */
-const NO_ANSWER: ReadonlySet<ConnectError['reason']> = new Set(['timeout', 'server-closed', 'not-tls']);
 
 /**
  * @param root The deployment's public address.
@@ -74,11 +71,6 @@ export async function checkDns(host: string, root: string): Promise<Result> {
   );
 }
 
-function connectToRoot(address: string, options: ConnectionOptions): Promise<TLSSocket> {
-  const route = { address, proxy: proxyTo(address), timeoutMs: TIMEOUT_MS };
-  return openTls(route, (socket) => connect({ ...options, socket, ALPNProtocols: ['http/1.1'] }));
-}
-
 async function sendGet(socket: TLSSocket, options: RequestOptions): Promise<IncomingMessage> {
   const request = get({ ...options, createConnection: () => socket, signal: AbortSignal.timeout(TIMEOUT_MS) });
   const [response] = (await once(
@@ -86,20 +78,6 @@ async function sendGet(socket: TLSSocket, options: RequestOptions): Promise<Inco
     'response',
   )) as [IncomingMessage];
   return response;
-}
-
-/** Returns the deployment's address if a program other than a root proxy answers the TLS handshake there. */
-export async function findTlsTermination({
-  root: [address = ''],
-  identityDir,
-  domain,
-}: Pick<ClientConfig, 'root' | 'identityDir' | 'domain'>): Promise<string | undefined> {
-  try {
-    (await connectToRoot(address, { servername: domain, ca: readFileSync(identityFiles(identityDir).ca) })).destroy();
-    return undefined;
-  } catch (error) {
-    return error instanceof ConnectError && error.stage === 'tls' && !NO_ANSWER.has(error.reason) ? address : undefined;
-  }
 }
 
 async function checkCertificate(app: admin.App, root: string): Promise<Result> {

@@ -1,9 +1,7 @@
 import { statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { escapeUnprintable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { backupFileName, decodeBackup, encryptBackup, writeBackupFile } from '@xylem/registry/backup';
-import type { Backup } from '@xylem/registry/backup';
 import { AdminService } from '@xylem/wire/admin';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
@@ -12,6 +10,7 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { chooseProtection } from '../../shared/host/backup-keys.ts';
 import type { ProtectionFlags } from '../../shared/host/backup-keys.ts';
+import { describeBackup } from '../../shared/output/backup.ts';
 
 export interface BackupFlags extends AdminFlags, ProtectionFlags {
   readonly force?: boolean;
@@ -48,11 +47,6 @@ export async function runBackup(target: string | undefined, flags: BackupFlags, 
     const summary = { file: path, domain, createdAt, records: records.length, storeFormat, encrypted };
     terminal.out(flags.json === true ? formatJsonOutput(summary) : `${path}: ${describeBackup(backup)}\n`);
   }
-}
-
-export function describeBackup({ domain, createdAtMs, records, storeFormat }: Backup): string {
-  const taken = new Date(createdAtMs).toISOString().replace(/\.\d+/, '');
-  return `backup of ${escapeUnprintable(domain)} taken at ${taken}, ${records.length} records, store format ${storeFormat}`;
 }
 
 /** Returns whether the target is a directory. Throws a CommandError if the backup cannot be written there. */

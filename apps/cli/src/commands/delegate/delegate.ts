@@ -26,7 +26,7 @@ import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import { makeDirectory } from '@xylem/platform';
-import { summarizeDelegatedTarget, formatExpiry } from '@xylem/policy';
+import { summarizeDelegatedTarget } from '@xylem/policy';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { stringify } from 'yaml';
@@ -36,6 +36,7 @@ import { selfCommand } from '@xylem/client/host/self-command';
 import { DELEGATED_VARIABLE, holdsDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 import { copySiteKeys } from '@xylem/client/profiles/deployment';
 import { ROOT_ADDRESSES_FILE } from '@xylem/net';
+import { formatDelegation, formatTime, toJson } from '../../shared/output/delegation.ts';
 
 interface DelegateFlags extends JsonFlag {
   readonly role?: readonly string[];
@@ -104,14 +105,6 @@ export function addDelegateCommand(program: Command, terminal: Terminal): void {
       for (const id of ids) await request(config, id).then(() => terminal.out(`revoked the delegated login ${id}\n`));
     },
   );
-}
-
-/** Describes a delegated login, as `xylem whoami` does for its holder. */
-export function formatDelegation(user: string, delegation: Delegation, json: boolean | undefined, more = {}): string {
-  if (json === true) return formatJsonOutput({ user, ...toJson(delegation), ...more });
-  const { id, name, untilMs, scope } = delegation;
-  const targets = scope.map((target) => `  ${escapeUnprintable(summarizeDelegatedTarget(target))}\n`).join('');
-  return `delegated login ${name} (${id}) of ${user}, until ${formatTime(untilMs)}:\n${targets}`;
 }
 
 async function delegate(words: readonly string[], self: Command, terminal: Terminal): Promise<void> {
@@ -263,19 +256,6 @@ function explain(error: unknown, isChange: boolean): never {
   if (error instanceof EnrolmentError && error.code === 'unknown')
     throw new CommandError(STATUS.protocol, 'the registry is too old for delegated logins; upgrade it');
   throw toRegistryRequestError(error, isChange ? 'delegate ls' : undefined);
-}
-
-function formatTime(ms: number): string {
-  return formatExpiry(ms - (ms % 1_000));
-}
-
-function toJson({ id, name, untilMs, scope }: Delegation): object {
-  const targets = scope.map(({ privileges, databases = null, ...target }) => ({
-    target: formatTarget(target),
-    privileges,
-    databases,
-  }));
-  return { id, name, expiresAt: new Date(untilMs).toISOString(), targets };
 }
 
 function formatList(delegations: readonly Delegation[]): string {

@@ -29,7 +29,7 @@ import { describeTransport } from './transport.ts';
 import { findWriteFailures } from './deployment.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../../shared/host/local-services.ts';
 import type { LocalServices } from '../../shared/host/local-services.ts';
-import { formatNodeTable, summarizeNodes } from '../nodes/nodes.ts';
+import { formatNodeTable, summarizeNodes } from '../../shared/output/node-table.ts';
 
 const MAX_NAMED_AGENTS = 3;
 

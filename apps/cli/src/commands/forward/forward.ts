@@ -26,7 +26,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { DialHooks } from '@xylem/client/dial/dial-hooks';
 import { removeListeners, saveListeners } from '../../shared/background/saving.ts';
 import type { SavingFlags } from '../../shared/background/saving.ts';
-import { LOCAL_USERS, LOCAL_USERS_HELP } from '../../shared/options/local-port-options.ts';
+import { LOCAL_USERS, LOCAL_USERS_HELP, readPort } from '../../shared/options/local-port-options.ts';
 import type { LocalPortFlags } from '../../shared/options/local-port-options.ts';
 import { applyFullNames } from '../../shared/options/full-names.ts';
 
@@ -56,13 +56,6 @@ function readSocketPath(text: string): string {
     ? 'Unix sockets are not supported on Windows; use a port, or a named pipe such as \\\\.\\pipe\\docker'
     : 'named pipes exist only on Windows; use a port, or a Unix socket such as /tmp/docker.sock';
   throw new CommandError(STATUS.usage, `cannot listen on ${escapeUnprintable(text)}: ${remedy}`);
-}
-
-/** Parses a local port, where 0 means any free port. Throws a CommandError if it is invalid. */
-export function readPort(text: string): number {
-  const port = Number(text);
-  if (/^[0-9]{1,5}$/.test(text) && port <= 65_535) return port;
-  throw new CommandError(STATUS.usage, `invalid port ${JSON.stringify(text)}; use 1 to 65535, or 0 for any free port`);
 }
 
 /**

@@ -12,7 +12,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { fetchIdentities, fetchUser, fetchUsers } from '../../shared/admin/admin-lists.ts';
-import { warningLines } from '../users/invitations.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 const REGISTRY = /^registry\/([a-z0-9-]{1,63})$/;

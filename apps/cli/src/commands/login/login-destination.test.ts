@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { writeClientFile } from '@xylem/client/profiles/client-file';
 import { currentProfile, profileNamed, setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
-import { saveLogin, selectOwnLogin } from './login-destination.ts';
+import { saveLogin } from './login-destination.ts';
+import { selectOwnLogin } from '../../shared/login/own-login.ts';
 
 test('a login to the standard directory makes its profile current, unlike one with --profile', (t) => {
   const [{ env }, home] = [process, mkdtempSync(join(tmpdir(), 'xylem-destination-'))];

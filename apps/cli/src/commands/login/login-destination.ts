@@ -2,7 +2,6 @@
 import { existsSync } from 'node:fs';
 import { formatCaPin } from '@xylem/api';
 import { formatHostPort } from '@xylem/net';
-import { readIdentityMetadata } from '@xylem/pki';
 import { clientFile, copyClientFile, peekSettings, writeClientFile } from '@xylem/client/profiles/client-file';
 import type { RememberedLogin } from '@xylem/client/profiles/client-file';
 import {
@@ -13,8 +12,8 @@ import {
 } from '@xylem/client/profiles/deployment';
 import { DEFAULT_PROFILE, findImplicitLogin, hasAddress } from '@xylem/client/profiles/profiles';
 import { listProfileDirectories, listProfiles, profileExists } from '@xylem/client/profiles/profiles';
-import { selectLogin, setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
-import type { LoginSelection, Profile, ProfileFlags } from '@xylem/client/profiles/profiles';
+import { setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
+import type { LoginSelection, Profile } from '@xylem/client/profiles/profiles';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { hasExternalCredentials, placeInStandardDirectory } from '../../shared/login/standard-directory.ts';
 import { isDeployment } from './login-trust.ts';
@@ -27,18 +26,6 @@ export interface LoginDestination {
   readonly knownPins: readonly string[];
   /** Whether the directory belonged to another deployment. */
   readonly replaces: boolean;
-}
-
-/** Like `selectLogin`, for the commands that write or delete credentials. */
-export function selectOwnLogin(flags: ProfileFlags): LoginSelection {
-  const selected = selectLogin(flags);
-  const identityDir = selected.profile?.directory ?? selected.identityDir;
-  // On a service's host, XYLEM_IDENTITY_DIR or XYLEM_CONFIG may be meant for the service.
-  const isIndirect = selected.profile === undefined && flags.identityDir === undefined;
-  const identity = isIndirect ? readIdentityMetadata(identityDir)?.identity : undefined;
-  if (identity === undefined || /^(?:user|delegate)\//.test(identity)) return { ...selected, identityDir };
-  const problem = `${identityDir} holds the credentials of ${identity}, not a user's login`;
-  throw new CommandError(STATUS.usage, `${problem}; select a login with --profile or --identity-dir`);
 }
 
 /** Chooses the directory for a login. Rejects with a CommandError if the named profile is another deployment's. */

@@ -2,14 +2,14 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseHostPort } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
-import { EnrolmentError, ACCESS_TOKEN_FILE, authenticate, logOut, formatCaPin, fetchLoginMethods } from '@xylem/api';
+import { EnrolmentError, ACCESS_TOKEN_FILE, authenticate, formatCaPin, fetchLoginMethods } from '@xylem/api';
 import { KeyFileError, hasIdentity } from '@xylem/pki';
 import type { EnrolmentAddress, Secret } from '@xylem/pki';
 import type { LoginMethods, LoginProof, LoginSigner, MfaPrompt, StoredLogin } from '@xylem/api';
 import { IdTokenError } from '@xylem/api/workloads';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { clientFile, peekSettings, readClientFile, saveTransportMode } from '@xylem/client/profiles/client-file';
+import { readClientFile, saveTransportMode } from '@xylem/client/profiles/client-file';
 import type { RememberedLogin } from '@xylem/client/profiles/client-file';
 import { escapeUnprintable, listFirst } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
@@ -19,7 +19,7 @@ import { createRequestablePortFinder } from '@xylem/client/cluster/requestable-n
 import { proxyTo, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CODE_FILE_HELP, createMfaPrompt } from '@xylem/client/access/second-factor';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
-import { readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
+import { readDeploymentPins } from '@xylem/client/profiles/deployment';
 import { setPinOnFirstUse } from '@xylem/client/profiles/known-sites';
 import { learnAddresses, resetAddresses } from '@xylem/client/profiles/learned-addresses';
 import {
@@ -30,22 +30,23 @@ import {
 } from '@xylem/client/profiles/profiles';
 import type { LoginSelection } from '@xylem/client/profiles/profiles';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '@xylem/client/options/common';
+import { DEFAULT_DOMAIN, append, connectionFlags } from '@xylem/client/options/common';
 import { withProgress } from '@xylem/client/terminal/progress';
 import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { githubActionsEnvironment, lacksLocalBrowser } from '@xylem/client/terminal/config';
 import { rememberSigningKey, signWithNewKey, signWithRememberedKey } from '../../shared/login/signing-key.ts';
-import { changeProfiles, updateStandardDirectory } from '../../shared/login/standard-directory.ts';
+import { changeProfiles } from '../../shared/login/standard-directory.ts';
 import { approvalInBrowser } from './device-login.ts';
-import { chooseDestination, confirmDestination, exposeLogin, saveLogin, selectOwnLogin } from './login-destination.ts';
+import { chooseDestination, confirmDestination, exposeLogin, saveLogin } from './login-destination.ts';
 import { chooseLoginAddress, servesLogins } from './login-port.ts';
 import { establishTrust } from './login-trust.ts';
 import type { TrustedDeployment } from './login-trust.ts';
 import { browserSignOn } from './single-sign-on.ts';
-import { readUserName } from '../users/users.ts';
 import { AUDIENCE_OPTION, obtainWorkloadProof } from '../../shared/login/workload-login.ts';
 import type { WorkloadLoginFlags } from '../../shared/login/workload-login.ts';
+import { readUserName } from '../../shared/options/user-name.ts';
+import { selectOwnLogin } from '../../shared/login/own-login.ts';
 
 interface LoginCommandOptions extends TrustedDeployment {
   /** Addresses of root proxies or their load balancers, tried in order. They are saved for later commands. */
@@ -185,27 +186,6 @@ function timeText(ms: number): string {
   });
 }
 
-/** Logs out and returns the confirmation message. Rejects with a CommandError if the login could not be revoked. */
-export async function logOutUser(directory: string): Promise<string> {
-  const outcome = await logOut(directory, proxyTo);
-  await updateStandardDirectory();
-  switch (outcome.kind) {
-    case 'nobody':
-      return 'you were not logged in\n';
-    case 'ended':
-      return `logged out: revoked the login and deleted its keys from ${directory}\n`;
-    case 'untold': {
-      const { identity, notAfterMs, detail } = outcome;
-      const until = new Date(notAfterMs).toISOString();
-      throw new CommandError(
-        STATUS.unavailable,
-        `deleted the keys from ${directory}, but could not notify the root cluster (${detail}); ` +
-          `copies of the keys would work until ${until}; to revoke them, ask an administrator to run: xylem identities revoke ${identity}`,
-      );
-    }
-  }
-}
-
 /**
  * Returns the current login's access token, for `xylem login --print-token`. Throws a CommandError if there is none.
  */
@@ -272,8 +252,7 @@ function addLockedSiteOptions(login: Command): Command {
     .option('--no-pin-sites', 'stop pinning further sites on first use');
 }
 
-/** Registers `xylem login` and `xylem logout`. */
-export function addLoginCommands(program: Command, terminal: Terminal): void {
+export function addLoginCommand(program: Command, terminal: Terminal): void {
   // The values of --root as they were typed. The parsed ones have a port even if none was given.
   const typedRoots: string[] = [];
   const login = program
@@ -334,7 +313,6 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
         },
       ),
     );
-  addLogoutCommand(program, terminal);
 }
 
 async function runLogin(given: LoginFlags, typedRoots: readonly string[], terminal: Terminal): Promise<void> {
@@ -442,26 +420,6 @@ function createLoginPrompts(
       browserSignOn({ provider, note, browser: flags.browser, reauthenticate: flags.reauthenticate }),
     prefersDevice: flags.browser && flags.reauthenticate !== true && canPrompt() && lacksLocalBrowser(),
   };
-}
-
-function addLogoutCommand(program: Command, terminal: Terminal): void {
-  program
-    .command('logout')
-    .description('revoke your login and delete its certificate, keys and access token')
-    .option(...PROFILE_OPTION)
-    .option('--identity-dir <directory>', 'directory that contains your credentials (default: that of the profile)')
-    .action(async (_: unknown, self: Command) => {
-      const flags = connectionFlags(self);
-      const { identityDir, profile, named } = selectOwnLogin(flags);
-      if (named === 'profile' && profile !== undefined && !profileExists(profile)) throw missingProfileError(profile);
-      // The environment or --config may point to certificates from an external CA. Keep those: a login cannot restore
-      // them.
-      const isForeign = profile === undefined && flags.identityDir === undefined && !hasIdentity(identityDir);
-      // The oldest release saved no pin in client.yaml, so record the pin before the logout deletes the certificates.
-      if (profile !== undefined && peekSettings(clientFile(identityDir)).pin === undefined)
-        recordDeployment(identityDir);
-      terminal.note(isForeign ? 'you were not logged in\n' : await logOutUser(identityDir));
-    });
 }
 
 /**

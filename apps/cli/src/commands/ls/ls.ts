@@ -29,7 +29,7 @@ import {
   formatLoginEnd,
   formatRequestableTable,
 } from './requestable.ts';
-import { addressAt } from '../publish/publish.ts';
+import { addressAt } from '../../shared/output/public-address.ts';
 
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;

@@ -19,7 +19,7 @@ import { findMachine, identityOf, parseMachineName, unknownMachineError } from '
 import type { MachineName } from './names.ts';
 import { fetchAccessState } from '../../shared/admin/preview.ts';
 import { formatReferences } from './sites.ts';
-import { addToken, tokenRequest } from '../tokens/tokens.ts';
+import { addToken, tokenRequest } from '../../shared/admin/add-token.ts';
 
 interface ReplaceFlags extends JsonFlag {
   readonly ttl: string;

@@ -1,6 +1,3 @@
-import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
-import type { AgentConfig } from '@xylem/agent/config';
-import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { replacesNodesAtStart } from '@xylem/client/host/container';
 import {
@@ -28,6 +25,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup } from '@xylem/client/options/common';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
+import { summarizeNodes, formatNodeTable } from '../../shared/output/node-table.ts';
 
 interface NodesFlags extends JsonFlag {
   readonly dir?: string;
@@ -40,21 +38,6 @@ interface NodeEdit {
 
 const TEMPORARY_CHANGE =
   "warning: this change lasts only until the container restarts, because --node in the container's command then replaces all nodes; to keep the change, make it in that command too, or remove every --node from the command\n";
-
-/** Returns an agent's nodes as they appear in JSON output, with port ranges expanded. */
-export function summarizeNodes({ nodes }: AgentConfig): readonly NodeEntry[] {
-  return nodes.map(({ name, ports }) => ({
-    name,
-    ports: ports.map(({ port, address }) => ({ port: formatPort(port), address })),
-  }));
-}
-
-export function formatNodeTable(leaf: string, nodes: readonly NodeEntry[]): string {
-  const rows = nodes.flatMap(({ name, ports }) =>
-    ports.map(({ port, address }) => [`${foldCase(name)}.${leaf}`, String(port), address].map(escapeUnprintable)),
-  );
-  return `${formatColumns([['NODE', 'PORT', 'ADDRESS'], ...rows]).join('\n')}\n`;
-}
 
 async function printNodes(directory: string, json: boolean | undefined, terminal: Terminal): Promise<void> {
   const config = await readAgentConfig(directory);

@@ -20,9 +20,9 @@ import { checkPolicy } from './check.ts';
 import { diffPolicy } from './diff.ts';
 import { addPolicyEditCommands } from './edits.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
-import { readUserName } from '../users/users.ts';
 import { findBlankPolicyProblem } from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS } from '@xylem/policy/review';
+import { readUserName } from '../../shared/options/user-name.ts';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;

@@ -18,7 +18,7 @@ import {
   hasExternalCredentials,
   placeInStandardDirectory,
 } from '../../shared/login/standard-directory.ts';
-import { logOutUser } from '../login/login.ts';
+import { logOutUser } from '../../shared/login/log-out.ts';
 
 interface ProfileSummary extends Profile {
   readonly current: boolean;

@@ -23,8 +23,7 @@ import { SiteCache } from '../../shared/local-proxy/site-cache.ts';
 import { PROXY_TARGET } from '../../shared/background/saved-file.ts';
 import { removeListeners, saveListeners } from '../../shared/background/saving.ts';
 import type { SavingFlags } from '../../shared/background/saving.ts';
-import { readPort } from '../forward/forward.ts';
-import { LOCAL_USERS, LOCAL_USERS_HELP } from '../../shared/options/local-port-options.ts';
+import { LOCAL_USERS, LOCAL_USERS_HELP, readPort } from '../../shared/options/local-port-options.ts';
 import type { LocalPortFlags } from '../../shared/options/local-port-options.ts';
 
 /** Serves SOCKS 5 and HTTP on one loopback port until interrupted. Rejects with a CommandError on failure. */

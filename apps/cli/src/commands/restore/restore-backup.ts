@@ -36,10 +36,10 @@ import { aimAtDrill } from '../../shared/server-files/drill-remedies.ts';
 import { serverFiles, writeDrillFiles } from '../../shared/server-files/files.ts';
 import { restoreServerFiles } from './restore-files.ts';
 import { unlockBackup } from '../../shared/host/backup-keys.ts';
-import { describeBackup } from '../backup/create-backup.ts';
 import { formatRepeatedRestore, keepForce, readPolicyFile } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';
 import { formatRestoreReport, markUndecided } from './restore-report.ts';
+import { describeBackup } from '../../shared/output/backup.ts';
 
 interface Restored {
   /** Path of the file in which the replaced records were saved, if any. */

@@ -5,8 +5,9 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { invokingUserName } from '@xylem/client/profiles/config';
 import { hasUsers } from '../../shared/admin/admin-lists.ts';
-import { addUser, readUserName } from '../users/users.ts';
 import { setPolicy } from '../policy/policy.ts';
+import { readUserName } from '../../shared/options/user-name.ts';
+import { addUser } from '../../shared/admin/add-user.ts';
 
 export interface FirstUserOptions {
   /** User name. Defaults to the account that starts the server. */

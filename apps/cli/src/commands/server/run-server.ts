@@ -42,7 +42,7 @@ import { prepareFiles, serverFiles } from '../../shared/server-files/files.ts';
 import type { ServerAddresses, ServerFiles } from '../../shared/server-files/files.ts';
 import { checkFirstUser, createFirstUser } from './first-user.ts';
 import type { FirstUserOptions } from './first-user.ts';
-import { addToken, tokenRequest } from '../tokens/tokens.ts';
+import { addToken, tokenRequest } from '../../shared/admin/add-token.ts';
 
 export interface ServerFlags extends ServerAddresses {
   readonly dir?: string;

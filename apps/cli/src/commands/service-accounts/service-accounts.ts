@@ -7,9 +7,9 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
-import { INHERIT_OPTION } from '../users/invitations.ts';
 import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
+import { INHERIT_OPTION } from '../../shared/options/user-name.ts';
 
 interface AddFlags extends JsonFlag {
   readonly group?: string[];

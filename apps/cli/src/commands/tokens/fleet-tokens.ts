@@ -7,6 +7,8 @@ import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import { readSeconds } from '../../shared/admin/workload-options.ts';
+import { withdrawToken } from '../../shared/admin/add-token.ts';
+import type { AddedToken } from '../../shared/admin/add-token.ts';
 
 export interface FleetTokenFlags {
   readonly role: string;
@@ -21,14 +23,6 @@ export interface FleetTokenFlags {
   readonly unattendedReturn?: boolean;
   /** The offline duration, or true if the flag has no value. */
   readonly ephemeral?: string | true;
-}
-
-/** A new join token, with an explanation to show to the administrator. */
-export interface AddedToken {
-  readonly token: string;
-  readonly fingerprint: string;
-  readonly expiresAtMs: number;
-  readonly explanation: string;
 }
 
 /** The prefix keeps a device from choosing a name that a pattern in the policy matches, such as `prod-*`. */
@@ -79,16 +73,6 @@ export async function addFleetToken(
   const summary = `fleet token ${escapeUnprintable(fingerprint)} lets ${who} join ${where}, until ${new Date(expiresAtMs).toISOString()}`;
   const explanation = `${summary}; on each device, pipe it to xylem join or save it in identity.tokenFile${approval}\n`;
   return { token: escapeUnprintable(token), fingerprint, expiresAtMs, explanation };
-}
-
-/** Removes a token that an older registry created without a requested option, and rejects with a CommandError. */
-export async function withdrawToken(
-  { channel, deadlineMs }: Registry,
-  fingerprint: string,
-  action: string,
-): Promise<never> {
-  await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
-  throw new CommandError(STATUS.failed, `no token was created: this registry cannot ${action}; upgrade it`);
 }
 
 /** Formats the USES column of `xylem tokens ls`, such as `12/500 (approval)`. */

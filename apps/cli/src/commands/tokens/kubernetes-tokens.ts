@@ -10,7 +10,7 @@ import { kubernetesEnvironment } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addToken, tokenRequest } from './tokens.ts';
+import { addToken, tokenRequest } from '../../shared/admin/add-token.ts';
 
 const ROUND_MS = 5_000;
 const ANSWER_MS = 10_000;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describeActor } from '@xylem/audit/view';
-import { formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
+import { formatPort, escapeUnprintable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { formatApproximateDuration, formatColumns, formatSize } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
@@ -8,11 +8,11 @@ import type { access } from '@xylem/wire/access';
 import type { Command } from 'commander';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { markPartial, PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { describeTarget } from '../../shared/output/connection.ts';
 
 const REFRESH_INTERVAL_MS = 2_000;
 /** Length of the displayed ID prefix, enough to distinguish a few thousand connections. */
@@ -53,27 +53,6 @@ async function showConnections(
 function formatOmission({ omission, leftOut }: access.ListConnectionsResponse): string {
   const gaps = [omission, leftOut > 0 ? `${leftOut} older connections did not fit in the response` : undefined];
   return gaps.map((gap) => (gap === undefined ? '' : `warning: ${escapeUnprintable(gap)}\n`)).join('');
-}
-
-/** Closes the connection whose ID has the given prefix and returns a confirmation. Rejects with a CommandError. */
-async function endConnection(channel: GrpcChannel, deadlineMs: number, start: string): Promise<string> {
-  const { connections, omission } = await channel.unary(AccessService.listConnections, {}, deadlineMs);
-  const [found, ...others] = connections.filter(({ id }) => id.startsWith(start));
-  const quoted = JSON.stringify(start);
-  if (found === undefined && omission !== undefined) {
-    // The root proxy knows whether trying again can help, and fails with UNAVAILABLE or NOT_FOUND accordingly.
-    await channel.unary(AccessService.endConnection, { id: start }, deadlineMs);
-    return `closed the connection ${quoted}\n`;
-  }
-  if (found === undefined)
-    throw new CommandError(STATUS.noHost, `you have no open connection whose ID starts with ${quoted}; see: xylem top`);
-  if (others.length > 0)
-    throw new CommandError(
-      STATUS.usage,
-      `${others.length + 1} connection IDs start with ${quoted}; use a longer prefix`,
-    );
-  await channel.unary(AccessService.endConnection, { id: found.id }, deadlineMs);
-  return `closed the connection from ${escapeUnprintable(describeActor(found))} to ${describeTarget(found)}\n`;
 }
 
 /** Formats the connections as a table, busiest first. */
@@ -120,11 +99,6 @@ function describeEncryption({ sealed, endToEndSsh }: access.LiveConnection): str
   return endToEndSsh ? 'end to end (SSH)' : 'per hop';
 }
 
-function describeTarget({ target }: access.LiveConnection): string {
-  const { node = '', leaf = '', port = 0 } = target ?? {};
-  return escapeUnprintable(formatTarget({ node, leaf, port }));
-}
-
 function formatJson({ connections, leftOut, omission }: access.ListConnectionsResponse): string {
   const plain = connections.map(({ id, proxy, user, source, target, ageMs, upBytes, downBytes, ...rest }) => {
     const numbers = { ageMs: Number(ageMs), upBytes: Number(upBytes), downBytes: Number(downBytes) };
@@ -146,8 +120,7 @@ function formatJson({ connections, leftOut, omission }: access.ListConnectionsRe
   return formatJsonOutput({ connections: plain, leftOut, omission });
 }
 
-/** Registers `xylem top` and `xylem kill`. */
-export function addTopCommands(program: Command, terminal: Terminal): void {
+export function addTopCommand(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'top', 'show your open connections; administrators see those of all users')
     .option(...PARTIAL_OPTION)
     .option('--json', 'print as JSON')
@@ -155,14 +128,4 @@ export function addTopCommands(program: Command, terminal: Terminal): void {
       const config = loadClientConfig(connectionFlags(self));
       await withRootProxy(config, (root) => showConnections(root, config.timeoutMs, terminal, options.json === true));
     });
-  addClientCommand(
-    program,
-    'kill <connection...>',
-    'close connections by ID or ID prefix, as shown by xylem top',
-  ).action(async (ids: readonly string[], _: unknown, self: Command) => {
-    const config = loadClientConfig(connectionFlags(self));
-    await withRootProxy(config, async (root) => {
-      for (const id of ids) terminal.note(await endConnection(root, config.timeoutMs, id));
-    });
-  });
 }

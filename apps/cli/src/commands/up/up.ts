@@ -39,8 +39,7 @@ Examples:
   xylem forward --save 15432:db.berlin:5432   keep a port forwarded, without sudo
   xylem status                                show what is running, and whether you need to log in again`;
 
-/** Registers `xylem up` and `xylem down`. */
-export function addBackgroundCommands(program: Command, terminal: Terminal): void {
+export function addUpCommand(program: Command, terminal: Terminal): void {
   program
     .command('up')
     .description(
@@ -71,14 +70,6 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
     .option(...JSON_OPTION)
     .addHelpText('after', EXAMPLES)
     .action((flags: UpFlags, self: Command) => up(flags, self, terminal));
-  program
-    .command('down')
-    .description(
-      'stop the background client and close its connections; open SSH sessions continue, and logins and saved forwards are kept',
-    )
-    .option('--no-autostart', 'also stop starting automatically with the desktop session')
-    .option(...JSON_OPTION)
-    .action((flags: UpFlags) => down(flags, terminal));
 }
 
 async function up(flags: UpFlags, self: Command, terminal: Terminal): Promise<void> {
@@ -160,16 +151,4 @@ function readOrigin(text: string): string {
     STATUS.usage,
     `invalid --allow-origin ${JSON.stringify(text)}; write it as https://app.example`,
   );
-}
-
-async function down({ autostart: keepsAutostart, json }: UpFlags, terminal: Terminal): Promise<void> {
-  const autostart = new Autostart();
-  if (keepsAutostart === false) autostart.disable();
-  const [[wasRunning, ranOnDemand], isEnabled] = [await stopBackground(), autostart.isEnabled()];
-  if (json === true) return terminal.out(formatJsonOutput({ wasRunning, autostart: isEnabled }));
-  terminal.out(
-    wasRunning || ranOnDemand ? 'stopped the background client\n' : 'the background client was not running\n',
-  );
-  if (isEnabled)
-    terminal.out('it starts with the next desktop session; to prevent that, run: xylem down --no-autostart\n');
 }

@@ -13,6 +13,8 @@ import { adminFlags, append, withAdminOptions } from '@xylem/client/options/comm
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { fetchUser } from '../../shared/admin/admin-lists.ts';
+import { INHERIT_OPTION } from '../../shared/options/user-name.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface LinkFlags {
   readonly email?: string;
@@ -33,11 +35,6 @@ const KEEP_PUBLICATIONS_OPTION = [
   "keep the user's published ports, share links and keys; do not use this if a credential was stolen",
 ] as const;
 const RESET_YES_OPTION = ['--yes', "in a terminal, do not ask before removing the user's publications"] as const;
-
-export const INHERIT_OPTION = [
-  '--inherit',
-  "reuse a removed user's name although that passes on their rights in the policy and their accounts in apps",
-] as const;
 
 export const EMAIL_OPTION = ['--email <address>', "email address that web apps receive; '' removes it"] as const;
 
@@ -79,10 +76,6 @@ async function chooseKeepPublications(command: Command, name: string, terminal: 
   if ((await promptYesNoIfAttended(question, (text) => terminal.note(text))) === true) return false;
   terminal.note('keeping them; to remove one later, run: xylem publish rm\n');
   return true;
-}
-
-export function warningLines(warnings: readonly string[]): string {
-  return warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join('');
 }
 
 /** Registers `xylem users invite` and `xylem users reset`. */

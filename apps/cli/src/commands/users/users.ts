@@ -1,4 +1,4 @@
-import { USER_NAME_RULE, formatGroupList, normalizeGroupName, normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { formatGroupList, normalizeGroupName, escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -14,116 +14,26 @@ import { readPublicKeys } from '@xylem/client/terminal/public-keys';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../shared/admin/admin-lists.ts';
-import {
-  INHERIT_OPTION,
-  USER_LOGIN_HELP,
-  addInvitationCommands,
-  warningLines,
-  EMAIL_OPTION,
-  assertEmailStored,
-} from './invitations.ts';
+import { USER_LOGIN_HELP, addInvitationCommands, EMAIL_OPTION, assertEmailStored } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
 import { fetchAccessState, previewAccess, warnIfManaged } from '../../shared/admin/preview.ts';
 import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
 import { addDelegationsCommand } from './delegations.ts';
+import { readUserName, INHERIT_OPTION } from '../../shared/options/user-name.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
+import { endedLoginsWarning, stillDisabledWarning, addUser, chooseDeadline } from '../../shared/admin/add-user.ts';
+import type { AddUserOptions, AddedUser } from '../../shared/admin/add-user.ts';
 
 const KEEP_PUBLICATIONS_OPTION = [
   '--keep-publications',
   "keep the user's published ports, share links and keys when the password changes (the default)",
 ] as const;
 
-export interface AddUserOptions {
-  readonly name: string;
-  /** The user's groups. If undefined, `replace` keeps the current ones. */
-  readonly groups: readonly string[] | undefined;
-  /** If undefined, a new user has no password and an existing user keeps the current one. */
-  readonly password: Secret<string> | undefined;
-  /** If undefined, the current keys are kept. */
-  readonly sshKeys: readonly string[] | undefined;
-  /** If undefined, the current logins are kept. */
-  readonly logins?: readonly string[] | undefined;
-  readonly email?: string | undefined;
-  readonly replace: boolean;
-  readonly inherit?: boolean | undefined;
-}
-
-export interface AddedUser {
-  /** The command with which the user logs in. */
-  readonly loginCommand: string;
-  /** The host:port at which users log in, or null if the registry does not know it. */
-  readonly root: string | null;
-  /** The pin of the root certificate. */
-  readonly pin: string | null;
-  readonly warnings: readonly string[];
-}
-
-/** Normalizes a user name. Throws a CommandError if it is invalid. */
-export function readUserName(text: string): string {
-  const name = normalizeUserName(text);
-  if (name !== undefined) return name;
-  throw new CommandError(STATUS.usage, `invalid user name ${JSON.stringify(text)}; ${USER_NAME_RULE}`);
-}
-
-function endedLoginsWarning(name: string): string {
-  return `all logins of ${name} have ended, including delegated ones`;
-}
-
-function stillDisabledWarning(name: string): string {
-  return `${name} is still disabled; to allow logins, run: xylem users enable ${name}`;
-}
-
 /** Rejects with a CommandError if the user already exists. */
 async function assertUserIsNew(registry: Registry, name: string): Promise<void> {
   if ((await fetchUser(registry, name)) === undefined) return;
   throw new CommandError(STATUS.failed, `user ${name} already exists; use --replace to update it, or: xylem users set`);
-}
-
-export async function addUser(registry: Registry, options: AddUserOptions): Promise<AddedUser> {
-  const { name, groups, password, sshKeys, logins, replace } = options;
-  const before = replace ? await fetchUser(registry, name) : undefined;
-  const request: admin.PutUserRequest = {
-    name,
-    groups: [...(groups ?? [])],
-    keepGroups: replace && groups === undefined,
-    password: password?.reveal() ?? '',
-    disabled: before?.disabled ?? false,
-    keepDisabled: true,
-    email: options.email,
-    inherit: options.inherit,
-    keepPublications: true,
-    replace,
-    sshKeys: sshKeys && { lines: [...sshKeys] },
-    logins: logins && { names: [...logins] },
-  };
-  const deadlineMs = chooseDeadline(registry, request.password);
-  const {
-    pin,
-    root,
-    warnings,
-    logins: stored,
-  } = await registry.channel.unary(AdminService.putUser, request, deadlineMs);
-  if (logins !== undefined && stored === undefined) {
-    const problem = `user ${name} was saved without the requested SSH logins, because the registry is too old for --login`;
-    throw new CommandError(STATUS.failed, `${problem}; upgrade it, or list the logins in a policy rule`);
-  }
-  const dropped = before?.groups.filter((group) => groups?.every((kept) => normalizeGroupName(kept) !== group)) ?? [];
-  if (dropped.length > 0) {
-    const remedy = 'to add a group and keep the others, use: xylem users set --add-group';
-    warnings.push(`--group replaced all groups, so ${name} is no longer in ${formatGroupList(dropped)}; ${remedy}`);
-  }
-  if (before?.hasPassword === true && password !== undefined) warnings.push(endedLoginsWarning(name));
-  if (before?.disabled === true) warnings.push(stillDisabledWarning(name));
-  const word = name.includes("'") ? `"${name}"` : name;
-  const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
-  const pinned = pin === '' ? '' : ` --pin ${escapeUnprintable(pin)}`;
-  const address = root === '' ? '<load balancer>:7200' : escapeUnprintable(root);
-  return {
-    loginCommand: `xylem login --root ${address} ${how}${pinned}`,
-    root: root || null,
-    pin: pin || null,
-    warnings,
-  };
 }
 
 function formatAddedUser(
@@ -390,10 +300,6 @@ async function readChangedPassword(
 ): Promise<Secret<string> | undefined> {
   if (passwordFile !== undefined) return readSecretInput(passwordFile);
   return password === true ? promptNewPassword(name, 'use --password-file', terminal) : undefined;
-}
-
-function chooseDeadline({ deadlineMs, passwordDeadlineMs = deadlineMs }: Registry, password: string): number {
-  return password === '' ? deadlineMs : passwordDeadlineMs;
 }
 
 /** Applies an edit and returns the output of `xylem users set`. */

@@ -12,7 +12,7 @@ import type { IdTokenSource } from '@xylem/api/workloads';
 import { githubActionsEnvironment } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readSecretInput } from '@xylem/client/terminal/prompt';
-import { readUserName } from '../../commands/users/users.ts';
+import { readUserName } from '../options/user-name.ts';
 
 /** The options that select an ID token, for `xylem login` and `xylem join`. */
 export interface IdTokenFlags {

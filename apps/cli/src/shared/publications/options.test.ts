@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { appendSource, explainPrivateSources } from './publish.ts';
+import { appendSource, explainPrivateSources } from './options.ts';
 
 test('a limit to a private network gets a note', () => {
   for (const sources of [undefined, ['any'], ['203.0.113.0/24', '2001:db8::/32'], ['127.0.0.2']])

@@ -1,8 +1,8 @@
 /** Formats what `xylem diff` and `xylem apply` print. */
 import { escapeUnprintable } from '@xylem/base';
 import type { resources } from '@xylem/wire/admin';
-import { listAccessChanges } from '../../shared/admin/access-changes.ts';
-import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
+import { listAccessChanges } from '../admin/access-changes.ts';
+import { formatAccountLockNotice } from '../output/unix-accounts.ts';
 
 const SIGNS: Readonly<Record<string, string>> = { create: '+', remove: '-' };
 const USER_KINDS: ReadonlySet<string> = new Set(['User', 'ServiceAccount']);

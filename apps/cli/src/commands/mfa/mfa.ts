@@ -21,7 +21,7 @@ import {
   loginDirectory,
   requestAccount,
   toAccountError,
-} from './account.ts';
+} from '../../shared/login/account.ts';
 
 interface MfaFlags {
   readonly json?: boolean;
