@@ -1,5 +1,4 @@
-import { readTextFile as read } from '@xylem/pki';
-import { TextFileError } from '@xylem/platform/read-text';
+import { TextFileError, readTextFile as read } from '@xylem/platform/read-text';
 import { CommandError, STATUS } from './exit.ts';
 
 /** Reads a text file named on the command line; `-` is standard input. Throws a CommandError that names the file. */
