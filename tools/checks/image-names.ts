@@ -5,7 +5,7 @@ import type { Problem } from './check.ts';
 const CONTEXT = String.raw`(?:\b(?:image|repository): (?:&\w+ )?(?:\$\{\w+:-)?|_IMAGE=|^FROM |\b(?:docker|podman)\b.*(?: -t | --tag[ =]| (?:pull|push) ))`;
 const UNQUALIFIED = new RegExp(String.raw`${CONTEXT}['"]?(xylem[\w-]*(?:/[\w/-]+)?)(?![\w./-]| AS )`);
 /** These files describe earlier releases, or test that such names are handled. */
-const EXEMPT = /^CHANGELOG\.md$|^docs\/reference\/earlier-releases\.md$|\.test\.ts$/;
+const EXEMPT = /^CHANGELOG\.md$|\.test\.ts$/;
 
 export function findImageNameProblems(file: string, text: string): readonly Problem[] {
   if (EXEMPT.test(file)) return [];
