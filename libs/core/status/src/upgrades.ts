@@ -24,6 +24,7 @@ export interface UpgradeProgress {
 
 const FAILED_PHASES: ReadonlySet<string> = new Set(['rolled-back', 'failed', 'refused']);
 const CONCURRENT_CALLS = 4;
+const ORDER = new Intl.Collator('en', { numeric: true });
 
 export type DescribeAgents = (request: upgrade.DescribeAgentsRequest) => Promise<upgrade.DescribeAgentsResponse>;
 
