@@ -85,7 +85,7 @@ export type {
   Lineage,
 } from './authority/types.ts';
 export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
-export { isFormat1Certificate, findTrustedIntermediate } from './compat/format-1.ts';
+export { isFormat1Certificate, findTrustedIntermediate } from './migration/format-1.ts';
 export {
   describeIdentity,
   formatActor,
