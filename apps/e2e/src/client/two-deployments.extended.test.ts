@@ -1,4 +1,4 @@
-/** Logins to two deployments, with running commands and with clients of earlier releases. */
+/** Logins to two deployments, with running commands and with the files of an earlier release. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -10,7 +10,6 @@ import { freeAddress } from '@xylem/testkit';
 import { startTwoDeployments } from '@xylem/e2e-kit/laptop';
 import type { Laptop, NamedDeployment, TwoDeployments } from '@xylem/e2e-kit/laptop';
 import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
-import { readRollbackSteps } from './client-rollback.ts';
 
 const SECOND = '127-0-0-1';
 const closers: (() => Promise<unknown>)[] = [];
@@ -101,7 +100,7 @@ test("a second deployment's context also gets the plain name while that is free"
   assert.equal(await laptop.kubectl('xylem-berlin'), 'first');
 });
 
-test('what 0.4 wrote keeps its deployment after a login, and after a rollback to 0.4', async () => {
+test('what 0.4 wrote keeps its deployment after a login, and after a rollback to 0.8', async () => {
   const check = async (): Promise<void> => {
     assert.equal(await laptop.ssh('web.berlin.xylem.internal'), 'first');
     assert.equal(await laptop.ssh(`web.berlin.xylem-${SECOND}.internal`), 'second');
@@ -117,46 +116,6 @@ test('what 0.4 wrote keeps its deployment after a login, and after a rollback to
   await check();
   await laptop.run('xylem kubeconfig berlin --profile default; xylem kubeconfig berlin');
   await laptop.run(': > .ssh/config; xylem ssh-config --install; xylem profiles use default');
-  await laptop.install('0.4');
+  await laptop.install('0.8');
   await check();
-});
-
-test('ssh and kubectl can be repaired after a rollback from 0.4 to 0.3 and 0.2', async () => {
-  const steps = readRollbackSteps();
-  await laptop.install('0.4');
-  await laptop.run(
-    `${first.login}; xylem kubeconfig berlin; xylem ssh-config > .ssh/config; xylem ssh-config --install`,
-  );
-  await laptop.install('0.3');
-  assert.notEqual((await laptop.attempt('plain-ssh web.berlin true')).status, 0);
-  await laptop.run(`${steps.late}${steps.after}xylem kubeconfig berlin`);
-  assert.deepEqual([await laptop.ssh('web.berlin'), await laptop.kubectl('xylem-berlin')], ['first', 'first']);
-
-  await laptop.install('current');
-  await laptop.run(`xylem ssh-config --install; ${second.login}; ${steps.before}`);
-  await laptop.install('0.2');
-  await laptop.run(steps.after);
-  assert.equal(await laptop.ssh('web.berlin'), 'first');
-});
-
-test('0.3 uses the last login without any step, and its own logins survive the next upgrade', async () => {
-  await laptop.run(`${first.login}; xylem kubeconfig berlin; ${second.login}`);
-  await laptop.install('0.3');
-  assert.equal(await reached(), 'second');
-  assert.notEqual((await laptop.attempt('kubectl --context xylem-berlin auth whoami')).status, 0);
-  await laptop.run('xylem login --password-file password; xylem ssh-config > .ssh/config');
-  assert.equal(await laptop.ssh('web.berlin'), 'second');
-  const token = laptop.read('access-token').trim();
-  await laptop.install('current');
-  assert.equal(await laptop.run('xylem login --print-token'), token);
-  assert.equal(await laptop.kubectl('xylem-berlin'), 'first');
-
-  await laptop.install('0.3');
-  await laptop.run(first.login);
-  await laptop.install('current');
-  assert.deepEqual(
-    [await reached(), await exposed(), await reached(`--profile ${SECOND}`)],
-    ['first', 'first', 'second'],
-  );
-  assert.equal(await laptop.kubectl('xylem-berlin'), 'first');
 });

@@ -5,15 +5,15 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { ConnectionCrowd, childEnvironment, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, shippedReleaseCommand, startHaproxy } from '@xylem/testkit';
+import { AGENT_RELEASES, SERVER_RELEASES } from '@xylem/e2e-kit/supported-releases';
+import { shippedReleaseCommand, startHaproxy } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 
 const CONNECTIONS = 40;
 
-for (const release of readReleases().filter(({ format }) => format >= 2)) {
-  // The current client needs a sealed lane, which 0.2 lacks.
-  for (const old of release.name === '0.2' ? ['client'] : ['client', 'root proxy', 'agent']) {
+for (const old of ['client', 'root proxy', 'agent']) {
+  for (const release of old === 'agent' ? AGENT_RELEASES : SERVER_RELEASES) {
     test(`${CONNECTIONS} connections resume if the ${old} is of ${release.name}`, async (t) => {
       const released = await shippedReleaseCommand(release);
       const programOf = (part: string) => (part === old ? released : xylemCommand());

@@ -1,6 +1,6 @@
 /** Restores across releases, with a backup and an audit log that the other release wrote. */
 import assert from 'node:assert/strict';
-import { appendFileSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
@@ -58,11 +58,11 @@ test('a restore names the users whose groups the log of 0.4 does not prove', asy
   assert.deepEqual([await readGroups('carol'), await readGroups('dave')], [['readers,ops'], ['ops']]);
 });
 
-test('the log of this release proves the groups, and 0.4 verifies and continues it', async (t) => {
+test('the log of this release proves the groups, and 0.8 verifies and continues it', async (t) => {
   const { site, restore, readGroups } = await changeGroups(t, xylemCommand(), '--unencrypted');
   assert.doesNotMatch(await restore(), /UNDECIDED|ended the logins/);
   await site.stop();
-  site.program = await shippedReleaseCommand(findRelease('0.4'));
+  site.program = await shippedReleaseCommand(findRelease('0.8'));
   await site.start('registry');
   assert.deepEqual(
     [await readGroups('bob'), await readGroups('carol')],
@@ -71,28 +71,4 @@ test('the log of this release proves the groups, and 0.4 verifies and continues 
   await site.administer('users', 'disable', 'dave');
   assert.match(readFileSync(site.path('registry.audit'), 'utf8'), /"log\.continued"/);
   await site.xylem(['audit', 'verify', site.path('registry.audit')]);
-});
-
-test("0.7 restores a backup with an OpenID client, and reports the client's later changes", async (t) => {
-  const release = findRelease('0.7');
-  const site = await CompatibilityDeployment.create(xylemCommand(), release.format);
-  t.after(() => site.close());
-  appendFileSync(site.path('registry.yaml'), `root: ${site.addresses.public}\n`);
-  await site.start('registry');
-  await site.administer(
-    'policy',
-    'set',
-    site.write('policy.yaml', `apps: { wiki.localhost: web.berlin:80 }\n${POLICY}`),
-  );
-  await site.administer('apps', 'openid', 'add', 'wiki.localhost', '--redirect', '/callback');
-  await site.administer('backup', '--unencrypted', site.path('saved.backup'));
-  await site.administer('apps', 'openid', 'rm', 'wiki.localhost');
-  await site.stop();
-  site.program = await shippedReleaseCommand(release);
-  const restore = ['restore', '--force', '--config', site.path('registry.yaml'), site.path('saved.backup')];
-  const { status, out, err } = await site.tryXylem(restore);
-  assert.equal(status, 0, err);
-  assert.match(out + err, /UNDECIDED[^]*openid-client\.removed of wiki\.localhost .* is unknown to this release/);
-  await site.start('registry');
-  assert.match(await site.administer('policy', 'get'), /wiki\.localhost/);
 });

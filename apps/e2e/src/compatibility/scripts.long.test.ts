@@ -1,3 +1,0 @@
-import { testScripts } from './scripts.ts';
-
-testScripts('long');
