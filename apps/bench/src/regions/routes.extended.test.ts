@@ -9,7 +9,7 @@ import { helperCommand } from '../run.ts';
 await requirePackages('iproute2', 'perl', 'haproxy', 'openssh-server');
 
 test('two regions', async (t) => {
-  const command = helperCommand('region-routes', ...(await releaseCommand(findRelease('0.7'))));
+  const command = helperCommand('region-routes', ...(await releaseCommand(findRelease('0.8'))));
   const { stdout } = await promisify(execFile)('unshare', ['--net', ...command], { signal: t.signal });
   t.diagnostic(stdout);
   const routes = JSON.parse(stdout);
@@ -24,7 +24,7 @@ test('two regions', async (t) => {
     assert.deepEqual(routes.eachPage, [0, 0, 0, 0]);
     assert.deepEqual(routes.farSite, [1, 1, 1, 1]);
   });
-  await t.test('agents and clients of 0.7 connect', () =>
+  await t.test('agents and clients of 0.8 connect', () =>
     assert.deepEqual([routes.earlierAgent.length, routes.earlierClient.length], [4, 4]),
   );
   await t.test('abandoned handshakes cause no warnings', () => assert.deepEqual(routes.warnings, []));

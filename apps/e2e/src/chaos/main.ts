@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { REPOSITORY, xylemCommand } from '@xylem/harness';
-import { findRelease, readReleases, requirePackages, shippedReleaseCommand } from '@xylem/testkit';
+import { SERVER_RELEASES } from '@xylem/e2e-kit/supported-releases';
+import { findRelease, requirePackages, shippedReleaseCommand } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import * as z from 'zod';
 import { Random } from '../access-model/steps/random.ts';
@@ -24,7 +25,7 @@ const FAULT_MS = 40_000;
 const CHANCES = { registry: 0.6, proxy: 0.7, agent: 0.6, visitors: 0.2, operator: 0 } as const;
 
 const count = z.coerce.number().int().min(1);
-const releases = readReleases().map(({ name }) => name);
+const releases = SERVER_RELEASES.map(({ name }) => name);
 const schema = z.strictObject({
   seed: count.max(0xffff_ffff).default(1).describe('seed of the random sequence'),
   minutes: count.default(15).describe('start new rounds for this long'),

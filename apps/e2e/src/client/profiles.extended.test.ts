@@ -108,12 +108,8 @@ const login = ({ root, pin }: Site): string[] => [
 const whoami = (context: string): string[] => [cluster.kubectlPath, '--context', context, 'auth', 'whoami'];
 const stored = (...names: readonly string[]): string => join(home, '.config', 'xylem', ...names);
 
-async function reached(
-  flags: readonly string[] = [],
-  env?: object,
-  program: readonly string[] = XYLEM,
-): Promise<string> {
-  return /staging|production/.exec(await succeed([...program, 'ls', ...flags], env))?.[0] ?? '';
+async function reached(flags: readonly string[] = [], env?: object): Promise<string> {
+  return /staging|production/.exec(await succeed([...XYLEM, 'ls', ...flags], env))?.[0] ?? '';
 }
 
 async function profiles(): Promise<string> {
@@ -171,7 +167,6 @@ test('a login to another deployment adds a profile, and the login of 0.3 stays t
   assert.equal(await reached(), 'production');
   assert.match(await xylem('login', '--root', staging.root, '--password-file=-'), /switched to profile default/);
   assert.equal(await reached(), 'staging');
-  assert.equal(await reached([], {}, earlier), 'staging');
 });
 
 test('kubectl contexts and SSH configuration keep their deployment, also those of 0.3', async () => {

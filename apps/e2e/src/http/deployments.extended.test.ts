@@ -1,9 +1,9 @@
-/** Tests web apps with real processes: alongside 0.2 components, after a restore, and with grpcurl. */
+/** Tests web apps with real processes: after a restore, and with grpcurl. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
-import { createServer, request } from 'node:http';
+import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
@@ -14,11 +14,9 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { xylemCommand } from '@xylem/harness';
-import { EVENT } from '@xylem/service';
-import { findDownload, findRelease, shippedReleaseCommand } from '@xylem/testkit';
+import { findDownload } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { parseDocument } from 'yaml';
-import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { Machine } from '@xylem/e2e-kit/machine';
 
 const RULES = "rules:\n  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }\n";
@@ -42,44 +40,6 @@ async function openApp(proxy: string, app: string, token: string): Promise<strin
   const [response] = (await once(sent, 'response')) as [IncomingMessage];
   return `${response.statusCode} ${await text(response)}`;
 }
-
-test('a 0.2 root proxy serves the apps without options, and never the others', async (t) => {
-  const policy = `apps:
-  plain.apps.example: web.berlin:80
-  url.apps.example: http://web.berlin:80
-  options.apps.example: { upstream: web.berlin:80, hostHeader: inner.lan }
-  secure.apps.example: https://secure.berlin:443
-${RULES}`;
-  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy });
-  t.after(() => deployment.close());
-  const web = createServer(({ headers }, response) =>
-    response.setHeader('connection', 'close').end(`app ${headers.host}`),
-  );
-  const secure = createHttpsServer(selfSigned(), (_, response) =>
-    response.setHeader('connection', 'close').end('app over TLS'),
-  );
-  const nodes = [
-    { name: 'web', port: 80, address: await listen(t, web) },
-    { name: 'secure', port: 443, address: await listen(t, secure) },
-  ];
-  await deployment.startRegistry();
-  const current = (await deployment.startProxy('current')).addresses.public;
-  deployment.program = await shippedReleaseCommand(findRelease('0.2'));
-  const released = (await deployment.startProxy('released')).addresses.public;
-  // The 0.2 agent reaches the current root proxy through the 0.2 root proxy.
-  await deployment.joinAgent('berlin', 'a1', released);
-  await deployment.startAgent('berlin', 'a1', released, { nodes });
-  deployment.program = xylemCommand();
-  await eventually(() => String(deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length), /^2$/);
-  const token = readFileSync(join(deployment.userDir, 'access-token'), 'utf8');
-  const open = (proxy: string, ...apps: string[]) => Promise.all(apps.map((app) => openApp(proxy, app, token)));
-
-  const withoutOptions = ['200 app plain.apps.example', '200 app url.apps.example'];
-  for (const proxy of [current, released]) assert.deepEqual(await open(proxy, 'plain', 'url'), withoutOptions);
-  assert.deepEqual(await open(current, 'options', 'secure'), ['200 app inner.lan', '200 app over TLS']);
-  const [unknown] = await open(released, 'unknown');
-  assert.deepEqual(await open(released, 'options', 'secure'), [unknown, unknown]);
-});
 
 test('a certificate that was trusted on first use is still required after a restore', async (t) => {
   const machine = new Machine(t);

@@ -82,13 +82,11 @@ test('agents return through the load balancer after 2 hours, 31 days and a year,
   }
 });
 
-test('an agent of 0.3 is named as stranded, and a registry of 0.3 keeps the hand-overs', async (t) => {
+test('an agent of 0.3 is named as stranded', async (t) => {
   const deployment = await JoinedDeployment.create({ certificateTtlMs: HOUR_MS });
   t.after(() => deployment.close());
-  const old = await shippedReleaseCommand(findRelease('0.3'));
-  const registry = await deployment.startRegistry();
-  await deployment.joinAgent('new', 'a1', deployment.enrol);
-  deployment.program = old;
+  await deployment.startRegistry();
+  deployment.program = await shippedReleaseCommand(findRelease('0.3'));
   await deployment.joinAgent('old', 'a1', deployment.enrol);
   deployment.program = xylemCommand();
   for (const phase of ['trusted', 'signing', 'steady']) {
@@ -97,19 +95,6 @@ test('an agent of 0.3 is named as stranded, and a registry of 0.3 keeps the hand
   }
   const status = await waitForOutput(deployment, ['ca', 'status'], /^leaf\/old\/agent\/a1 .* stranded: its release/m);
   t.diagnostic(status);
-
-  await registry.stop(LONG_WAIT_MS);
-  deployment.program = old;
-  const oldRegistry = await deployment.startRegistry();
-  // The older registry rewrites the trust record, and must accept this release's certificate requests.
-  await deployment.administer('ca', 'rotate');
-  deployment.program = xylemCommand();
-  await deployment.joinAgent('other', 'a1', deployment.enrol);
-  await deployment.startAgent('new', 'a1', deployment.enrol);
-  await waitForEvent(deployment, EVENT.identityRenewalFailed, 'new/a1', 0);
-  await oldRegistry.stop(LONG_WAIT_MS);
-  await deployment.startRegistry();
-  await waitForEvent(deployment, EVENT.identityRenewed, 'new/a1', 0);
 
   const [, retired = ''] = /^([0-9a-f]{16}) +retired/m.exec(status) ?? [];
   assert.match((await deployment.administer('ca', 'distrust', retired)).out, /is distrusted/);

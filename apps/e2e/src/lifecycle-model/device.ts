@@ -10,7 +10,6 @@ import { Computer } from './computer.ts';
 export class Device extends Computer {
   disk: 'writable' | 'full' | 'read-only' = 'writable';
   clockErrorHours = 0;
-  configuredHost = '';
   /** The newest of the server's hosts that the disk is known to hold. */
   savedHost = '';
   #snapshotHost = '';
@@ -30,8 +29,7 @@ export class Device extends Computer {
   }
 
   /** Boots for the first time. Devices share a network, so each needs its own port for metrics. */
-  async commission(configuredHost: string, savedHost = configuredHost): Promise<void> {
-    this.configuredHost = configuredHost;
+  async commission(savedHost: string): Promise<void> {
     this.savedHost = savedHost;
     setConfigKeys(this.#config, { ops: { listen: await freeAddress() } });
     this.takeSnapshot();
@@ -66,7 +64,7 @@ export class Device extends Computer {
   cloneTo(clone: Device): Promise<void> {
     this.#copyDisk(clone.dir);
     this.copySetupTo(clone);
-    return clone.commission(this.configuredHost, this.savedHost);
+    return clone.commission(this.savedHost);
   }
 
   copySetupTo(target: Device, edit = (text: string): string => text): void {

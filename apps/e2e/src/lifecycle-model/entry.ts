@@ -23,14 +23,9 @@ export async function checkEntry(world: World, machine: Machine): Promise<void> 
     });
   };
   if (Number(site.slice(1)) <= MAX_APPS) await enter('its app', () => openApp(world, site).catch(String));
-  // An earlier release derives the SSH keys from the current root alone, which is an exception to the guarantee.
-  if (world.isDowngraded(world.server) && world.caSteps >= 3) return;
-  if (machine.needsSshKeys) await trustByHand(machine, world);
-  // Release 0.5 has no resident process, and refuses the variable.
-  const variables = world.options.release === '0.5' ? [] : ['XYLEM_NO_RESIDENT=1'];
   const ssh = ['ssh', '-o', 'BatchMode=yes', `root@shell.${site}`, 'true'];
-  await enter('ssh', () => world.laptop.run(ssh, '', ['env', ...variables, ...world.laptop.program]));
-  if (machine.predecessors !== undefined && !world.isDowngraded(world.server)) await checkRefused(world, machine);
+  await enter('ssh', () => world.laptop.run(ssh, '', ['env', 'XYLEM_NO_RESIDENT=1', ...world.laptop.program]));
+  if (machine.predecessors !== undefined) await checkRefused(world, machine);
 }
 
 /** Follows "Enable SSH certificate logins" in docs/operate/agents.md. No later command removes these keys. */
@@ -39,7 +34,6 @@ export async function trustByHand(machine: Machine, world: World): Promise<void>
   const keys = output.match(/ssh-ed25519 \S+/g) ?? assert.fail(output);
   // The comments are left out, because `xylem join` would recognize the keys by them.
   appendFileSync(join(sshDirectory(world, machine.nodeHost), 'xylem_authority'), `${keys.join('\n')}\n`);
-  machine.needsSshKeys = false;
 }
 
 async function openApp(world: World, site: string): Promise<string> {

@@ -1,9 +1,7 @@
 /** What happens in a deployment's life. Conditions read only the model's state, so a seed always gives the same steps. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { parseDocument } from 'yaml';
 import { COPY_EVENTS } from './copies.ts';
 import { Device } from './device.ts';
 import { trustByHand } from './entry.ts';
@@ -98,7 +96,7 @@ export const MACHINE_EVENTS: Readonly<Record<string, LifeEvent<Machine>>> = {
   'correct-clock': { weight: 8, when: ({ device }) => device.clockErrorHours !== 0, run: setClockError },
   downgrade: {
     weight: 2,
-    when: (machine, world) => runsTested(machine, world) && isCurrent(world) && !machine.needsThisRelease,
+    when: (machine, world) => runsTested(machine, world) && isCurrent(world),
     run: (machine, world) => installRelease(machine, world, 'earlier'),
   },
   upgrade: {
@@ -141,7 +139,6 @@ function changePort(world: World): Promise<void> {
 }
 
 function closePort(world: World): Promise<void> {
-  for (const machine of world.machines) machine.needsThisRelease = true;
   return world.restartServer('--close-port', `${world.earlierPorts.shift()}`, '--force');
 }
 
@@ -169,10 +166,8 @@ async function moveToNewServer(world: World): Promise<void> {
 async function stepCa(world: World, verb: string, expected: RegExp): Promise<void> {
   // A command that was killed may have taken its step too.
   const steps = world.killAtChange === undefined ? 1 : 2;
-  world.caSteps += steps;
   world.caStepsSinceBackup += steps;
   world.hasSnapshot = false;
-  if (!isCurrent(world)) for (const machine of world.machines) machine.needsSshKeys = true;
   await world.admin(['ca', verb, '--force'], expected);
 }
 
@@ -192,13 +187,7 @@ async function distrustCa(world: World): Promise<void> {
   await world.restartServer();
 }
 
-/** Follows docs/operate/upgrade.md, which closes every earlier port but one. */
 async function downgradeServer(world: World): Promise<void> {
-  const file = join(world.server.dir, 'root-proxy.yaml');
-  const config = parseDocument(readFileSync(file, 'utf8'));
-  config.delete('extraListen');
-  writeFileSync(file, String(config));
-  if (world.portChanges > 1) for (const machine of world.machines) machine.needsThisRelease = true;
   world.server.program = world.options.earlier;
   world.hasSnapshot = false;
   await world.restartServer();
@@ -207,12 +196,6 @@ async function downgradeServer(world: World): Promise<void> {
 async function upgradeServer(world: World): Promise<void> {
   world.server.program = world.options.tested;
   await world.restartServer();
-  // A documented exception: release 0.5 takes a recent approval for a revocation of the machine's earlier keys.
-  for (const { name, device, wasApproved, isRemoved } of world.machines) {
-    if (!wasApproved || isRemoved || !/was revoked.*exited with status 2/s.test(device.logTail)) continue;
-    console.log(`  ${name} needs a restart, because release 0.5 said that it was revoked`);
-    await device.whileOff(() => undefined);
-  }
 }
 
 async function upsetServerClock({ server, elapsedHours }: World, hours: number): Promise<void> {
@@ -228,12 +211,10 @@ function setClockError({ device }: Machine, world: World, hours: number): void {
 }
 
 function rollBackDisk(machine: Machine): Promise<void> {
-  machine.needsThisRelease = true;
   return machine.device.whileOff(() => machine.device.rollBack());
 }
 
 function cloneDisk(machine: Machine, world: World): Promise<void> {
-  machine.needsThisRelease = true;
   machine.clone = world.create(Device, machine.name);
   return machine.device.cloneTo(machine.clone);
 }
@@ -245,8 +226,6 @@ async function keepOnly(machine: Machine, kept = machine.device): Promise<void> 
 }
 
 function installRelease(machine: Machine, { options }: World, release: 'tested' | 'earlier'): Promise<void> {
-  // Release 0.5 returns to the configured port, which may be closed.
-  machine.needsThisRelease = true;
   return machine.device.whileOff(() => (machine.device.program = options[release]));
 }
 

@@ -14,7 +14,7 @@ const POLL_MS = 2_000;
 /** Rejects unless the user gets into every machine, and nothing that was removed, replaced or withdrawn is back. */
 export async function checkProperty(world: World, mayHelp = true): Promise<void> {
   await world.logIn();
-  const expected = world.machines.filter((each) => mustReturn(world, each));
+  const expected = world.machines.filter(mustReturn);
   const waiting = new Map(expected.map((each) => [each, '']));
   const used = new Set<string>();
   for (let since = performance.now(); ; await delay(POLL_MS)) {
@@ -59,7 +59,7 @@ export async function awaitFollowers(world: World, host: string): Promise<void> 
   await checkProperty(world);
   for (const machine of world.machines) {
     const { site, device, clone } = machine;
-    if (!mustReturn(world, machine) || world.isDowngraded(device) || device.disk !== 'writable' || clone) continue;
+    if (!mustReturn(machine) || device.disk !== 'writable' || clone) continue;
     const hasFollowed = (text: string): boolean => !text.includes(`${site}/${site}:`);
     const wait = { timeoutMs: world.options.patienceMs, intervalMs: POLL_MS };
     await eventually(() => world.admin(['addresses', 'ls']), hasFollowed, wait);
@@ -67,9 +67,8 @@ export async function awaitFollowers(world: World, host: string): Promise<void> 
   }
 }
 
-function mustReturn(world: World, { device, isRemoved, needsThisRelease }: Machine): boolean {
-  if (isRemoved || !device.isOn || device.clockErrorHours !== 0) return false;
-  return !(needsThisRelease && world.isDowngraded(world.server));
+function mustReturn({ device, isRemoved }: Machine): boolean {
+  return !isRemoved && device.isOn && device.clockErrorHours === 0;
 }
 
 function runDoctor(world: World): Promise<string> {
@@ -93,7 +92,6 @@ async function followDoctor(world: World, waiting: readonly Machine[], used: Set
       console.log(`  for ${machine.name}, doctor prints: xylem ${command} ${args.join(' ')}`);
       await (command === 'server' ? world.restartServer(...args) : world.admin([command, ...args]));
       if (command === 'server') return true;
-      machine.wasApproved = true;
     }
   return used.size > before;
 }
@@ -104,5 +102,4 @@ export async function checkLastingly(world: World): Promise<void> {
   await delay(CERTIFICATE_TTL_MS);
   await world.restartServer();
   await checkProperty(world);
-  for (const each of world.machines) if (mustReturn(world, each) && !each.clone) each.needsThisRelease = false;
 }

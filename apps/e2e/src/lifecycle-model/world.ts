@@ -32,11 +32,6 @@ export interface Machine {
   device: Device;
   clone?: Device | undefined;
   isRemoved?: boolean;
-  wasApproved?: boolean;
-  /** Whether something that release 0.5 cannot recover from has happened since the machine was last reached. */
-  needsThisRelease?: boolean;
-  /** Whether an earlier release has rotated the CA, which may have replaced the SSH keys. */
-  needsSshKeys?: boolean;
   /** The `nodeHost` of each machine of an earlier site with the same name. */
   readonly predecessors?: readonly string[];
 }
@@ -74,7 +69,6 @@ export class World {
   portChanges = 0;
   earlierPorts: number[] = [];
   elapsedHours = 0;
-  caSteps = 0;
   caStepsSinceBackup = Infinity;
   accessToken = '';
   /** What a restore of the last backup needs: its passphrase, and the logs of the servers that were lost since. */
@@ -181,7 +175,6 @@ export class World {
     this.elapsedHours += hours;
     for (const each of [this.server, this.laptop, this.guestLaptop]) each.setClock(this.elapsedHours);
     for (const each of this.devices) each.setClock(this.elapsedHours + each.clockErrorHours);
-    for (const machine of this.machines) machine.needsThisRelease = true;
     await delay(CLOCK_NOTICED_MS);
   }
 
@@ -192,7 +185,7 @@ export class World {
 
   /** An earlier host answers only for a machine that may know no later one, which is an exception to the guarantee. */
   keepNeededHosts(): void {
-    const known = this.devices.map((each) => (this.isDowngraded(each) ? each.configuredHost : each.savedHost));
+    const known = this.devices.map((each) => each.savedHost);
     for (const host of [this.host, ...known]) if (!this.#answering.has(host)) this.#route('add', host);
   }
 

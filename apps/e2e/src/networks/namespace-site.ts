@@ -25,7 +25,6 @@ export interface NamespaceSiteOptions {
   /** The answers to successive lookups of each name; see site-hosts.ts. */
   readonly zone?: Readonly<Record<string, readonly (readonly string[])[]>>;
   /** The release that joins and runs the agent. Defaults to this one. */
-  readonly program?: ReturnType<typeof xylemCommand>;
 }
 
 const HOSTS_PROGRAM = join(import.meta.dirname, '..', 'processes', 'site-hosts.ts');
@@ -62,7 +61,7 @@ export class NamespaceSite {
 
   /** Joins and starts the agent, and resolves when it holds a claim. Call `close` even if this rejects. */
   async start(deployment: JoinedDeployment, options: NamespaceSiteOptions): Promise<void> {
-    const { name, root, program = xylemCommand() } = options;
+    const { name, root } = options;
     const directory = this.#directory;
     mkdirSync(directory);
     const zone = JSON.stringify(options.zone ?? {});
@@ -87,14 +86,14 @@ export class NamespaceSite {
     const enter = [`--target=${hosts.pid}`, '--user', '--net', '--mount', '--preserve-credentials'];
     const env = { ...childEnvironment(), HTTPS_PROXY: '', https_proxy: '' };
     const flags = ['--root', root, '--name', 'a1', '--dir', join(directory, 'agent'), '--no-start'];
-    const joining = spawn('nsenter', [...enter, ...program, 'join', ...flags, ...options.joinFlags], { env });
+    const joining = spawn('nsenter', [...enter, ...xylemCommand(), 'join', ...flags, ...options.joinFlags], { env });
     let output = '';
     joining.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()));
     const joined = once(joining, 'close');
     joining.stdin.on('error', () => undefined).end(await deployment.token('--leaf', name));
     if ((await joined)[0] !== 0) throw new Error(`xylem join failed: ${output}`);
     this.configure({ log: { level: 'info' }, ...options.config });
-    const args = [...enter, ...serviceCommand('leaf-agent', this.configFile, program)];
+    const args = [...enter, ...serviceCommand('leaf-agent', this.configFile)];
     const { recorder } = deployment;
     this.#agent = new Service(
       { name, command: 'nsenter', args, env, logFile: join(directory, 'log') },

@@ -15,7 +15,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { childEnvironment, openConnect } from '@xylem/harness';
-import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
+import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { eventually } from '@xylem/testkit/eventually';
@@ -25,10 +25,10 @@ const rule = (name: string, leaves: string[], rest: object): object => ({ name, 
 const tester = ['tester'];
 const RULES = [
   rule('nodes', ['*'], { allow: tester, nodes: ['*'] }),
-  rule('lan', ['berlin', 'old'], { allow: tester, networks: ['0.0.0.0/0', '::/0', '*.corp', '*.any', '*.own'] }),
+  rule('lan', ['berlin'], { allow: tester, networks: ['0.0.0.0/0', '::/0', '*.corp', '*.any', '*.own'] }),
   rule('tokyo', ['tokyo'], { allow: tester, networks: ['10.0.0.0/25:7,22'], logins: [userInfo().username] }),
   rule('no-db', ['berlin'], { deny: tester, nodes: ['db', 'admin:9000'] }),
-  rule('no-lab', ['berlin', 'old'], { deny: tester, networks: ['10.0.0.128/25:7', 'secret.corp:7'] }),
+  rule('no-lab', ['berlin'], { deny: tester, networks: ['10.0.0.128/25:7', 'secret.corp:7'] }),
   rule('record', ['berlin'], { record: tester, nodes: ['bastion'] }),
   rule('seal', ['berlin'], { seal: tester, nodes: ['vault'] }),
   rule('mfa', ['berlin'], { allow: tester, nodes: ['billing'], mfa: '10m' }),
@@ -241,16 +241,6 @@ test('A76: a rule for every node grants no address or DNS name', async () => {
     sites.flatMap((site) => (site === berlin ? [] : site.read('lookups'))),
     [],
   );
-});
-
-test('A76: a 0.2 agent refuses the dials that a subnet rule could deny', async () => {
-  const program = await releaseCommand(findRelease('0.2'));
-  const joinFlags = ['--node', 'lab=10.0.0.200:7', '--node', 'db=10.0.0.10:5432'];
-  const old = await startSite('old', { program, joinFlags });
-  assert.equal(await dial('db.old:5432'), 'old 10.0.0.10 5432');
-  assert.match(await dial('lab.old:7'), /status 403/);
-  assert.match(await dial('10-0-0-5.old:7'), /status 404/);
-  assert.deepEqual(old.read('connections'), ['10.0.0.10 5432']);
 });
 
 test('a reloaded configuration changes the offered networks', async () => {

@@ -8,7 +8,7 @@ import { xylemCommand } from '@xylem/harness';
 import { findRelease, freeAddress, shippedReleaseCommand } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
-const earlier = await shippedReleaseCommand(findRelease('0.6'));
+const earlier = await shippedReleaseCommand(findRelease('0.8'));
 
 async function deploy(t: TestContext) {
   const machine = new Machine(t);
@@ -43,7 +43,7 @@ async function deploy(t: TestContext) {
   return { machine, dir, copy, server, admin, start, restore, logInToCopy, removeBob };
 }
 
-test('a login to a stopped copy does not reach the original, even with release 0.6', async (t) => {
+test('a login to a stopped copy does not reach the original, even with release 0.8', async (t) => {
   const { machine, copy, admin, start, restore, logInToCopy, removeBob } = await deploy(t);
   assert.match(await restore(), /^0 .*warning: the original still answers at/s);
   const address = await freeAddress();

@@ -21,8 +21,8 @@ test('machines and logins follow a server to another port', async (t) => {
     server = machine.start(['server', '--dir', dir, ...flags]);
     return server.until(/more machines/);
   };
-  // The server is upgraded and moved in one step, so its store has no record of the first address.
-  machine.program = await shippedReleaseCommand(findRelease('0.5'));
+  // The server is upgraded and moved in one step.
+  machine.program = await shippedReleaseCommand(findRelease('0.8'));
   let server = await machine.server(dir);
   const first = /reachable at ([\d.:]+)/.exec(server.text())?.[1] ?? '';
   await machine.agent(dir, 'old');
@@ -41,14 +41,12 @@ test('machines and logins follow a server to another port', async (t) => {
   await t.test('the earlier port stays open, and the machines that need it are listed', async () => {
     assert.match(await restart('--port', portOf(second)), new RegExp(`port ${portOf(first)} stays open`));
     await agent.until(/root.address_changed/);
-    await untilListed(
-      /current +1\n.*earlier +2\n[^]*fixed: .*turned off learning.*\n.*old: uses port \d+; its release/,
-    );
+    await untilListed(/current +2\n.*earlier +1\n[^]*fixed: .*turned off learning/);
     for (const name of ['old', 'new', 'fixed']) await machine.waitUntilReachable(name);
     // A login learns an address only while it is current, and only from a list of nodes, which a dial does not fetch.
     assert.match(await machine.run(['ls']), /^0 /);
     const refusal = await machine.run(['server', '--dir', dir, '--close-port', portOf(first)]);
-    assert.match(refusal, /^1 .*still need port \d+:\n +berlin\/fixed.*\n +berlin\/old.*\nnothing was changed/);
+    assert.match(refusal, /^1 .*still need port \d+:\n +berlin\/fixed.*\nnothing was changed/);
     assert.match(await admin('addresses', 'rm', first), /^1 .*still need/);
     assert.match(await admin('addresses', 'rm', second), /is the address of this server/);
     assert.match(await admin('addresses', 'add', '0.0.0.0'), /^2 .*cannot connect to 0.0.0.0/);
@@ -76,19 +74,19 @@ test('machines and logins follow a server to another port', async (t) => {
     assert.match(await machine.run(['login', '--password-file', join(machine.home, 'password')]), /^0 /);
     assert.match(await machine.run(['ls', '--root', first]), /^69 /);
     assert.equal(readFileSync(config('new'), 'utf8'), configured);
-    const pattern = /berlin\/fixed, berlin\/old .*closed port \d+; to open it again, run: xylem server (.*)/;
+    const pattern = /berlin\/fixed .*closed port \d+; to open it again, run: xylem server (.*)/;
     const [, remedy = ''] = await eventually(() => admin('doctor'), pattern, LONG_WAIT);
     machine.program = ['env', `XYLEM_ADMIN_DIR=${join(dir, 'admin')}`, ...xylemCommand()];
     assert.match(await machine.run(['doctor']), pattern, 'with a login on the server');
     machine.program = xylemCommand();
     await restart(...remedy.split(' '));
-    await machine.waitUntilReachable('old');
-    await untilListed(/have not followed:[^]*old: uses port/);
+    await machine.waitUntilReachable('fixed');
+    await untilListed(/have not followed:[^]*fixed: uses port/);
   });
 
-  await t.test('release 0.5 serves both ports after a rollback', async () => {
-    machine.program = await shippedReleaseCommand(findRelease('0.5'));
+  await t.test('release 0.8 serves both ports after a rollback', async () => {
+    machine.program = await shippedReleaseCommand(findRelease('0.8'));
     await restart();
-    for (const name of ['old', 'new']) await machine.waitUntilReachable(name);
+    for (const name of ['fixed', 'new']) await machine.waitUntilReachable(name);
   });
 });

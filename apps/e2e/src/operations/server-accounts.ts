@@ -1,4 +1,4 @@
-/** Upgrades the service of a 0.4 server to separate accounts under a real systemd, tries them, and rolls it back. */
+/** Upgrades the service of a 0.4 server to separate accounts under a real systemd, and tries them. */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,12 +22,13 @@ ssh-keygen -A
 systemctl start ssh
 chmod 755 /out
 /out/xylem-0.4 server --user root --address 127.0.0.1 --port 443 --yes 2> /run/instructions
-$(grep -o 'xylem login .*' /run/instructions) --password-file $dir/first-password
-xylem tokens add --site berlin | xylem join --node web=127.0.0.1:22 --ssh --closed --yes
+systemctl stop xylem-server
 install -m 644 $dir/store.db $dir/copy.db
 truncate --size 64M $dir/root-proxy.audit
 
 xylem server
+$(grep -o 'xylem login .*' /run/instructions) --password-file $dir/first-password
+xylem tokens add --site berlin | xylem join --node web=127.0.0.1:22 --ssh --closed --yes
 main=$(show MainPID)
 assert_owner
 for pid in $main $(registry); do echo "result: $(ps -o user:40= $pid) $(grep CapPrm /proc/$pid/status | cut -f 2)"; done
@@ -70,10 +71,6 @@ echo 'unknown: key' >> $dir/registry.yaml
 systemctl start xylem-server
 retry systemctl is-failed xylem-server
 echo "result: status $(show ExecMainStatus)"
-sed -i '$d' $dir/registry.yaml
-
-/out/xylem-0.4 server
-retry xylem ssh web.berlin echo result: rolled back
 
 systemctl stop xylem-server
 rm -r $(realpath $dir) $dir
@@ -95,7 +92,6 @@ export async function checkServerAccounts(t: TestContext, tree?: string): Promis
     'xylem-server-registry 0000000000000400',
     'stopped with success, 0 processes left',
     'status 2',
-    'rolled back',
     'installed anew',
   ];
   assert.deepEqual(log.match(/(?<=^result: ).*/gm), expected, log.slice(-8_000));

@@ -11,9 +11,9 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { ECHO_PORT, childEnvironment, xylemCommand } from '@xylem/harness';
+import { ECHO_PORT, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, shippedReleaseCommand, startSshd } from '@xylem/testkit';
+import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
@@ -220,21 +220,6 @@ test('xylem ssh is sealed only under a seal rule', async () => {
   await eventually('the audit event', () => /"shell[".].*"sealed":true/.test(audit()));
   assert.doesNotMatch(audit(), /"open-shell[".].*"sealed":true/);
 });
-
-for (const release of readReleases()
-  .filter(({ format }) => format === 2)
-  .slice(0, 1)) {
-  test(`an agent of ${release.name} cannot seal, so the CLI is refused with the remedy`, async () => {
-    deployment.program = await shippedReleaseCommand(release);
-    await startSite('old').finally(() => (deployment.program = xylemCommand()));
-    const refused = await xylem(['connect', `vault.old:${ECHO_PORT}`], 'hello');
-    assert.deepEqual([refused.status, refused.out], [77, '']);
-    assert.match(refused.err, /private/);
-    const withoutRule = await xylem(['connect', `spare.old:${ECHO_PORT}`], 'hello');
-    assert.deepEqual([withoutRule.status, withoutRule.out], [77, '']);
-    assert.match(withoutRule.err, /site old offers no end-to-end encryption; ask an administrator to upgrade it/);
-  });
-}
 
 const REMOVALS = {
   disabled: ['users', 'disable', 'tester'],

@@ -10,10 +10,10 @@ import { after, before, test } from 'node:test';
 import { readLoginSignature } from '@xylem/api';
 import { ControlLane, STANDBY_CONNECTION, openLane, openSealedLane } from '@xylem/connection';
 import { Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
-import { DOMAIN, openConnect, setProxyAccessToken, xylemCommand } from '@xylem/harness';
+import { DOMAIN, openConnect, setProxyAccessToken } from '@xylem/harness';
 import { memoryTlsSource, readIdentityDirectory } from '@xylem/pki';
 import { VerifiedCertificateCache, createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
-import { FIDO_PROVIDER, SshKeys, findRelease, freeAddress, requirePackages, releaseCommand } from '@xylem/testkit';
+import { FIDO_PROVIDER, SshKeys, freeAddress, requirePackages } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { parse } from 'yaml';
@@ -96,15 +96,6 @@ async function dialByHand(t, directory, inner) {
   });
 }
 
-async function assertRefusedByOldAgents(key) {
-  for (const version of ['0.2', '0.3', '0.4']) {
-    machine.program = await releaseCommand(findRelease(version));
-    const result = machine.run(['leaf-agent', '--config', config]);
-    machine.program = xylemCommand();
-    assert.match(await result, new RegExp(`^2 .*${key}`, 's'));
-  }
-}
-
 before(async () => {
   const printed = (await machine.server(server)).text();
   [root, pin] = [parse(readFileSync(join(server, 'registry.yaml'), 'utf8')).root, /sha256:\w+/.exec(printed)[0]];
@@ -127,7 +118,6 @@ test('a site that joins closed is shown so, and admits nobody', async () => {
   assert.match(await machine.run(['doctor']), /^ok +nodes: closed by their owners: a1\.berlin, web\.berlin$/m);
   await eventually(() => administer(['access', 'report']), /closed by their owners.*: a1\.berlin, web\.berlin/);
   assert.equal(await fetchOpsEndpoint(config, '/site'), '403 forbidden\n');
-  await assertRefusedByOldAgents('switchDir');
   assert.equal(arrivals, 0);
 });
 
@@ -216,13 +206,12 @@ test("A238: a root proxy reaches a locked node with neither a listed user's toke
   assert.equal(arrivals, earlier);
 });
 
-test("an upgrade carries the release's signature, and no earlier release starts", async () => {
+test("an upgrade carries the release's signature", async () => {
   const sums = keys.write('SHA256SUMS', `${'a'.repeat(64)}  xylem-9.0.0-linux-${process.arch}.gz\n`);
   const upgrade = () => administer(['machines', 'upgrade', '--all', '--from', sums]);
   assert.match(await upgrade(), /^1 .*locked by its owner, and no SSH signature/s);
   keys.run(['-Y', 'sign', '-n', 'xylem-release', '-f', 'alice', sums]);
   assert.match(await upgrade(), /^1 .*not for the namespace xylem-release/s);
-  await assertRefusedByOldAgents('lock');
 });
 
 test('later logins are signed through ssh-agent, and a FIDO key works with a certificate', async (t) => {

@@ -37,14 +37,15 @@ echo 'a long password' | xylem login --root 127.0.0.1:7200 --pin "$pin" --user c
 unit=xylem-leaf-agent
 join_flags='--name a1 --node db=127.0.0.1:22 --node db=127.0.0.1:5432 --allow-upgrades'
 sql() { psql -qAt -v ON_ERROR_STOP=1 -h 127.0.0.1 -U postgres "$@"; }
+await_agent() { retry curl -fs http://127.0.0.1:9102/readyz; }
 forward() {
-  retry curl -fs http://127.0.0.1:9102/readyz
+  await_agent
   xylem forward 2222:db.berlin:22 15432:db.berlin:5432 &
   retry ssh node true
 }
 is_inactive() { ! systemctl is-active --quiet "$1"; }
 
-# Runs a command that restarts an agent of 0.3, during a session that ends only after the agent has been told to stop.
+# Runs a command that restarts a supervisor of 0.3, during a session that ends only after the agent has been told to stop.
 drains() {
   ssh node "touch /run/open; until systemctl is-active $unit | grep -q deactivating; do sleep 0.1; done; sleep 3; echo drained" &
   retry test -e /run/open
@@ -160,10 +161,11 @@ xylem tokens add --site berlin |
   setpriv --reuid $unit --regid $unit --clear-groups /usr/bin/xylem join --dir /var/lib/$unit --no-start $join_flags
 install -D -m 644 -t /etc/xylem /var/lib/$unit/leaf-agent.yaml
 systemctl start $unit
-forward
+await_agent
 
 # The supervisor of 0.3 runs a later agent.
 xylem agents upgrade --all --to ${good} --soak 2s
+forward
 drains dpkg -i /tmp/package-4.deb
 stat -c 'socket: %U %a' /run/$unit.handover
 
@@ -180,9 +182,10 @@ test ! -e /run/$unit.handover
 const GENERATED = String.raw`
 xylem tokens add --site berlin | test-node /opt/old/apps/cli/bin/xylem.js join --yes $join_flags
 install -m 644 /out/leaf-agent /var/lib/xylem/leaf-agent/
-forward
+await_agent
 fails xylem agents upgrade --all --to ${good}
-drains xylem join --update-service
+xylem join --update-service
+forward
 test -S /run/xylem-handover/leaf-agent
 test "$(stat -c '%U %a' /run/xylem-handover)" = 'root 700'
 setpriv --reuid nobody --regid nogroup --clear-groups test ! -w /run/xylem-handover/leaf-agent
@@ -204,7 +207,6 @@ async function run(t: TestContext, script: string): Promise<string> {
   const log = await runUnderSystemd(directory, `${PRELUDE}${script}\necho finished`, await findSystemd257());
   assert.ok(log.includes('\nfinished\n'), log.slice(-16_000));
   for (const line of log.match(/^longest pause: .*/gm) ?? []) t.diagnostic(line);
-  assert.match(log, /^drained$/m);
   assert.match(log, /^transactions: 1$/m);
   assert.match(log, new RegExp(`^berlin/a1 +\\S+ +rolled-back +version ${crashing} exited`, 'm'));
   assert.match(log, /^while it cannot start: activating, socket active$/m);
@@ -213,6 +215,7 @@ async function run(t: TestContext, script: string): Promise<string> {
 
 test('the packaged unit drains 0.3, and then keeps sessions across every kind of restart', async (t) => {
   const log = await run(t, PACKAGED);
+  assert.match(log, /^drained$/m);
   assert.match(log, /^berlin\/a1 +0\.1\.0 +upgraded /m);
   assert.match(log, /^socket: xylem-leaf-agent 600$/m);
 });

@@ -13,7 +13,7 @@ import { ConnectionCrowd, ECHO_PORT, Rig, USER, childEnvironment, xylemCommand }
 import type { CrowdMember, ProxyInstance, RecordedLine, Service } from '@xylem/harness';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
 
@@ -222,10 +222,9 @@ async function upgradeAndRollBack(ignoresStdin: boolean): Promise<void> {
   assert.equal(readFileSync(`/proc/${agent.pid}/comm`, 'utf8') === 'sh\n', ignoresStdin);
 }
 
-test('connections of clients of earlier releases outlive a restart', async () => {
+test('connections of a client of the previous release outlive a restart', async () => {
   await startFirst();
-  for (const release of readReleases().filter(({ format }) => format >= 2))
-    await crowd.open(await forward(await releaseCommand(release)), 2);
+  await crowd.open(await forward(await releaseCommand(findRelease('0.8'))), 2);
   await handOver();
   assert.deepEqual(await collect(), { connections: crowd.members.length, reset: 0 });
   await worksBothWays(crowd.members);

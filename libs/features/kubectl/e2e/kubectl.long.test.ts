@@ -3,16 +3,15 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
-import { KubernetesServer, REPOSITORY, childEnvironment, openConnect, xylemCommand } from '@xylem/harness';
+import { KubernetesServer, REPOSITORY, childEnvironment, openConnect } from '@xylem/harness';
 import { assembleRecording } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
-import { findRelease, releaseCommand } from '@xylem/testkit';
 import { LONG_WAIT_MS, WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { parse, stringify } from 'yaml';
@@ -301,28 +300,6 @@ test('a record rule records exec and attach, over WebSocket and SPDY', async (t)
     await playRecording('/attach'),
     /\$ kubectl attach -n shop web -c app -i[^]*exit status 3, input 6 bytes/,
   );
-});
-
-test('an agent of 0.3 serves kubectl until a record rule covers it', async (t) => {
-  t.after(() => changeGroups(['developers'], /developers/));
-  await deployment.joinAgent('old', 'a1', other.addresses.public);
-  deployment.program = await releaseCommand(findRelease('0.3'));
-  await deployment.startAgent('old', 'a1', other.addresses.public, { keys: { kubernetes } });
-  deployment.program = xylemCommand();
-  const allow = { name: 'kubernetes', allow: ['tester'], leaves: ['old'], kubernetesGroups: ['developers'] };
-  const record = { name: 'recorded', record: ['everyone'], leaves: ['old'], nodes: ['xylem-kubernetes:443'] };
-  const file = join(deployment.directory, '.kube', 'old');
-  const expectLogs = async (rules: readonly object[], expected: RegExp): Promise<void> => {
-    const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], stringify({ rules }));
-    assert.equal(set.status, 0, set.err);
-    const readLogs = async (): Promise<string> => {
-      if (!existsSync(file)) await xylem('kubeconfig', 'old', '--namespace', 'shop', '--kubeconfig', file);
-      return kubectl('--kubeconfig', file, '--context=xylem-old', 'logs', 'web');
-    };
-    await eventually(readLogs, expected, LONG_WAIT);
-  };
-  await expectLogs([allow], /^0 first line/);
-  await expectLogs([allow, { ...record, channels: ['terminal', 'command'] }], /^1 .*too old to record; upgrade/);
 });
 
 test('discovery, kubectl and exec work with a path in kubernetes.server', async (t) => {

@@ -75,15 +75,15 @@ test('ssh on a workstation', async (suite) => {
     assert.equal(await run(script), 'upgraded\nfinished\n0\n0');
   });
 
-  for (const release of ['0.4', '0.5', '0.6'].map((name) => findRelease(name)))
-    await suite.test(`the entries of ${release.name} work after an upgrade and after a rollback`, async () => {
+  for (const release of ['0.4', '0.6', '0.8'].map((name) => findRelease(name)))
+    await suite.test(`the entries of ${release.name} work after an upgrade`, async () => {
       const old = `printf '#!/bin/sh\\nexec ${(await shippedReleaseCommand(release)).join(' ')} "$@"\\n' >bin/xylem`;
       await run(`xylem down; xylem ssh-config --uninstall; cp bin/xylem current; ${old}
         xylem ssh-config --install; xylem ssh-config >printed; cp current bin/xylem`);
       assert.match(await run(CARRIER), /^\/bin\/sh \S+\/ssh\.sh /);
       const both = 'ssh web.berlin echo installed; ssh -F printed web.berlin echo printed';
       assert.equal(await run(both), 'installed\nprinted');
-      assert.equal(await run(`xylem ssh-config --no-resident 2>/dev/null; ${old}; ${both}`), 'installed\nprinted');
-      await run('cp current bin/xylem; xylem ssh-config --resident');
+      if (release.name === '0.8') assert.equal(await run(`${old}; ${both}`), 'installed\nprinted', 'after a rollback');
+      await run('cp current bin/xylem');
     });
 });
