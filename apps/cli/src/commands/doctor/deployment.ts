@@ -1,6 +1,5 @@
 /** Runs the deployment checks from `@xylem/status/problems`, using the CLI's credentials. */
 import { join } from 'node:path';
-import { escapeUnprintable } from '@xylem/base';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
 import { isDrillDirectory } from '@xylem/client/admin/admin-route';
@@ -9,25 +8,19 @@ import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import type { Finding } from '@xylem/client/terminal/finding';
 import type { GrpcChannel } from '@xylem/grpc';
-import { PROBLEMS, checkRegistryHealth, checkRootProxyHealth, runChecks } from '@xylem/status/problems';
-import type { Finding as CheckResult, Sources } from '@xylem/status/problems';
+import { PROBLEMS, runChecks } from '@xylem/status/problems';
+import type { Sources } from '@xylem/status/problems';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { UpgradeService } from '@xylem/wire/upgrade';
-import { resolveAccess } from '../machines/agents.ts';
 import { aimAtDrill } from '../../shared/server-files/drill-remedies.ts';
 import { diagnoseAddresses } from './addresses.ts';
+import { resolveAccess } from '../../shared/admin/fleet-access.ts';
+import { mayAudit, presentToCaller, toPrintable } from '../../shared/findings/cluster.ts';
 
 const SEARCH_TIMEOUT_MS = 20_000;
 /** If an error prevents one of these checks from running, the command fails with that error's exit status. */
 const ESSENTIAL_CHECKS: ReadonlySet<string> = new Set(['health', 'authority', 'identities', 'approvals']);
-/** The problems whose remedies suit every user. A wrong clock may be that of the user's own machine. */
-const REMEDIES_FOR_USERS: ReadonlySet<string> = new Set(['clock-wrong', 'clock-drift', 'no-sites']);
-
-/** Reports whether the caller is an administrator or auditor. Only they receive the retention settings. */
-export function mayAudit({ proxies }: access.GetStatusResponse): boolean {
-  return proxies.some(({ retention }) => retention !== undefined);
-}
 
 export async function diagnoseMesh(
   channel: GrpcChannel,
@@ -69,22 +62,6 @@ export function diagnoseProduction(flags: AdminFlags): Promise<readonly Finding[
   });
 }
 
-/** Returns the problems that the services report about themselves. */
-export function findWriteFailures(status: access.GetStatusResponse): readonly Finding[] {
-  const { control, proxies } = status;
-  return presentToCaller([...(control ? checkRegistryHealth(control) : []), ...checkRootProxyHealth(proxies)], status);
-}
-
-/** If the caller of `status` is an ordinary user, replaces the remedies that only an administrator can apply. */
-function presentToCaller(results: readonly CheckResult[], status: access.GetStatusResponse): readonly Finding[] {
-  if (mayAudit(status)) return results.map(toPrintable);
-  return results.map((result) =>
-    result.problem === undefined || REMEDIES_FOR_USERS.has(result.problem)
-      ? toPrintable(result)
-      : toPrintable({ ...result, text: `${result.diagnosis}; ask an administrator` }),
-  );
-}
-
 function registrySources({ channel, deadlineMs }: Registry): Sources {
   return { registry: (method, request) => channel.unary(method, request, deadlineMs), isUnsupported: isUnimplemented };
 }
@@ -94,8 +71,4 @@ function rootProxySources(channel: GrpcChannel, { timeoutMs }: ClientConfig): So
     describeAgents: (request) => channel.unary(UpgradeService.describeAgents, request, timeoutMs),
     searchAudit: (request) => channel.unary(AccessService.searchAudit, request, SEARCH_TIMEOUT_MS),
   };
-}
-
-function toPrintable({ state, what, text, problem }: CheckResult): Finding {
-  return { state, what: escapeUnprintable(what), text: escapeUnprintable(text), ...(problem && { problem }) };
 }

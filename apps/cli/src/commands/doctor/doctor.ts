@@ -39,16 +39,18 @@ import { formatFinding } from '@xylem/client/terminal/finding';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { readDelegation } from '@xylem/api';
 import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
-import { diagnoseMesh, diagnoseProduction, diagnoseRegistry, mayAudit } from './deployment.ts';
+import { diagnoseMesh, diagnoseProduction, diagnoseRegistry } from './deployment.ts';
 import { readAgentStatus } from '../../shared/host/agent-status.ts';
-import { diagnoseSite } from '../site/state.ts';
-import { diagnoseAgent, probeDockerSocket, probeNodes } from './agent.ts';
+import { diagnoseAgent } from '../../shared/findings/agent.ts';
 import { readRootProxyStatus } from '../../shared/host/root-proxy-status.ts';
-import { diagnoseRootProxy } from './root-proxy.ts';
-import { describeTransport } from './transport.ts';
+import { diagnoseRootProxy } from '../../shared/findings/root-proxy.ts';
+import { describeTransport } from '../../shared/findings/transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../../shared/host/local-services.ts';
 import type { LocalServices } from '../../shared/host/local-services.ts';
 import { hasValidLogin, preferLocalAdmin } from '../../shared/admin/local-admin.ts';
+import { diagnoseSite } from './site.ts';
+import { mayAudit } from '../../shared/findings/cluster.ts';
+import { probeDockerSocket, probeNodes } from './probes.ts';
 
 /** Warn when less than this fraction of the certificate lifetime remains. */
 const EXPIRY_WARNING_RATIO = 0.1;

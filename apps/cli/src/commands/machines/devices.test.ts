@@ -6,7 +6,7 @@ import { parseJoinToken } from '@xylem/pki';
 import type { EnrolmentError } from '@xylem/api';
 import { runCommand, runXylem } from '../../testing/run.ts';
 import { SingleServer } from '../../testing/single-server.ts';
-import { expandDeviceIdPrefix } from './devices.ts';
+import { expandDeviceIdPrefix } from './approve.ts';
 
 function stopIfPending(error: EnrolmentError): void {
   if (error.code === 'approval-pending') throw error;

@@ -2,7 +2,7 @@ import { escapeUnprintable, foldCase, isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { formatAgentName } from './agents.ts';
+import { formatAgentName } from './selection.ts';
 
 export interface MachineName {
   readonly leaf: string;

@@ -14,12 +14,12 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { fetchSiteAgents, fetchIdentities } from '../../shared/admin/admin-lists.ts';
-import { findOnlySite, formatAgentName } from './agents.ts';
 import { findMachine, identityOf, parseMachineName, unknownMachineError } from './names.ts';
 import type { MachineName } from './names.ts';
 import { fetchAccessState } from '../../shared/admin/preview.ts';
-import { formatReferences } from './sites.ts';
 import { addToken, tokenRequest } from '../../shared/admin/add-token.ts';
+import { formatReferences } from './rm.ts';
+import { findOnlySite, formatAgentName } from './selection.ts';
 
 interface ReplaceFlags extends JsonFlag {
   readonly ttl: string;

@@ -15,12 +15,14 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags } from '@xylem/client/options/common';
 import { fetchAgents, fetchIdentities, fetchDevices } from '../../shared/admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../shared/admin/site-labels.ts';
-import { createRolloutClient, describeUpgrades, formatAgentName, formatTable, summarizeUpgrades } from './agents.ts';
-import { deviceJson, expandDeviceIdPrefix, formatDeviceTable } from './devices.ts';
-import { askRootProxy, describeMachineState, machineJson } from './list.ts';
-import type { Machine } from './list.ts';
+import { askRootProxy, describeMachineState, machineJson } from './ls.ts';
+import type { Machine } from './ls.ts';
 import { findMachine, identityOf, parseMachineName, unknownMachineError } from './names.ts';
 import type { MachineName } from './names.ts';
+import { formatTable } from '../../shared/output/table.ts';
+import { formatAgentName } from './selection.ts';
+import { createRolloutClient, describeUpgrades, summarizeUpgrades } from './upgrade.ts';
+import { deviceJson, expandDeviceIdPrefix, formatDeviceTable } from './approve.ts';
 
 interface MachineDetails extends Machine {
   readonly identity: admin.IdentityRecord | undefined;

@@ -9,9 +9,9 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { markPartial } from '@xylem/client/terminal/partial';
 import { fetchSiteReport } from '../../shared/host/site-files.ts';
-import { formatTable } from '../machines/agents.ts';
 import { findSite, readDuration } from './state.ts';
 import type { SiteFlags } from './state.ts';
+import { formatTable } from '../../shared/output/table.ts';
 
 export interface LogFlags extends SiteFlags {
   readonly since?: string;

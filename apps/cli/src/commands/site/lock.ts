@@ -17,9 +17,10 @@ import { readInputFile } from '@xylem/client/terminal/text-file';
 import { assertConfigEditable } from '@xylem/client/host/installations';
 import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../shared/host/site-files.ts';
 import { installSiteKey, readGivenSiteKey } from './site-key.ts';
-import { confirmState, findSite, formatSigners, printState, readNodeName } from './state.ts';
+import { findSite, formatSigners, printState, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
-import { enforceUnsaved, readUnsaved, releaseUnsaved } from './unsaved.ts';
+import { enforceUnsaved, readUnsaved, releaseUnsaved } from '../../shared/host/site-unsaved.ts';
+import { confirmState } from '../../shared/host/site-state.ts';
 
 export interface LockFlags extends SiteFlags {
   readonly signers?: string;

@@ -17,7 +17,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-import { formatTable } from '../machines/agents.ts';
+import { formatTable } from '../../shared/output/table.ts';
 
 interface PinFlags extends JsonFlag {
   readonly signers?: string;

@@ -1,31 +1,23 @@
-/**
- * Describes whether a local agent's site is closed (the switch) or limited to signed logins (the lock), for `xylem
- * site` and `xylem doctor`.
- */
+/** Finds a local agent's site and prints its state, for the subcommands of `xylem site`. */
 import type { AgentConfig } from '@xylem/agent/config';
-import type { OwnerState } from '@xylem/agent/owner/gate';
-import { readLock, readUpgradeSigners } from '@xylem/agent/owner/lock';
-import { readSiteKey } from '@xylem/agent/owner/site-key';
+import { readLock } from '@xylem/agent/owner/lock';
 import { logOfflineChange } from '@xylem/agent/owner/log';
-import { describeVolatileIdentity } from '@xylem/agent/persistence';
-import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
+import { findSwitchFile, isOpen } from '@xylem/agent/owner/switch';
 import { listUnsavedWarnings, narrowLock } from '@xylem/agent/owner/unsaved';
-import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
+import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration } from '@xylem/base';
 import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
-import { expandHome } from '@xylem/platform/home';
 import { isVolatile } from '@xylem/platform';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import type { Finding } from '@xylem/client/terminal/finding';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { fetchSiteReport, writeAgentFile } from '../../shared/host/site-files.ts';
-import { formatTable } from '../machines/agents.ts';
+import { writeAgentFile } from '../../shared/host/site-files.ts';
 import { summarizeSiteKey } from './site-key.ts';
-import { readUnsaved } from './unsaved.ts';
+import { formatTable } from '../../shared/output/table.ts';
+import { confirmState, describeSwitch, describeLock } from '../../shared/host/site-state.ts';
 
 export interface SiteFlags extends JsonFlag {
   readonly dir?: string;
@@ -62,38 +54,6 @@ export function readNodeName(text: string, config: AgentConfig, isAlsoKnown?: (n
   if (known.includes(name) || mayBeDiscovered || isAlsoKnown?.(name) === true) return name;
   const suggestion = formatSuggestion(name, known, 'xylem nodes ls');
   throw new CommandError(STATUS.noHost, `no such node: ${JSON.stringify(name)}${suggestion}`);
-}
-
-function readFiles(config: AgentConfig): OwnerState {
-  const { lock, identity, upgrade } = config;
-  const siteSwitch = readSwitch(findSwitchFile(config));
-  const signers = upgrade.signersFile === undefined ? undefined : readUpgradeSigners(upgrade.signersFile, identity.dir);
-  const parts = [siteSwitch, lock && readLock(lock, identity.dir), readSiteKey(expandHome(identity.dir)), signers];
-  return { open: siteSwitch.open, lock, problems: parts.flatMap((part) => part?.problem ?? []) };
-}
-
-/** Resolves with the state in the files. If the agent is running, first waits until it enforces that state. */
-export async function confirmState(config: AgentConfig): Promise<OwnerState & { readonly isRunning: boolean }> {
-  const identify = ({ open, lock }: OwnerState): string => JSON.stringify([open, lock]);
-  const expect = ({ unsaved }: OwnerState): OwnerState => ({
-    ...readFiles(config),
-    ...(unsaved?.isClosed === true && { open: [] }),
-  });
-  const report = await fetchSiteReport(config, (applied) => identify(applied) === identify(expect(applied)));
-  return { ...(report ?? readFiles(config)), isRunning: report !== undefined };
-}
-
-function describeSwitch({ open }: OwnerState): string {
-  const until = (time?: string): string => (time === undefined ? '' : ` until ${truncateToSeconds(time)}`);
-  const site = open.find(({ node }) => node === undefined);
-  const nodes = open.flatMap((each) => (each.node === undefined ? [] : `; ${each.node} is open${until(each.until)}`));
-  return `${site === undefined ? 'closed' : `open${until(site.until)}`}${nodes.join('')}`;
-}
-
-function describeLock({ lock }: OwnerState): string {
-  if (lock === undefined) return 'no node is locked';
-  const what = lock.nodes === undefined ? 'all nodes are' : `every node on the host of ${lock.nodes.join(' or ')} is`;
-  return `${what} locked to the keys in ${lock.signersFile}${lock.touchRequired === true ? '; FIDO keys need a touch' : ''}`;
 }
 
 export function formatSigners(list: SignerList): string {
@@ -138,29 +98,4 @@ export async function printState(flags: SiteFlags, terminal: Terminal, { isChang
   } catch (error) {
     terminal.note(`xylem: the site's log will not show this change until the agent starts: ${errorMessage(error)}\n`);
   }
-}
-
-/** Checks that the agent's directory persists, and describes the switch and the lock. */
-export async function diagnoseSite(config: AgentConfig): Promise<readonly Finding[]> {
-  const [warning, findings] = [describeVolatileIdentity(config), await diagnoseRestrictions(config)];
-  return warning === undefined
-    ? findings
-    : [{ state: 'warn', what: 'directory', text: escapeUnprintable(warning) }, ...findings];
-}
-
-/** Returns no finding for a site that is neither closed nor locked. */
-async function diagnoseRestrictions(config: AgentConfig): Promise<readonly Finding[]> {
-  const files = readFiles(config);
-  const isPlain = files.lock === undefined && describeSwitch(files) === 'open' && files.problems.length === 0;
-  if (isPlain && !(await readUnsaved(config)).isClosed) return [];
-  const state = await confirmState(config).catch((error: unknown) => ({ ...files, problems: [errorMessage(error)] }));
-  const finding = (level: Finding['state'], text: string): Finding => ({
-    state: level,
-    what: 'site',
-    text: escapeUnprintable(text),
-  });
-  return [
-    finding('ok', `${describeSwitch(state)}; ${describeLock(state)}`),
-    ...state.problems.map((problem) => finding('fail', problem)),
-  ];
 }

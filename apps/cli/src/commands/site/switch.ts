@@ -17,7 +17,7 @@ import { setAgentKey, writeSwitch } from '../../shared/host/site-files.ts';
 import type { AgentLocation } from '../../shared/host/site-files.ts';
 import { findSite, printState, readDuration, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
-import { enforceUnsaved, readUnsaved, releaseUnsaved } from './unsaved.ts';
+import { enforceUnsaved, readUnsaved, releaseUnsaved } from '../../shared/host/site-unsaved.ts';
 
 export interface OpenFlags extends SiteFlags {
   readonly for?: string;

@@ -2,7 +2,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Finding } from '@xylem/client/terminal/finding';
-import type { LocalRootProxyStatus } from '../../shared/host/root-proxy-status.ts';
+import type { LocalRootProxyStatus } from '../host/root-proxy-status.ts';
 import { checkServiceAudit, checkServiceCertificate } from './agent.ts';
 
 const LOG_HINT = "see the root proxy's log";

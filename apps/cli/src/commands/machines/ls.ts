@@ -18,16 +18,12 @@ import { markPartial } from '@xylem/client/terminal/partial';
 import { adminFlags } from '@xylem/client/options/common';
 import { fetchSiteAgents, fetchDevices } from '../../shared/admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../shared/admin/site-labels.ts';
-import {
-  createRolloutClient,
-  filterAgents,
-  findOnlySite,
-  formatAgentName,
-  formatTable,
-  resolveAccess,
-} from './agents.ts';
-import type { FleetAccess } from './agents.ts';
-import { deviceJson, formatDeviceTable } from './devices.ts';
+import { formatTable } from '../../shared/output/table.ts';
+import { resolveAccess } from '../../shared/admin/fleet-access.ts';
+import type { FleetAccess } from '../../shared/admin/fleet-access.ts';
+import { filterAgents, findOnlySite, formatAgentName } from './selection.ts';
+import { createRolloutClient } from './upgrade.ts';
+import { deviceJson, formatDeviceTable } from './approve.ts';
 
 interface ListFlags extends JsonFlag {
   readonly label?: readonly string[];

@@ -7,8 +7,8 @@ import { errorMessage } from '@xylem/base';
 import { directFetch } from '@xylem/net';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-import { locateSiteReport } from '../../shared/host/site-files.ts';
-import type { AgentLocation } from '../../shared/host/site-files.ts';
+import { locateSiteReport } from './site-files.ts';
+import type { AgentLocation } from './site-files.ts';
 
 type Edit = (present: UnsavedRestrictions) => Partial<UnsavedRestrictions>;
 

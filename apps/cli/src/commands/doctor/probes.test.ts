@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { probeDockerSocket, probeNodes } from './agent.ts';
+import { probeDockerSocket, probeNodes } from './probes.ts';
 
 test('in a container, an unreachable node and a missing Docker socket are explained', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-doctor-'));

@@ -22,14 +22,14 @@ import { markPartial } from '@xylem/client/terminal/partial';
 import { readAgentStatus } from '../../shared/host/agent-status.ts';
 import { queryBackground } from '../../shared/background/lifecycle.ts';
 import { describeBackground } from '../../shared/output/background-status.ts';
-import { diagnoseAgent } from './agent.ts';
+import { diagnoseAgent } from '../../shared/findings/agent.ts';
 import { readRootProxyStatus } from '../../shared/host/root-proxy-status.ts';
-import { diagnoseRootProxy } from './root-proxy.ts';
-import { describeTransport } from './transport.ts';
-import { findWriteFailures } from './deployment.ts';
+import { diagnoseRootProxy } from '../../shared/findings/root-proxy.ts';
+import { describeTransport } from '../../shared/findings/transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../../shared/host/local-services.ts';
 import type { LocalServices } from '../../shared/host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../../shared/output/node-table.ts';
+import { findWriteFailures } from '../../shared/findings/cluster.ts';
 
 const MAX_NAMED_AGENTS = 3;
 
