@@ -43,7 +43,7 @@ function configurationPage(): readonly string[] {
   const specs = Object.entries({ ...SERVICES, 'client.yaml': CLIENT_CONFIG });
   const entries = specs.flatMap(([owner, spec]) =>
     listConfigKeys(spec)
-      .filter((key) => key.status === 'current' && key.durationOf === undefined)
+      .filter((key) => key.isOld !== true && key.durationOf === undefined)
       .map(({ name, choices, type, required, fallback, description }) => ({
         owner,
         row: [
@@ -61,8 +61,7 @@ function configurationPage(): readonly string[] {
   return [
     '# Configuration reference',
     'A service reads its YAML file, then environment variables, then flags; the last one wins. The key `ops.listen` is the\n' +
-      'variable `XYLEM_OPS_LISTEN` and the flag `--ops-listen`. See also [input formats](input-formats.md) and\n' +
-      '[deprecated keys](compatibility.md#deprecated-configuration-keys).',
+      'variable `XYLEM_OPS_LISTEN` and the flag `--ops-listen`. See also [input formats](input-formats.md).',
     ...[...specs.map(([name]) => name), ...sharedTitles].flatMap((title) => {
       const rows = (sections.get(title) ?? []).flatMap(([first]) => (first === undefined ? [] : [first.row]));
       const links = sharedTitles

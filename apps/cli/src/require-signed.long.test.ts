@@ -45,7 +45,9 @@ test('grants.requireSigned allows dials that the client signs and refuses access
     policy: { file: file('policy.yaml', POLICY) },
     grants: { requireSigned: true },
   });
-  const proxy = { id: 'p1', registries: [listen], listen: root, peer: { listen: await freeAddress() } };
+  // Everyone connects through an old key's port, which is loaded as an entry of `extraListen`.
+  const ports = { listen: await freeAddress(), access: { listen: root }, peer: { listen: await freeAddress() } };
+  const proxy = { id: 'p1', registries: [listen], ...ports };
   await services.start('root-proxy', { ...proxy, identity: await identity('p1', '--role', 'proxy') });
   const agent = { leaf: 'berlin', agent: 'a1', root, nodes: [{ name: 'web', ports: [{ port: 80, address }] }] };
   await services.start('leaf-agent', { ...agent, identity: await identity('a1', '--leaf', 'berlin') });

@@ -8,6 +8,7 @@ import {
   durationMs,
   listenAddress,
   loadConfig,
+  OLD_KEYS,
   name,
   readableFile,
   resolveAuditFile,
@@ -17,7 +18,6 @@ import { storageKeys } from '@xylem/service/storage';
 import type { ConfigInput, ConfigResult, WithDefaultAudit } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { REGISTRY_LEGACY_KEYS } from './config/legacy-keys.ts';
 import { accessHistoryKeys } from './config/access-history-settings.ts';
 import { accessRequestKeys, notificationKeys } from './config/notification-settings.ts';
 import { backupConfigSchema } from './config/backup-settings.ts';
@@ -277,7 +277,7 @@ export const REGISTRY_CONFIG = {
   version: VERSION,
   summary: 'Runs the control plane: the CA, users, the access policy and root proxy membership.',
   schema,
-  legacy: REGISTRY_LEGACY_KEYS,
+  oldKeys: OLD_KEYS.registry,
 };
 
 /** Loads the configuration from the file, environment and flags. Each problem is reported with its key. */

@@ -41,10 +41,6 @@ export interface RunningProxy extends RunningService {
     /** 0 for a site proxy, which has no peers. */
     readonly peer: number;
     readonly ops: number;
-    /** Set only if `access.listen` is configured. */
-    readonly access?: number;
-    /** Set only if `frontDoor.listen` is configured. */
-    readonly frontDoor?: number;
     /** Set only if `http.listen` is configured. */
     readonly http?: number;
   };
@@ -154,12 +150,10 @@ async function openListeners(
 ): Promise<OpenListeners> {
   for (const server of [...Object.values(components.servers), components.frontDoor])
     server.reportReadiness(() => components.readiness.problems().length === 0);
-  const { access, frontDoor, http } = config;
+  const { http } = config;
   const ports = {
     peer: config.siteProxy ? 0 : await components.ports.peer.listen(config.peer.listen),
     public: await components.ports.public.listen(config.listen),
-    ...(access && { access: await components.ports.public.listen(access.listen, 'access.listen') }),
-    ...(frontDoor && { frontDoor: await components.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
     ...(http.listen !== undefined && { http: await components.ports.public.listenForHttp(http.listen) }),
   };
   if (http.redirect !== undefined) await components.ports.public.listenForRedirects(http.redirect);

@@ -12,15 +12,16 @@ import {
   listenAddress,
   loadConfig,
   name,
+  OLD_KEYS,
   readableFile,
   resolveAuditFile,
+  tlsFileDefaults,
   tlsFileKeys,
 } from '@xylem/service';
 import { storageKeys } from '@xylem/service/storage';
 import type { ConfigInput, ConfigResult, WithDefaultAudit } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { LEGACY_KEYS, legacyDefaults } from './compat/legacy-keys.ts';
 
 const REGISTRY_LIMIT = 16;
 const BALANCERS_LIMIT = 64;
@@ -118,11 +119,6 @@ const web = z
   })
   .describe('web UI settings');
 
-/** Returns the schema of an additional listener from 0.1, which serves the same protocols as `listen`. */
-function extraListener(example: string) {
-  return z.strictObject({ listen: listenAddress(example).describe('additional public address') }).optional();
-}
-
 function isDirectory(path: string): boolean {
   try {
     return statSync(path).isDirectory();
@@ -159,8 +155,6 @@ const keys = z.strictObject({
     .array(listenAddress('[::]:7200'))
     .default([])
     .describe('further public listen addresses, such as an earlier port that some machines still use'),
-  access: extraListener('0.0.0.0:7202'),
-  frontDoor: extraListener('127.0.0.1:7280'),
   balancers: z
     .array(network)
     .max(BALANCERS_LIMIT)
@@ -290,8 +284,8 @@ export const PROXY_CONFIG = {
   summary:
     "Accepts tunnels from leaf agents and routes users' connections through them; run several behind a load balancer.",
   schema,
-  legacy: LEGACY_KEYS,
-  legacyDefaults,
+  oldKeys: OLD_KEYS.rootProxy,
+  defaults: tlsFileDefaults,
   warnings: ({ audit }: ProxyConfig): readonly string[] =>
     audit.required && audit.enabled === false
       ? ['audit.required has no effect while audit.enabled is false; remove one of them']

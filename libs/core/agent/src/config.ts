@@ -9,6 +9,7 @@ import {
   loadConfig,
   readableFile,
   resolveAuditFile,
+  OLD_KEYS,
   tlsFileDefaults,
   tlsFileKeys,
 } from '@xylem/service';
@@ -20,7 +21,6 @@ import type { IdTokenSource } from '@xylem/api/workloads';
 import * as z from 'zod';
 import { findInClusterServer, kubernetesSchema } from './config-keys/kubernetes.ts';
 import { findKubectlProblem, withKubernetesNode } from './config-keys/kubernetes-node.ts';
-import { AGENT_LEGACY_KEYS } from './compat/legacy-keys.ts';
 import { MAX_NETWORK_LIST_BYTES, networksSchema } from './networks/schema.ts';
 import { databaseSchema, toDatabaseNode } from './config-keys/databases.ts';
 import { reportedLabelsSchema, withAgentLabels } from './config-keys/reported-labels.ts';
@@ -259,8 +259,8 @@ export const AGENT_CONFIG = {
   version: VERSION,
   summary: 'Opens tunnels to the root proxies and forwards connections to the nodes at its site (leaf cluster).',
   schema: checked.overwrite((config) => resolveAuditFile(addImpliedNodes(config))),
-  legacy: AGENT_LEGACY_KEYS,
-  legacyDefaults: tlsFileDefaults,
+  oldKeys: OLD_KEYS.agent,
+  defaults: tlsFileDefaults,
   warnings: ({ audit }: Pick<AgentConfig, 'audit'>): readonly string[] =>
     audit.required ? ['audit.required has no effect on an agent; set it on the root proxies instead'] : [],
 };
@@ -277,14 +277,14 @@ export function selectIdTokenSource({
 /** Loads the configuration from the file, environment and flags. Every problem is reported with its key. */
 export function loadAgentConfig(input: ConfigInput): ConfigResult<AgentConfig> {
   const server = findInClusterServer(input.env);
-  const legacyDefaults: typeof tlsFileDefaults = (used) => ({
-    ...tlsFileDefaults(used),
+  const defaults: typeof tlsFileDefaults = (given) => ({
+    ...tlsFileDefaults(given),
     ...(server !== undefined && { 'kubernetes.server': server }),
   });
-  const named = loadConfig({ ...AGENT_CONFIG, legacyDefaults }, input);
+  const named = loadConfig({ ...AGENT_CONFIG, defaults }, input);
   if (named.kind !== 'invalid') return named;
   const withoutNames = fleetSchema.overwrite(addLabels).superRefine(checkAcrossKeys).overwrite(addImpliedNodes);
-  const fleet = loadConfig({ ...AGENT_CONFIG, schema: withoutNames, legacyDefaults }, input);
+  const fleet = loadConfig({ ...AGENT_CONFIG, schema: withoutNames, defaults }, input);
   if (fleet.kind !== 'loaded') return named;
   return fleet.config.identity.tokenFile !== undefined && fleet.config.tls === undefined ? fleet : named;
 }

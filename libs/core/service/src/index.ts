@@ -15,7 +15,7 @@ export {
 export type { WithDefaultAudit } from './config/common.ts';
 export { listConfigKeys, loadConfig, MAX_CONFIG_BYTES } from './config/config.ts';
 export type { ConfigInput, ConfigResult } from './config/config.ts';
-export type { LegacyKeys } from './compat/legacy-keys.ts';
+export { OLD_KEYS } from './migration/old-keys.ts';
 export {
   address,
   domainName,
@@ -28,7 +28,7 @@ export {
 } from './config/schemas.ts';
 export type { ServiceAddress } from './config/schemas.ts';
 export { readYamlDocument } from './config/yaml.ts';
-export { LEGACY_TLS_KEYS, tlsFileDefaults, tlsFileKeys } from './config/tls-files.ts';
+export { tlsFileDefaults, tlsFileKeys } from './config/tls-files.ts';
 export { EXIT, OperatingError, runService } from './run.ts';
 export type { RunningService } from './run.ts';
 export { startCommandTracing } from './telemetry/command-tracing.ts';

@@ -9,6 +9,9 @@ import { readInputFile } from '@xylem/client/terminal/text-file';
 import { YamlText } from '@xylem/service/yaml-text';
 import { portOf } from '../admin/address-usage.ts';
 
+/** Sections of existing files whose `listen` is loaded as an entry of `extraListen`. An edit moves it there. */
+const OLD_SECTIONS = ['access', 'frontDoor'];
+
 /** Listen addresses. `http` is empty if there is no such listener. */
 export interface Listeners {
   readonly main: string;
@@ -21,15 +24,12 @@ export function readListeners(proxyFile: string): Listeners {
   const read = (...path: readonly string[]): string[] =>
     [yaml.get(path)].flat().filter((each) => typeof each === 'string');
   const [[main = '[::]:7200'], [http = '']] = [read('listen'), read('http', 'listen')];
-  return { main, http, earlier: [...read('access', 'listen'), ...read('extraListen')] };
+  return { main, http, earlier: [...read('extraListen'), ...OLD_SECTIONS.flatMap((key) => read(key, 'listen'))] };
 }
 
-/**
- * The first address goes into `access.listen`, so that the server still listens there after a rollback to release 0.5.
- */
-export function setEarlierListeners(yaml: YamlText, [first, ...more]: readonly string[]): YamlText {
-  const edited = first === undefined ? yaml.delete('access') : yaml.merge(['access'], { listen: first });
-  return more.length === 0 ? edited.delete('extraListen') : edited.set(['extraListen'], more);
+export function setEarlierListeners(yaml: YamlText, addresses: readonly string[]): YamlText {
+  const edited = OLD_SECTIONS.reduce((text, key) => text.delete(key), yaml);
+  return addresses.length === 0 ? edited.delete('extraListen') : edited.set(['extraListen'], addresses);
 }
 
 export function describeUnserved(address: string, directory: string): string {

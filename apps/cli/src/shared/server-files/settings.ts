@@ -18,13 +18,7 @@ export function loadOwnRegistry(files: ServerFiles): ConfigResult<RegistrySettin
 }
 
 export function loadOwnProxy(files: ServerFiles): ConfigResult<ProxyConfig> {
-  const outcome = readConfig({ argv: ['--config', files.proxy], env: {} });
-  if (outcome.kind !== 'loaded' || outcome.config.access === undefined) return outcome;
-  // `access.listen` holds a previous port. Move the port to `extraListen`, so that the server starts even if that port
-  // cannot be bound.
-  const { access, ...config } = outcome.config;
-  const warnings = outcome.warnings?.filter((line) => !line.includes('access.listen')) ?? [];
-  return { ...outcome, warnings, config: { ...config, extraListen: [access.listen, ...config.extraListen] } };
+  return readConfig({ argv: ['--config', files.proxy], env: {} });
 }
 
 /** Loads both configuration files. Warnings are omitted, because each process prints those for its own file. */

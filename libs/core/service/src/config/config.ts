@@ -4,10 +4,10 @@ import { readTextFile, TextFileError } from '@xylem/platform/read-text';
 import { expandHome } from '@xylem/platform/home';
 import type { z } from 'zod';
 import { helpText } from './help.ts';
-import { configKeys } from './key.ts';
+import { bareKey, configKeys } from './key.ts';
 import type { ConfigKey } from './key.ts';
-import { acceptedKeys, resolveLayers } from '../compat/legacy-keys.ts';
-import type { AcceptedKey, LegacyKeys } from '../compat/legacy-keys.ts';
+import { mergeLayers } from '../migration/old-keys.ts';
+import type { OldKeys } from '../migration/old-keys.ts';
 import { formatProblems } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { readEnvironment, readFlags, readYaml } from './source.ts';
@@ -25,9 +25,9 @@ export interface ConfigSpec<Schema extends z.ZodType> {
   readonly schema: Schema;
   /** Whether the schema covers only some keys. Only those are checked; another process validates the rest. */
   readonly isPartial?: boolean;
-  readonly legacy?: LegacyKeys;
-  /** Returns defaults for unset keys, given the legacy keys in use, so that old configurations keep their behaviour. */
-  readonly legacyDefaults?: (used: ReadonlySet<string>) => Readonly<Record<string, unknown>>;
+  readonly oldKeys?: OldKeys;
+  /** Returns defaults for unset keys that depend on which other keys are set. */
+  readonly defaults?: (given: ConfigLayer) => Readonly<Record<string, unknown>>;
   /** Returns a warning for each setting that is valid but has no effect. */
   warnings?(config: z.output<Schema>): readonly string[];
 }
@@ -47,7 +47,7 @@ export type ConfigResult<Config> =
       /** Path of the configuration file, if one was given. */
       readonly file?: string | undefined;
       readonly exitOnStdinEnd: boolean;
-      /** One line for each deprecated key that was set, and for each setting or address path that is ignored. */
+      /** One line for each old key that was set, and for each setting or address path that is ignored. */
       readonly warnings?: readonly string[];
     }
   /** `--help` or `--version` was given. Print `text` to stdout and exit with status 0. */
@@ -72,7 +72,7 @@ export function loadConfig<Schema extends z.ZodType>(
 ): ConfigResult<z.output<Schema>> {
   const keys = listConfigKeys(spec);
   const flags = readFlags(input.argv, keys);
-  const current = keys.filter(({ status }) => status === 'current');
+  const current = keys.filter(({ isOld, durationOf }) => isOld !== true && durationOf === undefined);
   if (flags.help) return { kind: 'shown', text: helpText(spec, current) };
   if (flags.version) return { kind: 'shown', text: `${spec.service} ${spec.version}\n` };
   const environment = readEnvironment(input.env, keys, [CONFIG_VARIABLE, ...CLI_VARIABLES]);
@@ -80,13 +80,13 @@ export function loadConfig<Schema extends z.ZodType>(
   const path = given === '' ? undefined : expandHome(given);
   const file = readFile(path, input.readFile ?? readText, keys);
 
-  const legacy = resolveLayers([file.layer, environment.layer, flags.layer], spec.legacy ?? {});
-  const { layer } = legacy;
-  for (const [name, value] of Object.entries(spec.legacyDefaults?.(legacy.used) ?? {})) {
+  const merged = mergeLayers([file.layer, environment.layer, flags.layer], spec.oldKeys ?? {});
+  const { layer } = merged;
+  for (const [name, value] of Object.entries(spec.defaults?.(layer) ?? {})) {
     if (!layer.has(name)) layer.set(name, { value, source: 'default' });
   }
   const parsed = spec.schema.safeParse(nest(layer, keys));
-  const problems = [...file.problems, ...environment.problems, ...flags.problems, ...legacy.problems];
+  const problems = [...file.problems, ...environment.problems, ...flags.problems, ...merged.problems];
   if (!parsed.success) {
     // If the file could not be read, reporting each of its keys as missing would bury the real error.
     const unread = problems.some(({ key }) => key === path || key === CONFIG_FLAG);
@@ -95,7 +95,7 @@ export function loadConfig<Schema extends z.ZodType>(
   }
   if (parsed.success && (problems.length === 0 || spec.isPartial === true)) {
     const warnings = [
-      ...legacy.warnings,
+      ...merged.warnings,
       ...describeIgnoredPaths(layer, parsed.data),
       ...(spec.warnings?.(parsed.data) ?? []),
     ];
@@ -107,9 +107,15 @@ export function loadConfig<Schema extends z.ZodType>(
   return { kind: 'invalid', text: formatProblems(spec.service, problems), problems };
 }
 
-/** Returns every key that a configuration accepts, current and legacy, with its environment variable and flag. */
-export function listConfigKeys(spec: Pick<ConfigSpec<z.ZodType>, 'schema' | 'legacy'>): readonly AcceptedKey[] {
-  const keys = acceptedKeys(configKeys(spec.schema), spec.legacy ?? {});
+/** Returns every key that a configuration accepts, current and old, with its environment variable and flag. */
+export function listConfigKeys({
+  schema,
+  oldKeys = {},
+}: Pick<ConfigSpec<z.ZodType>, 'schema' | 'oldKeys'>): readonly ConfigKey[] {
+  const byName = new Map(configKeys(schema).map((key) => [key.name, key]));
+  for (const [name, { type = 'string' }] of Object.entries(oldKeys))
+    byName.set(name, { ...(byName.get(name) ?? bareKey(name, type)), isOld: true });
+  const keys = [...byName.values()];
   return [...keys, ...durationAliases(keys)];
 }
 

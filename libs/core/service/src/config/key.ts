@@ -1,13 +1,13 @@
 import * as z from 'zod';
 
-/** One configuration key, derived from the schema: `tunnel.listen` is `XYLEM_TUNNEL_LISTEN` and `--tunnel-listen`. */
+/** One configuration key, derived from the schema: `ops.listen` is `XYLEM_OPS_LISTEN` and `--ops-listen`. */
 export interface ConfigKey {
   readonly path: readonly string[];
-  /** Dotted name, such as `tunnel.listen`. */
+  /** Dotted name, such as `ops.listen`. */
   readonly name: string;
-  /** Environment variable, such as `XYLEM_TUNNEL_LISTEN`. */
+  /** Environment variable, such as `XYLEM_OPS_LISTEN`. */
   readonly variable: string;
-  /** Flag without the leading dashes, such as `tunnel-listen`. */
+  /** Flag without the leading dashes, such as `ops-listen`. */
   readonly flag: string;
   readonly type: 'string' | 'number' | 'boolean' | 'list' | 'structure';
   readonly description: string;
@@ -18,6 +18,8 @@ export interface ConfigKey {
   readonly choices: readonly string[];
   /** For the alias `drain.deadline`, the key that it sets: `drain.deadlineMs`. */
   readonly durationOf?: string;
+  /** Whether only earlier releases documented the key. It is accepted, but hidden from --help. */
+  readonly isOld?: boolean;
 }
 
 /** The subset of JSON Schema that zod generates for a configuration schema. */
@@ -53,6 +55,13 @@ const jsonSchema: z.ZodType<JsonSchema> = z.lazy(() =>
 export function configKeys(schema: z.ZodType): readonly ConfigKey[] {
   const root = jsonSchema.parse(z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any', reused: 'inline' }));
   return collect(root, [], true);
+}
+
+/** Returns a key that the schema does not have. */
+export function bareKey(name: string, type: ConfigKey['type']): ConfigKey {
+  const path = name.split('.');
+  const names = { path, name, variable: toEnvVariable(path), flag: toFlagName(path) };
+  return { ...names, type, description: '', fallback: undefined, required: false, choices: [] };
 }
 
 function collect(schema: JsonSchema, path: readonly string[], required: boolean): ConfigKey[] {

@@ -2,7 +2,6 @@ import { foldCase, parseDuration } from '@xylem/base';
 import { expandHome } from '@xylem/platform/home';
 import { toFlagName, toEnvVariable } from './key.ts';
 import type { ConfigKey } from './key.ts';
-import type { AcceptedKey } from '../compat/legacy-keys.ts';
 import { readYamlDocument } from './yaml.ts';
 
 const MILLISECONDS = /[a-z]Ms$/;
@@ -18,14 +17,14 @@ export function isMilliseconds(key: ConfigKey): boolean {
 }
 
 /** For each key such as `drain.deadlineMs`, returns an alias such as `drain.deadline`, whose value needs a unit. */
-export function durationAliases(keys: readonly AcceptedKey[]): readonly AcceptedKey[] {
+export function durationAliases(keys: readonly ConfigKey[]): readonly ConfigKey[] {
   return keys
-    .filter((key) => key.status === 'current' && isMilliseconds(key))
-    .map((key): AcceptedKey => {
+    .filter((key) => key.isOld !== true && isMilliseconds(key))
+    .map((key): ConfigKey => {
       const name = key.name.slice(0, -'Ms'.length);
       const path = name.split('.');
       const names = { path, name, variable: toEnvVariable(path), flag: toFlagName(path) };
-      return { ...key, ...names, required: false, status: 'aliased', replacement: key.name, durationOf: key.name };
+      return { ...key, ...names, required: false, durationOf: key.name };
     })
     .filter((alias) => !keys.some(({ name }) => name === alias.name));
 }
