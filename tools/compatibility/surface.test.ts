@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -7,21 +6,20 @@ import { test } from 'node:test';
 import { readReleases } from '@xylem/testkit/releases';
 
 import { REPOSITORY } from '../testing/fixture.ts';
-import { findUnannouncedRemovals, readRetired, SNAPSHOT_FILE, splitSnapshotLines } from './snapshot.ts';
+import { findUnannouncedRemovals, parseSnapshot, selectDocumented, SNAPSHOT_FILE } from './snapshot.ts';
 import { currentSurface } from './surface.ts';
 
-const surface = currentSurface(REPOSITORY);
 const read = (file: string): string => readFileSync(join(REPOSITORY, file), 'utf8');
+const released = parseSnapshot(read(SNAPSHOT_FILE));
 
-test('the snapshot lists what exists today', () => {
-  assert.deepEqual(splitSnapshotLines(read(SNAPSHOT_FILE)), surface, 'run `npm run generate`');
+test('the snapshot is that of the latest release', () => {
+  const remedy = "in a checkout of that release's code, run: node tools/compatibility/write-snapshot.ts";
+  assert.equal(released.name, readReleases().at(-1)?.name, remedy);
 });
 
-test('the changelog names every command, flag, key, variable, route, metric or event removed since the latest release', () => {
-  const { name, ref } = readReleases().at(-1) ?? assert.fail('there is no release');
-  const released = execFileSync('git', ['show', `${ref}:${SNAPSHOT_FILE}`], { cwd: REPOSITORY, encoding: 'utf8' });
+test("each name in the latest release's manual still exists, or the changelog lists it as removed", () => {
   assert.deepEqual(
-    findUnannouncedRemovals({ name, surface: splitSnapshotLines(released) }, surface, read('CHANGELOG.md')),
+    findUnannouncedRemovals(released, currentSurface(REPOSITORY), read('CHANGELOG.md')),
     [],
     'keep these, or name them with their upgrade step under "### Removed" in CHANGELOG.md',
   );
@@ -51,7 +49,28 @@ for (const [removed, text, isAccepted] of [
     assert.equal(findUnannouncedRemovals(release, kept, `## Unreleased\n\n${text}\n`).length === 0, isAccepted);
   });
 
-test('a retired name is not reused for something else', () => {
-  const reused = Object.keys(readRetired(REPOSITORY)).filter((entry) => surface.includes(entry));
-  assert.deepEqual(reused, []);
-});
+const MANUAL = new Map([
+  [
+    'docs/reference/cli.md',
+    '## Shared options\n`--root <address>`\n## xylem ls\n  --json\nAlso takes the [options](#shared-options).\n## xylem up\n',
+  ],
+  ['docs/use.md', 'Run `xylem up --quiet`, and set XYLEM_A.\n`xylem_a` counts.\n`old.key` is deprecated.'],
+  ['docs/reference/compatibility.md', '`xylem agent` and XYLEM_B'],
+]);
+
+for (const [entry, isShown] of [
+  ['command xylem ls', true],
+  ['command xylem agent', false],
+  ['flag xylem ls --json', true],
+  ['flag xylem ls --root', true],
+  ['flag xylem up --quiet', true],
+  ['flag xylem up --json', false],
+  ['flag xylem up --root', false],
+  ['variable XYLEM_A', true],
+  ['variable XYLEM_B', false],
+  ['metric xylem_a label site', true],
+  ['key registry old.key', false],
+] as const)
+  test(`the manual ${isShown ? 'shows' : 'does not show'} ${entry} as current`, () => {
+    assert.equal(selectDocumented([entry], MANUAL).includes(entry), isShown);
+  });

@@ -1,6 +1,6 @@
 /** Calls every operation of a running registry as every kind of caller, and compares the results with permissions.txt. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { errorMessage } from '@xylem/base';
 import { reflection } from '@xylem/wire/reflection';
@@ -12,6 +12,7 @@ import { callOnce } from './testing/permissions/wire.ts';
 
 const OPERATION_WIDTH = 64;
 const ROUTE_WIDTH = 9;
+const ROUTE = /(?<=['"`])\/(?:(?:v1|api|rpc|\.well-known)\/[\w./-]+|metrics|healthz|readyz)(?=['"`])/g;
 
 function readLines(path: string): readonly string[] {
   return readFileSync(new URL(path, import.meta.url), 'utf8').split('\n');
@@ -26,11 +27,11 @@ async function listServices({ local }: PermissionBench): Promise<readonly string
 
 /** Tries each path that occurs in the product's source, and returns those that the registry serves. */
 async function listRoutes({ wire }: PermissionBench): Promise<readonly string[]> {
-  const paths = readLines('../../../tools/compatibility/surface.txt').flatMap(
-    (line) => /^route (.*)/.exec(line)?.[1] ?? [],
-  );
+  const paths = globSync('../../../{apps/registry,libs/*/*}/src/**/*.ts', { cwd: import.meta.dirname })
+    .filter((file) => !/\.test\.ts$|\/(?:gen|testing)\//.test(file))
+    .flatMap((file) => readLines(file).join('\n').match(ROUTE) ?? []);
   const served: string[] = [];
-  for (const path of paths)
+  for (const path of new Set(paths.toSorted()))
     for (const body of [undefined, {}]) {
       const { status, body: answer } = await wire.json(path, body);
       // A route that asks for a client certificate is that of a gRPC method, which has its own rows.
