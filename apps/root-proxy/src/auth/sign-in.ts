@@ -1,7 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { status as Status } from '@grpc/grpc-js';
 import { isBusyResponse } from '@xylem/base';
-import { StatusError } from '@xylem/grpc';
 import {
   DEVICE_REVIEW_PATH,
   INVITATION_PATH,
@@ -10,7 +8,6 @@ import {
   MFA_PATH,
   PASSKEY_PATH,
   SIGN_ON_TIMEOUT_MS,
-  SingleSignOnError,
   SingleSignOnFlow,
   signOnStartedSchema,
 } from '@xylem/api';
@@ -142,16 +139,14 @@ export class WebSignIn {
     reauthenticate = false,
     request = newRequest(),
   ): Promise<string> {
-    const { oidc: provider } = await this.fetchLoginMethods();
-    if (provider === undefined) throw new HttpStatusError(404, 'Single sign-on is not configured.');
+    const { oidc } = await this.fetchLoginMethods();
+    if (oidc === undefined) throw new HttpStatusError(404, 'Single sign-on is not configured.');
     const code = randomBytes(SECRET_BYTES).toString('base64url');
     const state = `${this.#deps.proxy}.${code}`;
-    const flow = new SingleSignOnFlow({ provider, request, redirect, state, reauthenticate });
-    const url = await flow
-      .start(async (path, body) =>
-        signOnStartedSchema.optional().parse(await this.#send(path, body, extractHost(source))),
-      )
-      .catch(rethrowSignOnError);
+    const flow = new SingleSignOnFlow({ request, redirect, state, reauthenticate });
+    const url = await flow.start(async (path, body) =>
+      signOnStartedSchema.parse(await this.#send(path, body, extractHost(source))),
+    );
     this.#signOns.add(clientNetworkKey(source), `${code} ${browser}`, flow);
     return url;
   }
@@ -163,28 +158,21 @@ export class WebSignIn {
       return refused(
         'This sign-in has expired, was already completed, or was started in another browser. Sign in again.',
       );
-    const answer = await flow
-      .finish(returned, (path, body) => this.#send(path, { ...body, client: from.client }, from.address))
-      .catch(rethrowSignOnError);
+    const answer = await flow.finish(returned, (path, body) =>
+      this.#send(path, { ...body, client: from.client }, from.address),
+    );
     return signedIn(granted.parse(answer));
   }
 
-  /**
-   * Sends one single sign-on request to a registry. Resolves to undefined if a 0.2 registry lacks the endpoint.
-   */
+  /** Sends one single sign-on request to a registry. */
   async #send(path: string, request: object, address: string): Promise<unknown> {
-    try {
-      const { status, body } = await this.#deps.logIn(
-        { path, body: JSON.stringify(request), address },
-        SIGN_ON_TIMEOUT_MS,
-      );
-      const answer: unknown = JSON.parse(body);
-      if (status !== 200) throw new HttpStatusError(status, readRefusal(answer));
-      return answer;
-    } catch (error) {
-      if (error instanceof StatusError && error.code === Status.INVALID_ARGUMENT) return undefined;
-      throw error;
-    }
+    const { status, body } = await this.#deps.logIn(
+      { path, body: JSON.stringify(request), address },
+      SIGN_ON_TIMEOUT_MS,
+    );
+    const answer: unknown = JSON.parse(body);
+    if (status !== 200) throw new HttpStatusError(status, readRefusal(answer));
+    return answer;
   }
 
   /**
@@ -204,15 +192,11 @@ export class WebSignIn {
 
   /** Looks up, approves or denies a device login. Rejects with an HttpStatusError if the registry refuses. */
   async reviewDeviceLogin(request: object, address: string): Promise<object> {
-    const { status, body } = await this.#deps
-      .logIn({ path: DEVICE_REVIEW_PATH, body: JSON.stringify(request), address })
-      .catch((error: unknown) => {
-        if (!(error instanceof StatusError) || error.code !== Status.INVALID_ARGUMENT) throw error;
-        throw new HttpStatusError(
-          503,
-          'The registry is too old for login with a code. Ask an administrator to upgrade it.',
-        );
-      });
+    const { status, body } = await this.#deps.logIn({
+      path: DEVICE_REVIEW_PATH,
+      body: JSON.stringify(request),
+      address,
+    });
     if (status !== 200) throw new HttpStatusError(status, formatFactorRefusal(body));
     return JSON.parse(body) as object;
   }
@@ -290,12 +274,6 @@ export function formatFactorRefusal(body: string): string {
   const { error, remedy } = refusal.parse(JSON.parse(body));
   const parts = [error, remedy].filter((text) => text !== '');
   return parts.map((text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`).join(' ');
-}
-
-function rethrowSignOnError(error: unknown): never {
-  throw error instanceof SingleSignOnError
-    ? new HttpStatusError(503, `Single sign-on failed: ${error.message}`)
-    : error;
 }
 
 function newRequest(): string {

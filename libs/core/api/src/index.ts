@@ -27,7 +27,6 @@ export {
   MAX_REQUEST_TARGETS,
   accessCommandSchema,
   sendAccessCommand,
-  supportsWideRequests,
 } from './users/access-requests.ts';
 export type {
   AccessCommand,
@@ -92,7 +91,6 @@ export {
   SIGN_ON_FINISH_PATH,
   SIGN_ON_START_PATH,
   SIGN_ON_TIMEOUT_MS,
-  SingleSignOnError,
   SingleSignOnFlow,
   cliCallbackUrl,
   createCliCallback,

@@ -10,7 +10,7 @@ export { backoffMs, earliest, equalJitterMs, fullJitterMs, nextBackoffMs, random
 export { BoundedMap } from './bounded-map.ts';
 export { BUSY_RETRY_MS, busyPauseMs, isBusyResponse } from './busy.ts';
 export { CloserStack } from './closer-stack.ts';
-export { SUPPORT_WINDOW } from './support-window.ts';
+export { OUTDATED_SERVER_REMEDY, SUPPORT_WINDOW } from './support-window.ts';
 export { Deadlines } from './deadlines.ts';
 export { findDelegatedTarget } from './delegation.ts';
 export type { DelegatedTarget, Delegation } from './delegation.ts';

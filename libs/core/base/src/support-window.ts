@@ -5,3 +5,6 @@ export const SUPPORT_WINDOW = {
   /** An older agent serves no ordinary user, but can still be upgraded. */
   agents: '0.7.0',
 } as const;
+
+/** The remedy for a server that lacks a method, a route or a field. */
+export const OUTDATED_SERVER_REMEDY = `this release needs a server of ${SUPPORT_WINDOW.servers} or later; upgrade the server first`;

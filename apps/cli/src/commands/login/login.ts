@@ -64,7 +64,7 @@ interface LoginPrompts {
   readonly secondFactor: MfaPrompt;
   readonly sign: LoginSigner | undefined;
   readonly workload: () => Promise<LoginProof>;
-  readonly singleSignOn: (provider: NonNullable<LoginMethods['oidc']>) => LoginProof;
+  readonly singleSignOn: () => LoginProof;
   /**
    * Whether the user should approve the login on another device, because this machine has no browser for single
    * sign-on.
@@ -74,8 +74,6 @@ interface LoginPrompts {
 
 const LIST_TIMEOUT_MS = 3_000;
 const MAX_LISTED = 5;
-/** The error codes of a registry that is too old for device login, or has it turned off. */
-const NO_DEVICE_LOGIN: ReadonlySet<string> = new Set(['unknown', 'device-login-off']);
 
 /** Logs in, and resolves with a function that stores the credentials in a directory. */
 async function loginUser(
@@ -100,7 +98,7 @@ async function loginUser(
   const pending =
     proof.kind === 'singleSignOn' && ports.prefersDevice
       ? attempt(approvalInBrowser(options.root[0] ?? '', undefined, ports.note)).catch((error: unknown) => {
-          if (!(error instanceof EnrolmentError && NO_DEVICE_LOGIN.has(error.code))) throw error;
+          if (!(error instanceof EnrolmentError && error.code === 'device-login-off')) throw error;
           return attempt(proof);
         })
       : attempt(proof);
@@ -168,7 +166,7 @@ async function obtainLoginProof(
       'single sign-on is not configured for this root cluster; log in with --user NAME',
     );
   }
-  return ports.singleSignOn(oidc);
+  return ports.singleSignOn();
 }
 
 function nodesText(nodes: readonly string[]): string {
@@ -204,10 +202,6 @@ function toLoginError(error: unknown): unknown {
   if (error instanceof IdTokenError)
     return new CommandError(error.isTemporary ? STATUS.temporary : STATUS.usage, error.message, { cause: error });
   if (!(error instanceof EnrolmentError)) return error;
-  if (error.code === 'unknown') {
-    const text = 'the registry is too old for this login method; upgrade it, or log in with --user NAME or --oidc';
-    return new CommandError(STATUS.usage, text, { cause: error });
-  }
   const text = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
   const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;
   return new CommandError(status, text, { cause: error });
@@ -416,8 +410,7 @@ function createLoginPrompts(
     password: () => readLoginPassword(flags, user ?? '', note),
     workload: () => obtainWorkloadProof(flags, root[0] ?? ''),
     secondFactor: createMfaPrompt(note, flags.codeFile),
-    singleSignOn: (provider) =>
-      browserSignOn({ provider, note, browser: flags.browser, reauthenticate: flags.reauthenticate }),
+    singleSignOn: () => browserSignOn({ note, browser: flags.browser, reauthenticate: flags.reauthenticate }),
     prefersDevice: flags.browser && flags.reauthenticate !== true && canPrompt() && lacksLocalBrowser(),
   };
 }

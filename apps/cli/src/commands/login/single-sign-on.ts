@@ -1,16 +1,14 @@
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { createInterface } from 'node:readline';
-import { escapeUnprintable } from '@xylem/base';
 import { bindServer } from '@xylem/net';
 import { openInBrowser } from '@xylem/platform';
-import type { LoginMethods, LoginProof } from '@xylem/api';
-import { SingleSignOnError, SingleSignOnFlow, createCliCallback } from '@xylem/api';
+import type { LoginProof } from '@xylem/api';
+import { SingleSignOnFlow, createCliCallback } from '@xylem/api';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { clearProgress } from '@xylem/client/terminal/progress';
 
 export interface SignOnOptions {
-  readonly provider: NonNullable<LoginMethods['oidc']>;
   readonly note: (text: string) => void;
   /** Whether to open a browser. The URL is always printed. */
   readonly browser: boolean;
@@ -27,7 +25,7 @@ const PASTE_HINT =
  * Returns a login proof that authenticates the user in a browser. The browser is redirected to a loopback port with the
  * authorization code (RFC 8252).
  */
-export function browserSignOn({ provider, note, browser, reauthenticate }: SignOnOptions): LoginProof {
+export function browserSignOn({ note, browser, reauthenticate }: SignOnOptions): LoginProof {
   return {
     kind: 'singleSignOn',
     async run(request, registry) {
@@ -37,7 +35,7 @@ export function browserSignOn({ provider, note, browser, reauthenticate }: SignO
         const callback = createCliCallback(
           await bindServer(server, '127.0.0.1:0', 'single sign-on', (detail) => note(`${detail}\n`)),
         );
-        const flow = new SingleSignOnFlow({ provider, request, reauthenticate, ...callback });
+        const flow = new SingleSignOnFlow({ request, reauthenticate, ...callback });
         const { href } = new URL(await flow.start(registry.start));
         // Clear the progress line, which would otherwise overwrite a URL that the user pastes.
         clearProgress();
@@ -47,10 +45,6 @@ export function browserSignOn({ provider, note, browser, reauthenticate }: SignO
         const canPaste = !browser && process.stdin.isTTY;
         if (canPaste) note(PASTE_HINT);
         return await flow.finish(await awaitResponse(server, callback, canPaste ? note : undefined), registry.finish);
-      } catch (error) {
-        if (!(error instanceof SingleSignOnError)) throw error;
-        const text = escapeUnprintable(`single sign-on at ${provider.issuer}: ${error.message}`);
-        throw new CommandError(STATUS.failed, text, { cause: error });
       } finally {
         server.close();
         server.closeAllConnections();

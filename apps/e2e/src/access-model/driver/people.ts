@@ -11,7 +11,6 @@ import {
   SingleSignOnFlow,
   answerMfaChallenge,
   createCliCallback,
-  fetchLoginMethods,
   logIn,
   sendAccountRequest,
   startMfaChallenge,
@@ -196,10 +195,8 @@ export class People {
     return {
       kind: 'singleSignOn',
       run: async (request, registry) => {
-        const { oidc: provider } = await fetchLoginMethods(toEnrolmentAddresses(this.#root), DOMAIN, this.#trust());
-        if (provider === undefined) throw new Error('the registry offers no single sign-on');
         const callback = createCliCallback(CALLBACK_PORT);
-        const flow = new SingleSignOnFlow({ provider, request, ...callback });
+        const flow = new SingleSignOnFlow({ request, ...callback });
         const returned = await simulateBrowserLogin(await flow.start(registry.start), user, callback.redirect);
         return flow.finish(new URL(returned), registry.finish);
       },

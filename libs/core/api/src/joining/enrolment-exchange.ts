@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
-import { parseJson, reportUnconfirmedChange } from '@xylem/base';
+import { OUTDATED_SERVER_REMEDY, parseJson, reportUnconfirmedChange } from '@xylem/base';
 import { readBody, withDeadline } from '@xylem/net';
 import * as z from 'zod';
 import { EnrolmentError } from './enrolment-error.ts';
@@ -148,7 +148,7 @@ export function parseEnrolmentResponse<Answer>(
   throw new EnrolmentError(error, {
     stage: 'answer',
     code,
-    remedy,
+    remedy: code === 'unknown' && status === 404 ? OUTDATED_SERVER_REMEDY : remedy,
     final: isFinal(status, code),
     retryAfterMs,
     body: json,

@@ -43,6 +43,11 @@ describe('enrolment', () => {
     rmSync(root, { recursive: true });
   });
 
+  it('says to upgrade a registry that lacks the path', async () => {
+    registry.reply = refusal(404, 'unknown');
+    await assert.rejects(joinByToken(options(nextDirectory())), { final: true, remedy: /upgrade the server first$/ });
+  });
+
   it('joins with a token, keeps the key local and writes standard PEM files', async () => {
     const directory = nextDirectory();
     const stored = await joinByToken(options(directory));

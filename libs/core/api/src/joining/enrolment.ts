@@ -75,11 +75,7 @@ export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResu
   const holder = as.role === 'agent' ? proveHolder(directory, as.name, csr.request) : undefined;
   const granted = await tryEachAddress(addresses, async (address) => {
     const ca = await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
-    return requestCertificate(address, domain, ca, JOIN_PATH, { ...body, holder }).catch((error: unknown) => {
-      // Retry without `holder`: registries up to 0.5 reject that field, without consuming the token.
-      if (holder === undefined || !(error instanceof EnrolmentError) || error.code !== 'invalid') throw error;
-      return requestCertificate(address, domain, ca, JOIN_PATH, body);
-    });
+    return requestCertificate(address, domain, ca, JOIN_PATH, { ...body, holder });
   });
   const identity = verifyIssuedCertificate(granted, csr, domain);
   if (!matchesRequest(identity, as)) throw invalidResponse(`the certificate is for ${granted.identity}`);

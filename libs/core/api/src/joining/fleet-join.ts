@@ -86,9 +86,7 @@ export async function joinFleet(options: FleetJoinOptions): Promise<StoredIdenti
       if (reason === 'untrusted-ca' || reason === 'bad-certificate') ca = undefined;
       throw error;
     });
-    return sendEnrolmentRequest(socket, FLEET_JOIN_PATH, `enrol.${domain}`, body, joinedResponse).catch(
-      explainOldRegistry,
-    );
+    return sendEnrolmentRequest(socket, FLEET_JOIN_PATH, `enrol.${domain}`, body, joinedResponse);
   };
   for (let failures = 0; ; failures += 1) {
     const outcome = await tryEachAddress(addresses, send).catch((error: unknown) => {
@@ -130,14 +128,4 @@ function prepareCloneKeyDirectory({ directory, hardware, secondaryHardware }: Fl
   const path = join(directory, `clone-${digest.slice(0, 16)}`);
   prepareIdentityDirectory(path);
   return path;
-}
-
-/**
- * Rethrows an older registry's "unknown route" error as retryable, because the next attempt may reach an upgraded
- * replica.
- */
-function explainOldRegistry(error: unknown): never {
-  if (!(error instanceof EnrolmentError) || error.code !== 'unknown') throw error;
-  const options = { stage: 'answer', code: error.code, remedy: 'upgrade every registry', cause: error } as const;
-  throw new EnrolmentError('the registry does not support fleet tokens', options);
 }

@@ -175,17 +175,13 @@ describe('credentials of a service', () => {
     assert.deepEqual(readIdentityDirectory(directory).material, credentials.current());
   });
 
-  it('join again at a registry that does not know the proof of the present key', async () => {
+  it('prove the present key when they join again', async () => {
     const directory = await joined();
-    registry.reply = (granted) =>
-      registry.seen.at(-1)?.body.holder === undefined
-        ? { status: 200, json: granted }
-        : { status: 400, json: { code: 'invalid', error: 'unknown field' } };
     const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
     await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
     assert.deepEqual(
       registry.seen.map(({ body }) => 'holder' in body),
-      [false, true, false],
+      [false, true],
     );
   });
 

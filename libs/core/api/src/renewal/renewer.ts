@@ -128,7 +128,7 @@ export class Renewer {
 
 type RenewFunction = (stored: StoredIdentity, key: Secret<string>) => Promise<StoredIdentity>;
 
-/** Whether a refusal suggests that the registry has `key` on record. Registries up to 0.5 do not name the key. */
+/** Whether a refusal suggests that the registry has `key` on record. A refusal as `replaced` names no key. */
 function mayBeNewest(key: Secret<string>, error: unknown): boolean {
   if (!(error instanceof EnrolmentError)) return false;
   const { code, body } = error;

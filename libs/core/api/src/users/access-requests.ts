@@ -18,7 +18,7 @@ export const accessCommandSchema = z.discriminatedUnion('action', [
   z.strictObject({ action: z.literal('show'), id }),
   z.strictObject({
     action: z.literal('request'),
-    // A request has `target` or `targets`, or `labels`, or `wholeRule`. Release 0.3 accepts only `target`.
+    // A request has `target` or `targets`, or `labels`, or `wholeRule`.
     target: z.string().max(200).optional(),
     targets: z.array(z.string().max(200)).optional(),
     labels: z.array(text).optional(),
@@ -40,8 +40,8 @@ const coverageSchema = z.object({
   /** The SSH accounts that the rules grant. */
   accounts: z.array(z.string()),
   kubernetesGroups: z.array(z.string()),
-  /** Such as `reader` or `writer in orders`. Older registries omit it. */
-  databaseRoles: z.array(z.string()).default([]),
+  /** Such as `reader` or `writer in orders`. */
+  databaseRoles: z.array(z.string()),
   /** How recent a second factor must be, or an empty string if some of the access needs none. */
   mfa: z.string(),
 });
@@ -72,7 +72,6 @@ const viewSchema = z.object({
   comment: z.string(),
   /** What the caller may do with the request: `approve`, `deny` or `revoke`. */
   actions: z.array(z.string()),
-  // Registries of release 0.3 omit the remaining fields.
   /** The nodes that the request names. Empty if it asks for labels or a whole rule. */
   targets: z.array(z.string()).default([]),
   /** The requested labels, such as `env=prod,role=db`, or an empty string. */
@@ -80,7 +79,7 @@ const viewSchema = z.object({
   rules: z.array(z.string()).default([]),
   /** For an extension, the ID of the original request. */
   extends: z.string().nullable().default(null),
-  /** The SSH accounts, Kubernetes groups and database roles that the rules name. Registries of 0.4 omit them. */
+  /** The SSH accounts, Kubernetes groups and database roles that the rules name. */
   privileges: z.array(z.string()).default([]),
   /** Null for a closed request. In a list response, it is set only for pending requests. */
   coverage: coverageSchema.nullable().default(null),
@@ -94,7 +93,7 @@ const responseSchema = z.object({
   requests: z.array(viewSchema),
   /** Number of requests that did not fit in the response. */
   omitted: z.int(),
-  /** In the response to `list`, whether the caller is an approver of any rule. Older registries omit it. */
+  /** In the response to `list`, whether the caller is an approver of any rule. */
   mayApprove: z.boolean().optional(),
 });
 export type AccessRequestList = z.output<typeof responseSchema>;
@@ -150,15 +149,4 @@ export async function sendAccessCommand(
     proxyFor,
     tryAddresses,
   );
-}
-
-/**
- * Whether the registry supports access requests that cover several nodes, labels or a whole rule. Rejects like
- * `sendAccessCommand`.
- */
-export async function supportsWideRequests(directory: string, proxyFor: HttpProxyResolver): Promise<boolean> {
-  const schema = z.object({ rules: z.unknown().optional() });
-  const command = JSON.stringify({ action: 'summary' } satisfies AccessCommand);
-  const identity = readIdentityDirectory(directory);
-  return (await sendSignedRequest(identity, ACCESS_REQUESTS_PATH, command, schema, proxyFor)).rules !== undefined;
 }

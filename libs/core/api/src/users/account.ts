@@ -23,7 +23,7 @@ const accountSchema = z.object({
   groups: z.array(z.string()),
   /** Additional SSH account names that `{user}` in a policy rule expands to, besides the user's own name. */
   logins: z.array(z.string()),
-  /** The SSH accounts that the policy grants on at least some nodes. Absent in the responses of older registries. */
+  /** The SSH accounts that the policy grants on at least some nodes. */
   sshAccounts: z.array(z.string()).optional(),
   /** The number of further accounts, if `sshAccounts` leaves some out. */
   moreSshAccounts: z.int().optional(),
@@ -33,8 +33,8 @@ const accountSchema = z.object({
   issuer: z.string(),
   sshKeys: z.array(z.object({ fingerprint: z.string(), type: z.string(), comment: z.string() })),
   passkeys: z.array(z.object({ id: z.string(), name: z.string(), addedAtMs: z.int() })),
-  /** Absent if the registry predates second factors. `totpAddedAtMs` is 0 without an authenticator app. */
-  mfa: z.object({ totpAddedAtMs: z.int(), recoveryCodesLeft: z.int(), isRequired: z.boolean() }).optional(),
+  /** `totpAddedAtMs` is 0 without an authenticator app. */
+  mfa: z.object({ totpAddedAtMs: z.int(), recoveryCodesLeft: z.int(), isRequired: z.boolean() }),
   /** Returned for `add-totp`. The client answers this challenge to complete the enrolment. */
   mfaChallenge: mfaChallengeSchema.optional(),
   /** The response to `new-recovery-codes`. */

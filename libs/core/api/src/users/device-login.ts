@@ -81,8 +81,8 @@ async function pollUntilApproved(
       if (!('isPending' in answer)) return answer;
       backoffMs = 0;
     } catch (error) {
-      // Keep polling while a root proxy or registry is down, or if a registry has not been upgraded yet.
-      if (!(error instanceof EnrolmentError) || isLast || (error.final && error.code !== 'unknown')) throw error;
+      // Keep polling while a root proxy or registry is down.
+      if (!(error instanceof EnrolmentError) || isLast || error.final) throw error;
       if (error.code === 'too-many') waitMs += SLOW_DOWN_MS;
       // RFC 8628, section 3.5, requires a client to poll less often after a connection failure.
       else backoffMs = nextBackoffMs(backoffMs, { minMs: 2 * waitMs, maxMs: MAX_BACKOFF_MS });

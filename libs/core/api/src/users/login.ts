@@ -239,16 +239,11 @@ function signOnTransport<Answer>(options: LoginOptions, shape: z.ZodType<Answer>
   return async (path, body) => {
     const send = (socket: TLSSocket): Promise<Answer> =>
       sendEnrolmentRequest(socket, path, `enrol.${domain}`, body, shape, SIGN_ON_TIMEOUT_MS);
-    try {
-      // An authorization code works only once. Sending it to a second address would replace the real error with
-      // "invalid_grant".
-      if (path === SIGN_ON_FINISH_PATH)
-        return await send(await tryEachAddress(addresses, (address) => connectVerified(address, domain, trust)));
-      return await tryEachAddress(addresses, async (address) => send(await connectVerified(address, domain, trust)));
-    } catch (error) {
-      if (error instanceof EnrolmentError && error.code === 'unknown') return undefined;
-      throw error;
-    }
+    // An authorization code works only once. Sending it to a second address would replace the real error with
+    // "invalid_grant".
+    if (path === SIGN_ON_FINISH_PATH)
+      return send(await tryEachAddress(addresses, (address) => connectVerified(address, domain, trust)));
+    return tryEachAddress(addresses, async (address) => send(await connectVerified(address, domain, trust)));
   };
 }
 

@@ -4,10 +4,8 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
-import { csrKeyFingerprint } from '@xylem/pki';
-import type { LoginMethods } from '../joining/enrolment-exchange.ts';
 
-/** HTTP path for logging in with an ID token that the client obtained itself, as in 0.2. */
+/** HTTP path for logging in with an ID token that the client obtained itself. */
 export const ID_TOKEN_LOGIN_PATH = '/v1/login/oidc';
 export const SIGN_ON_START_PATH = '/v1/login/oidc/start';
 export const SIGN_ON_FINISH_PATH = '/v1/login/oidc/finish';
@@ -93,31 +91,12 @@ function readAuthorizationResponse(query: URLSearchParams): Record<string, strin
   );
 }
 
-/** Sends a request to a registry. Resolves with undefined if the registry runs 0.2 and lacks the path. */
-export type SignOnTransport<Answer> = (path: string, body: object) => Promise<Answer | undefined>;
+/** Sends a request to a registry. */
+export type SignOnTransport<Answer> = (path: string, body: object) => Promise<Answer>;
 
-export interface SingleSignOnOptions extends Omit<SignOnStartRequest, 'salt'> {
-  readonly provider: NonNullable<LoginMethods['oidc']>;
-}
+type SingleSignOnOptions = Omit<SignOnStartRequest, 'salt'>;
 
-/** The client's own request to the provider failed. The message includes the provider's explanation. */
-export class SingleSignOnError extends Error {
-  override readonly name = 'SingleSignOnError';
-
-  constructor(cause: unknown) {
-    const { error, error_description: description, message } = providerFailure.parse(cause);
-    super(error === undefined ? message : [error, description].filter(Boolean).join(': '), { cause });
-  }
-}
-
-const providerFailure = z
-  .object({ message: z.string(), error: z.string().optional(), error_description: z.string().optional() })
-  .catch({ message: 'the request to the OpenID provider failed' });
-
-/**
- * One single sign-on attempt. During a rolling upgrade either step may reach a 0.2 registry, and the client then
- * does that step itself. Methods reject with the errors of the transport, or with a SingleSignOnError.
- */
+/** One single sign-on attempt. Methods reject with the errors of the transport. */
 export class SingleSignOnFlow {
   readonly #options: SingleSignOnOptions;
   readonly #salt = randomBytes(SECRET_BYTES).toString('base64url');
@@ -128,56 +107,15 @@ export class SingleSignOnFlow {
 
   /** Returns the URL to open in the browser. */
   async start(send: SignOnTransport<z.output<typeof signOnStartedSchema>>): Promise<string> {
-    const { provider, request, redirect, state, reauthenticate = false } = this.#options;
+    const { request, redirect, state, reauthenticate = false } = this.#options;
     const body = { request, salt: this.#salt, redirect, state, ...(reauthenticate && { reauthenticate }) };
-    const started = await send(SIGN_ON_START_PATH, body);
-    if (started !== undefined) return started.url;
-    return this.#withProvider(async ({ oidc, config, nonce, verifier }) => {
-      const scope = [...new Set(['openid', ...provider.scopes])].join(' ');
-      const pkce = { code_challenge: await oidc.calculatePKCECodeChallenge(verifier), code_challenge_method: 'S256' };
-      const parameters = {
-        redirect_uri: redirect,
-        scope,
-        nonce,
-        state,
-        ...(reauthenticate && { max_age: '0', prompt: 'login' }),
-      };
-      return oidc.buildAuthorizationUrl(config, { ...parameters, ...pkce }).href;
-    });
+    return (await send(SIGN_ON_START_PATH, body)).url;
   }
 
   /** Logs in. `returned` is the URL that the browser was redirected to; the caller has checked its state. */
-  async finish<Answer>(returned: URL, send: SignOnTransport<Answer>): Promise<Answer> {
-    const { request, redirect, state } = this.#options;
+  finish<Answer>(returned: URL, send: SignOnTransport<Answer>): Promise<Answer> {
+    const { request, redirect } = this.#options;
     const response = readAuthorizationResponse(returned.searchParams);
-    const finished = await send(SIGN_ON_FINISH_PATH, { request, salt: this.#salt, redirect, response });
-    if (finished !== undefined) return finished;
-    const { id_token: idToken } = await this.#withProvider(({ oidc, config, nonce, verifier }) => {
-      const checks = { pkceCodeVerifier: verifier, expectedNonce: nonce, expectedState: state, idTokenExpected: true };
-      return oidc.authorizationCodeGrant(config, returned, checks);
-    });
-    const answer = await send(ID_TOKEN_LOGIN_PATH, { idToken, salt: this.#salt, request });
-    if (answer === undefined) throw new SingleSignOnError(new Error('the registry does not support single sign-on'));
-    return answer;
+    return send(SIGN_ON_FINISH_PATH, { request, salt: this.#salt, redirect, response });
   }
-
-  async #withProvider<T>(work: (client: Awaited<ReturnType<typeof discoverPublicClient>>) => Promise<T>): Promise<T> {
-    try {
-      return await work(await discoverPublicClient(this.#options, this.#salt));
-    } catch (error) {
-      throw new SingleSignOnError(error);
-    }
-  }
-}
-
-async function discoverPublicClient({ provider, request }: SingleSignOnOptions, salt: string) {
-  // Load the library lazily, because only a 0.2 registry makes it necessary.
-  const oidc = await import('openid-client');
-  const url = new URL(provider.issuer);
-  // Registries allow http issuers only on loopback. Check again here instead of trusting the response.
-  const isLocal = url.protocol === 'http:' && ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
-  // oxlint-disable-next-line typescript/no-deprecated -- The library deprecates this only to make its use conspicuous.
-  const execute = isLocal ? { execute: [oidc.allowInsecureRequests] } : {};
-  const config = await oidc.discovery(url, provider.clientId, undefined, oidc.None(), execute);
-  return { oidc, config, ...signOnSecrets(await csrKeyFingerprint(request), salt) };
 }

@@ -31,10 +31,10 @@ const responseSchema = z.object({
   notAfterMs: z.int(),
   authorities: z.array(z.string().regex(LINE)),
   denial: z.string().regex(LINE),
-  /** The CA keys that apply only to this port. Older registries omit them. */
+  /** The CA keys that apply only to this port. */
   portAuthorities: z.array(z.string().regex(LINE)).optional(),
   portBound: portBoundSchema.optional(),
-  /** If the login is denied, the rule under which the user can request access. Older registries omit this field. */
+  /** If the login is denied, the rule under which the user can request access. */
   requestable: z.object({ rule: z.string().regex(LINE), maxDurationMs: z.int() }).optional(),
 });
 
@@ -63,7 +63,7 @@ export const sshLoginsRequestSchema = z.strictObject({ targets: z.array(z.string
 
 /**
  * Returns the user's default account on each target, or an empty string where the policy grants none. No certificate is
- * issued. Rejects like `requestSshCertificate`, and if the registry predates this request.
+ * issued. Rejects like `requestSshCertificate`.
  */
 export async function requestDefaultSshLogins(
   directory: string,

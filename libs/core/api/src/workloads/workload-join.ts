@@ -62,9 +62,7 @@ export async function requestWorkloadCertificate(
   const granted = await tryEachAddress(addresses, async (address) => {
     const socket = await connectToRegistry(agent, address, previous?.material.ca);
     const { granted: shape } = ENROLMENT_RESPONSE_SCHEMAS;
-    return sendEnrolmentRequest(socket, WORKLOAD_JOIN_PATH, `enrol.${domain}`, body, shape, SIGN_ON_TIMEOUT_MS).catch(
-      rethrowJoinError,
-    );
+    return sendEnrolmentRequest(socket, WORKLOAD_JOIN_PATH, `enrol.${domain}`, body, shape, SIGN_ON_TIMEOUT_MS);
   });
   const identity = verifyIssuedCertificate(granted, csr, domain);
   if (identity.kind !== 'agent' || identity.agent !== name || identity.leaf !== (leaf ?? identity.leaf)) {
@@ -93,13 +91,4 @@ async function connectToRegistry(
     throw new EnrolmentError('a CA pin is required for the first join', { stage: 'tls', remedy, final: true });
   }
   return connectVerified(address, domain, await fetchPinnedRoot([address], domain, pin));
-}
-
-/**
- * Rethrows an older registry's "unknown route" error as retryable, because another registry may already be upgraded.
- */
-function rethrowJoinError(error: unknown): never {
-  if (!(error instanceof EnrolmentError) || error.code !== 'unknown') throw error;
-  const options = { stage: 'answer', remedy: 'upgrade every registry', cause: error } as const;
-  throw new EnrolmentError('the registry is too old to accept ID tokens', options);
 }

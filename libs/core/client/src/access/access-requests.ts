@@ -1,6 +1,6 @@
 /** Sends access requests to a registry, and waits for the decisions on them. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EnrolmentError, sendAccessCommand, supportsWideRequests } from '@xylem/api';
+import { sendAccessCommand } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView } from '@xylem/api';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { ClientConfig } from '../profiles/config.ts';
@@ -16,26 +16,8 @@ export async function sendAccess({ identityDir }: Login, command: AccessCommand)
   try {
     return await sendAccessCommand(identityDir, command, proxyTo);
   } catch (error) {
-    const code = error instanceof EnrolmentError ? error.code : '';
-    if (code === 'unknown')
-      throw new CommandError(STATUS.protocol, 'the registry does not support access requests; upgrade it');
-    if (code === 'invalid' && !isKnownToRelease03(command) && (await isRelease03(identityDir))) {
-      const problem = 'the registry supports only requests for a single node, and no extensions';
-      throw new CommandError(STATUS.protocol, `${problem}; upgrade it, or request each node separately`);
-    }
     throw toRegistryRequestError(error, ['list', 'show'].includes(command.action) ? undefined : 'access ls --all');
   }
-}
-
-function isKnownToRelease03(command: AccessCommand): boolean {
-  return command.action === 'request' ? command.target !== undefined : command.action !== 'extend';
-}
-
-function isRelease03(identityDir: string): Promise<boolean> {
-  return supportsWideRequests(identityDir, proxyTo).then(
-    (isSupported) => !isSupported,
-    () => false,
-  );
 }
 
 /** Sends a command that concerns one request, and returns that request. */

@@ -79,7 +79,7 @@ export class TemporaryAccessWatch {
     return async () => {
       const list = isNear(untilMs) ? await this.#listNodes(leaf).catch(() => undefined) : undefined;
       const listed = list?.leaves.flatMap(({ nodes }) => nodes).find(({ name }) => name === node);
-      // If no end time is listed, keep the known one, because older root proxies never list it.
+      // If no end time is listed, keep the known one.
       untilMs = listed?.openUntilMs ?? untilMs;
       return { untilMs, request: undefined, cause: 'opening' };
     };
