@@ -14,8 +14,7 @@ export class RevocationListSource {
   #state: 'idle' | 'fetching' | 'overtaken' = 'idle';
 
   /**
-   * @param onFetched Called with the signed list, or with undefined if the registry is unreachable or too old to sign
-   * lists.
+   * @param onFetched Called with the signed list, or with undefined if the registry is unreachable.
    */
   constructor(link: Pick<RegistryChannel, 'unary'>, onFetched: (statement: string | undefined) => void) {
     this.#link = link;

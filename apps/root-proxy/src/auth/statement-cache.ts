@@ -14,8 +14,7 @@ export interface StatementCacheDeps {
   /** Requests a statement from the current registry. Rejects with an Error. */
   readonly fetchStatement: (key: string, deadlineMs: number) => Promise<FetchedStatement>;
   /**
-   * Requests the statements of several keys, in order. If it rejects, as with an older registry, or if its list is too
-   * short, the missing statements are requested with `fetchStatement`.
+   * Requests the statements of several keys, in order. If it rejects or its list is too short, the missing statements are requested with `fetchStatement`.
    */
   readonly fetchBatch?: (keys: readonly string[], deadlineMs: number) => Promise<readonly FetchedStatement[]>;
   /** Called when a new statement arrives. */

@@ -28,7 +28,7 @@ test('a failed report is repeated', async () => {
   await eventually(() => sent.length === 2);
 });
 
-test('a renewal is reported after the report in progress, also to a registry that was too old', async () => {
+test('a renewal is reported after the report in progress, also if that one is refused', async () => {
   const state = open([Status.UNIMPLEMENTED]);
   state.names = ['*.b.test'];
   state.renew();

@@ -41,9 +41,9 @@ export class WebCertificateReporter {
       const servesEveryName = files !== undefined && files.coveredNames === undefined;
       const request = { names: coveredNames.slice(0, MAX_NAMES), notAfterMs: BigInt(notAfterMs), servesEveryName };
       await this.#link.unary(RegistryService.reportWebCertificate, request).catch(async (error: unknown) => {
-        const isOldRegistry = error instanceof StatusError && error.code === Status.UNIMPLEMENTED;
-        // The next session reports anyway.
-        if (isOldRegistry || this.#link.silence().reason !== undefined) return;
+        const isSiteProxy = error instanceof StatusError && error.code === Status.UNIMPLEMENTED;
+        // A site proxy has nothing to report, and the next session reports anyway.
+        if (isSiteProxy || this.#link.silence().reason !== undefined) return;
         this.#isDue = true;
         await sleep(RETRY_MS, undefined, { ref: false });
       });

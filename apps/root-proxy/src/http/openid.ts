@@ -113,7 +113,7 @@ function explainFailure(error: unknown): never {
   if (error.code === Status.RESOURCE_EXHAUSTED) throw new HttpStatusError(429, error.detail, { 'Retry-After': 5 });
   const detail =
     error.code === Status.UNIMPLEMENTED
-      ? 'The registry is no OpenID provider. All registries need release 0.8 and the built-in CA.'
+      ? 'The registry is no OpenID provider. It needs the built-in CA.'
       : 'The registry or its store is unavailable. Try again soon.';
   throw new HttpStatusError(503, detail, { 'Retry-After': 5 });
 }

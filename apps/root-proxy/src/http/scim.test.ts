@@ -51,7 +51,7 @@ test('sends the Allow header of a 405, and of no other response', async (t) => {
   );
 });
 
-test('answers 503, which providers retry, if the registry is unreachable or too old', async (t) => {
+test('answers 503, which providers retry, if the registry is unreachable or has an external CA', async (t) => {
   const { registry, send } = await openEndpoint(t);
   for (const code of [Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.UNIMPLEMENTED]) {
     registry.error = new StatusError(code, 'failed');

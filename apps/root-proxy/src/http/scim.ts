@@ -103,7 +103,7 @@ function toRefusal(error: unknown): HttpStatusError {
   if (!(error instanceof StatusError)) throw error;
   const detail =
     error.code === Status.UNIMPLEMENTED
-      ? 'The registry does not support SCIM. Upgrade all registries.'
+      ? 'The registry does not support SCIM. It needs the built-in CA.'
       : `The request was not completed: ${error.detail}. Try again.`;
   return new HttpStatusError(503, detail, { 'Retry-After': 5 });
 }

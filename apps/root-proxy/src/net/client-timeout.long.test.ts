@@ -29,7 +29,7 @@ async function start(t: TestContext, clientTimeoutMs: number) {
 test('clients that stop acknowledging are reset at the node, and a slow reader is not', async () => {
   const script = fileURLToPath(import.meta.resolve('../testing/vanishing-clients.ts'));
   const { stdout } = await promisify(execFile)('unshare', ['--map-root-user', '--net', process.execPath, script]);
-  const expected = { 'slow reader': 'open', 'HTTP CONNECT': 'ECONNRESET', '0.2 client': 'ECONNRESET' };
+  const expected = { 'slow reader': 'open', 'HTTP CONNECT': 'ECONNRESET', 'lane without heartbeats': 'ECONNRESET' };
   assert.deepEqual(JSON.parse(stdout), expected);
 });
 

@@ -104,7 +104,7 @@ export interface CallablePeers {
   get(proxy: string): Pick<Peer, 'unary'> | undefined;
 }
 
-/** Calls every other root proxy. `silent` names those that are unreachable, too slow or too old for the method. */
+/** Calls every other root proxy. `silent` names those that are unreachable or too slow. */
 export async function callPeers<Request, Response>(
   peers: CallablePeers,
   method: MethodDefinition<Request, Response>,

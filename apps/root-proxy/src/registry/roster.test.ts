@@ -29,7 +29,6 @@ for (const [name, unary, hasBucket, connections, files] of [
     ['responded'],
     ['responded'],
   ],
-  ['a registry of release 0.7 knows of no other service', failWith(status.UNIMPLEMENTED), false, [], []],
 ])
   test(name, async () => {
     const roster = new ClusterRoster({ proxy: 'p1', hasBucket, link: { unary }, peers: { names: () => ['peer'] } });

@@ -1,7 +1,6 @@
 /** Finds the services that exist but are not connected to this root proxy. See the registry's `ServiceRoster`. */
-import { status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { GrpcChannel, StatusError } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { systemResolver } from '@xylem/net/resolve';
 import type { TlsSource } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
@@ -71,10 +70,8 @@ export class ClusterRoster {
             `root proxy ${name} is stopped (if that is for good, copy its files, and run: xylem identities revoke proxy/${name})`,
         );
       return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
-    } catch (error) {
-      // Registries up to 0.7 keep no list.
-      const isOld = error instanceof StatusError && error.code === status.UNIMPLEMENTED;
-      const gaps = isOld ? [] : ['no registry responded with the list of services'];
+    } catch {
+      const gaps = ['no registry responded with the list of services'];
       return { registries: [], connectionGaps: gaps, fileGaps: gaps };
     }
   }

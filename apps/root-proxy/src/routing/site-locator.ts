@@ -1,9 +1,7 @@
 /** Finds the peers through which a target can be reached, and answers the Locate calls of peers. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { status } from '@grpc/grpc-js';
 import { BoundedMap, formatTarget } from '@xylem/base';
 import type { ClaimingProxy, RegistryView } from '@xylem/discovery';
-import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
@@ -32,12 +30,6 @@ const PAUSE_MS_PER_PEER = 5;
 export const RECONNECT_MS = 10_000;
 /** Minimum interval between the pings that Locate calls trigger on a tunnel whose round-trip time is not known yet. */
 const MEASURE_MS = 1_000;
-
-/**
- * The assumed answer of a peer that is too old to support Locate. Only a dial shows whether that peer reaches the
- * target.
- */
-const MAYBE: wire.LocateResponse = { isKnown: false, isConnected: true, isOffered: true, isReady: false };
 
 interface Location {
   /** The answers of the peers that have a tunnel to the site. */
@@ -109,7 +101,7 @@ export class SiteLocator {
     }
     const holders = names.map((proxy) => {
       const [peer, answer] = [this.#peers.get(proxy), answers.get(proxy)];
-      const isTunnelReady = answer === undefined || (answer === MAYBE ? expected.has(proxy) : answer.isReady);
+      const isTunnelReady = answer === undefined || answer.isReady;
       const [first, second] = [peer?.roundTripMs, answer?.roundTripMs];
       return {
         proxy,
@@ -207,9 +199,7 @@ export class SiteLocator {
     const answer = await this.#peers
       .get(proxy)
       ?.unary(PeerService.locate, { target: { leaf, node, port }, agent: resume?.agent }, withinMs)
-      .catch((error: unknown) =>
-        error instanceof StatusError && error.code === status.UNIMPLEMENTED ? MAYBE : undefined,
-      );
+      .catch(() => undefined);
     recordAnswer(location, proxy, answer);
     return answer;
   }

@@ -51,7 +51,7 @@ async function httpConnect(as: string, localAddress: string): Promise<void> {
 await httpConnect('slow reader', '127.0.0.1');
 await httpConnect('HTTP CONNECT', LAPTOP);
 
-name = '0.2 client';
+name = 'lane without heartbeats';
 ip(`route replace local 127.0.0.1 dev lo table local src ${LAPTOP}`);
 const own = await world.credentials.material({ kind: 'user', user: 'alice' });
 const { lane } = await openLane({
@@ -66,7 +66,7 @@ await new LaneEnd(lane).waitToReceive('\0', 30_000);
 ip('rule add pref 2 table local');
 ip(`rule add pref 1 from ${LAPTOP} blackhole`);
 ip('rule del pref 0');
-const gone = (): boolean => endings['HTTP CONNECT'] !== 'open' && endings['0.2 client'] !== 'open';
+const gone = (): boolean => endings['HTTP CONNECT'] !== 'open' && endings['lane without heartbeats'] !== 'open';
 await eventually('the vanished clients are cut off', gone, { timeoutMs: 30_000 }).catch(() => undefined);
 await delay(TIMEOUT_MS / 2);
 console.log(JSON.stringify(endings));
