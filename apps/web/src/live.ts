@@ -3,15 +3,13 @@ import type { Signal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
 import { nextBackoffMs } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
-import { summarizeMachines } from '@xylem/status/machines';
-import { call, decode } from './calls.ts';
+import { decode } from './calls.ts';
 import type { Method } from './calls.ts';
-import { RequestFailedError, sessionUrl, loadSession, session } from './session.ts';
+import { sessionUrl, loadSession, session } from './session.ts';
 import { buildSites } from './sites/sites.ts';
 import { TypingPause } from './typing-pause.ts';
 
 const RETRY = { minMs: 500, maxMs: 15_000 };
-const NOT_IMPLEMENTED = 501;
 /**
  * Updates above this size are deferred while the user types, because decoding and sorting them delays keystrokes
  * noticeably.
@@ -82,12 +80,6 @@ export function subscribeToMethod<Response>(
 }
 
 const machineList = signal<access.ListMachinesResponse | undefined>(undefined);
-/** True if the session's root proxy is too old for ListMachines, as happens during a rolling upgrade. */
-const usesStatusFallback = signal(false);
-const STATUS_AS_MACHINES: Method<never, access.ListMachinesResponse> = {
-  ...AccessService.getStatus,
-  responseDeserialize: (bytes) => summarizeMachines(AccessService.getStatus.responseDeserialize(bytes)),
-};
 
 /** The sites that the user can reach, or undefined until the first response. */
 export const sites = computed(() => machineList.value && buildSites(machineList.value));
@@ -113,13 +105,5 @@ effect(() => {
     machineList.value = undefined;
     return undefined;
   }
-  return subscribeToMethod(usesStatusFallback.value ? STATUS_AS_MACHINES : AccessService.listMachines, machineList);
-});
-
-// A WebSocket does not report why it failed, so use an HTTP request to check whether the root proxy has the method.
-effect(() => {
-  if (isLive.value || usesStatusFallback.value || !session.value) return;
-  call(AccessService.listMachines, {}).catch((error: unknown) => {
-    if (error instanceof RequestFailedError && error.status === NOT_IMPLEMENTED) usesStatusFallback.value = true;
-  });
+  return subscribeToMethod(AccessService.listMachines, machineList);
 });

@@ -13,15 +13,15 @@ export interface WebSession {
   /** Name of the root proxy that holds the session. */
   readonly proxy: string;
   readonly isAdmin: boolean;
-  /** Whether the user is an administrator or an auditor. An older root proxy omits it. */
+  /** Whether the user is an administrator or an auditor. */
   readonly mayAudit?: boolean;
   /** The web apps that the user may open, each with its host name and target, such as `grafana.berlin:3000`. */
   readonly apps: readonly { readonly host: string; readonly address: string }[];
   /** Whether apps are all that the user has, so that sites, nodes and the CLI are not shown. */
   readonly hasOnlyApps?: boolean;
-  /** Ends the login; see receipts.ts. An older root proxy omits it. */
+  /** Ends the login; see receipts.ts. */
   readonly receipt?: string;
-  /** Tells this user from all others, also from an earlier user of the same name. An older root proxy omits it. */
+  /** Tells this user from all others, also from an earlier user of the same name. */
   readonly owner?: string;
 }
 
@@ -105,7 +105,7 @@ export function hasSignedOut(): boolean {
 
 /** Reports whether a refusal means that the request requires new second-factor verification. */
 export function needsSecondFactor(code: string | undefined, message: string): boolean {
-  // Fall back to the message text, because the session may be held by an older root proxy that sends no error code.
+  // The refusal of a gRPC method arrives without a code.
   return code ? code === 'mfa-required' || code === 'mfa-stale' : message.includes('second factor required: ');
 }
 
@@ -370,7 +370,7 @@ export async function signOut(): Promise<void> {
   localStorage.setItem(HAS_SIGNED_OUT, '');
   noteUserLeft();
   await Promise.allSettled([endLogins(''), storeBrowserKey(undefined)]);
-  // This deletes the cookie, and ends a login for which an older root proxy gave no receipt.
+  // This deletes the cookie.
   await request('POST', url, undefined, AbortSignal.timeout(TIMEOUT_MS)).catch(() => undefined);
   session.value = null;
   signInError.value = '';

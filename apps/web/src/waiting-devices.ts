@@ -6,7 +6,7 @@ const REFRESH_MS = 30_000;
 /** The number of devices that wait for approval, or 0 if the user may not see them. */
 export const waitingDevices = signal(0);
 
-/** Updates `waitingDevices`. Keeps the previous count if the request fails, as it does with an older root proxy. */
+/** Updates `waitingDevices`. Keeps the previous count if the request fails. */
 async function refresh(): Promise<void> {
   if (document.hidden) return;
   const response = await apiRequest('GET', '/api/waiting-devices').catch(() => undefined);

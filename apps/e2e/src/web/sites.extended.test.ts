@@ -90,16 +90,6 @@ describe('sites and machines in the web UI', () => {
     await page.locator('.node-summary', { hasText: '206 nodes' }).waitFor();
   });
 
-  test('lists the sites of a root proxy that is too old for ListMachines', async () => {
-    assert.ok(browser);
-    const old = await openPage(browser, []);
-    await old.routeWebSocket(/ListMachines$/, (socket) => socket.close());
-    await old.route(/ListMachines$/, (route) => route.fulfill({ status: 501, body: 'unknown method' }));
-    await signIn(old);
-    await old.getByRole('heading', { name: 'berlin' }).waitFor();
-    await old.context().close();
-  });
-
   test('describes a machine, and lists its site as recent', async () => {
     await page.goto(`${address}/?q=berlin`);
     await page.getByRole('link', { name: 'berlin', exact: true }).click();

@@ -63,8 +63,7 @@ function readScope(scope: Scope, text: string): object {
   if (scope === 'rule') return { wholeRule: true, rule: text };
   const words = text.split(/[\s,]+/).filter((word) => word !== '');
   if (scope === 'labels') return { labels: splitLabelList(text) };
-  // Registries of release 0.3 accept only `target`.
-  return words.length === 1 ? { target: words[0] } : { targets: words };
+  return { targets: words };
 }
 
 interface ScopeFieldProps {

@@ -11,12 +11,11 @@ export interface Coverage {
   readonly examples: readonly string[];
   readonly accounts: readonly string[];
   readonly kubernetesGroups: readonly string[];
-  /** Absent if an older root proxy answers. */
-  readonly databaseRoles?: readonly string[];
+  readonly databaseRoles: readonly string[];
   readonly mfa: string;
 }
 
-/** An access request, as the registry describes it to the signed-in user. Release 0.3 omits the optional fields. */
+/** An access request, as the registry describes it to the signed-in user. */
 export interface Request {
   readonly id: string;
   readonly status: string;
@@ -34,7 +33,7 @@ export interface Request {
   readonly comment: string;
   readonly actions: readonly Action[];
   readonly targets?: readonly string[];
-  /** The accounts, roles or groups that an approval grants. Registries of release 0.4 omit this field. */
+  /** The accounts, roles or groups that an approval grants. */
   readonly privileges?: readonly string[];
   readonly warning?: string;
   readonly extends?: string | null;

@@ -9,9 +9,9 @@ export interface NodeOnRequest {
   readonly name: string;
   readonly ports: readonly string[];
   readonly maxDuration: string;
-  /** The node's labels as `key=value`. Registries of release 0.3 omit this field. */
+  /** The node's labels as `key=value`. */
   readonly labels?: readonly string[];
-  /** The accounts, roles or groups that an approval adds. Registries of release 0.4 omit them. */
+  /** The accounts, roles or groups that an approval adds. */
   readonly privileges?: readonly string[];
 }
 
@@ -19,9 +19,9 @@ interface Summary {
   /** Number of requests that the user can approve. */
   readonly pending: number;
   readonly requestable: readonly NodeOnRequest[];
-  /** The rules that the user can request. Registries of release 0.3 omit them. */
+  /** The rules that the user can request. */
   readonly rules?: readonly { readonly name: string; readonly labels: string; readonly maxDuration: string }[];
-  /** The user's approved requests. Registries of release 0.3 omit them. */
+  /** The user's approved requests. */
   readonly approved?: readonly { readonly id: string; readonly target: string; readonly expiresAt: string }[];
 }
 
@@ -39,10 +39,7 @@ export async function postAccessCommand<Result>(command: object): Promise<Result
     .then(reportUnconfirmedChange) as Promise<Result>;
 }
 
-/**
- * Reloads the access summary. If the request fails, as it does with an older root proxy or registry, the previous
- * summary is kept.
- */
+/** Reloads the access summary. If the request fails, the previous summary is kept. */
 export async function refreshAccessSummary(): Promise<void> {
   if (document.hidden) return;
   accessSummary.value = await postAccessCommand<Summary>({ action: 'summary' }).catch(() => accessSummary.peek());

@@ -1,7 +1,7 @@
 import { reportUnconfirmedChange } from '@xylem/base';
 import { Query } from '../ui/query.tsx';
 import { sendChange } from '../changes.ts';
-import { apiRequest, RequestFailedError } from '../session.ts';
+import { apiRequest } from '../session.ts';
 import type { FactorChallenge } from '../mfa/api.ts';
 import type { RegistrationChallenge } from './create-passkey.ts';
 
@@ -13,10 +13,7 @@ export interface OwnAccount {
   readonly issuer: string;
   readonly sshKeys: readonly { readonly fingerprint: string; readonly type: string; readonly comment: string }[];
   readonly passkeys: readonly { readonly id: string; readonly name: string; readonly addedAtMs: number }[];
-  /**
-   * The state of the user's second factors. Absent if the registry predates second factors. `totpAddedAtMs` is 0 if the
-   * user has no authenticator app.
-   */
+  /** The state of the user's second factors. `totpAddedAtMs` is 0 if the user has no authenticator app. */
   readonly mfa?: { readonly totpAddedAtMs: number; readonly recoveryCodesLeft: number; readonly isRequired: boolean };
   /** `mfaChallenge` and `recoveryCodes` are present only in the response to the change that creates them. */
   readonly mfaChallenge?: FactorChallenge;
@@ -25,27 +22,17 @@ export interface OwnAccount {
   readonly pendingCode?: string;
   /** The WebAuthn challenge for adding a passkey. Absent if the web UI has no host name, which passkeys require. */
   readonly question?: RegistrationChallenge;
-  /** True if the registry predates the account API and can manage only passkeys. */
-  readonly isLegacy?: boolean;
 }
-
-const BAD_REQUEST = 400;
 
 export const ownAccount = new Query(fetchOwnAccount);
 
-export async function postAccountRequest(body: object, path = '/api/account'): Promise<OwnAccount> {
-  const text = JSON.stringify(body);
+export async function postAccountRequest(body: object): Promise<OwnAccount> {
+  const [path, text] = ['/api/account', JSON.stringify(body)];
   return (await (text === '{}' ? apiRequest('POST', path, text) : sendChange(path, text)))
     .json()
     .then(reportUnconfirmedChange) as Promise<OwnAccount>;
 }
 
-export async function fetchOwnAccount(): Promise<OwnAccount> {
-  try {
-    return await postAccountRequest({});
-  } catch (error) {
-    // Older registries and root proxies do not support this endpoint.
-    if (!(error instanceof RequestFailedError) || ![BAD_REQUEST, 404].includes(error.status)) throw error;
-    return { ...(await postAccountRequest({}, '/api/passkeys')), isLegacy: true };
-  }
+export function fetchOwnAccount(): Promise<OwnAccount> {
+  return postAccountRequest({});
 }

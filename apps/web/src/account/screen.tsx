@@ -2,20 +2,18 @@ import { useSignal } from '@preact/signals';
 import { QueryResult } from '../ui/query.tsx';
 import { SignedInInstallInstructions } from '../install/instructions.tsx';
 import { SecondFactorCard } from '../mfa/card.tsx';
-import { RequestFailedError, session } from '../session.ts';
+import { session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Screen } from '../ui/screen.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { formatDateTime } from '../ui/time.ts';
-import { fetchOwnAccount, ownAccount, postAccountRequest } from './api.ts';
+import { fetchOwnAccount, ownAccount } from './api.ts';
 import type { OwnAccount } from './api.ts';
 import { createPasskey } from './create-passkey.ts';
 import { changeCredential } from './form.tsx';
 import { LoginsCard } from './logins.tsx';
 import { PasswordCard } from './password.tsx';
 import { SshKeysCard } from './ssh-keys.tsx';
-
-const APPROVAL_REQUIRED = 428;
 
 export function AccountScreen() {
   // SSH keys and the approval of a new passkey need the CLI.
@@ -25,10 +23,10 @@ export function AccountScreen() {
       <QueryResult query={ownAccount} what="your account">
         {(known) => (
           <>
-            {known.isLegacy !== true && <PasswordCard account={known} />}
+            <PasswordCard account={known} />
             <SecondFactorCard account={known} />
             {(usesCli || known.passkeys.length > 0) && <PasskeysCard known={known} />}
-            {usesCli && known.isLegacy !== true && <SshKeysCard account={known} />}
+            {usesCli && <SshKeysCard account={known} />}
           </>
         )}
       </QueryResult>
@@ -74,7 +72,7 @@ function PasskeysCard({ known }: { readonly known: OwnAccount }) {
                 ],
               }}
               name={name}
-              act={() => ownAccount.change(() => remove(known, id))}
+              act={() => ownAccount.change(() => remove(id))}
             />
           </li>
         ))}
@@ -127,19 +125,12 @@ function AddPasskey({ known }: { readonly known: OwnAccount }) {
 
 async function add(): Promise<void> {
   // Fetch a new challenge, because the challenge loaded with the screen may have expired.
-  const { user, passkeys, question, isLegacy } = await fetchOwnAccount();
+  const { user, passkeys, question } = await fetchOwnAccount();
   if (question === undefined) return;
   const passkey = await createPasskey(user, question, passkeys);
-  if (isLegacy !== true) {
-    await changeCredential({ action: 'add-passkey', ...passkey });
-    return;
-  }
-  await postAccountRequest({ add: passkey }, '/api/passkeys').catch((error: unknown) => {
-    if (!(error instanceof RequestFailedError && error.status === APPROVAL_REQUIRED)) throw error;
-  });
+  await changeCredential({ action: 'add-passkey', ...passkey });
 }
 
-async function remove({ isLegacy }: OwnAccount, id: string): Promise<void> {
-  if (isLegacy === true) await postAccountRequest({ remove: id }, '/api/passkeys');
-  else await changeCredential({ action: 'remove-passkey', id });
+async function remove(id: string): Promise<void> {
+  await changeCredential({ action: 'remove-passkey', id });
 }

@@ -21,7 +21,6 @@ const pending = new Query(fetchWaitingDevices);
 export function PendingDevices() {
   useEffect(() => void pending.refresh(), []);
   useRefreshing(pending, REFRESH_MS);
-  // The query also has no value if the registry predates fleet tokens. Show no error in that case.
   const devices = pending.value.value ?? [];
   if (devices.length === 0) return null;
   return (

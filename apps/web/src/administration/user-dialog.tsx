@@ -184,8 +184,7 @@ export async function confirmChange(
   reset?: ResetChoice,
 ): Promise<boolean> {
   const { warnings, publications } = await call(AdminService.checkUserChange, change).catch((error: unknown) => {
-    // Older registries lack this method. Other errors can be ignored too, because the change itself will then fail and
-    // report them.
+    // The change itself will fail too, and report the error.
     if (error instanceof RequestFailedError) return { warnings: [], publications: [] };
     throw error;
   });

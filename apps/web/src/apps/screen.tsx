@@ -1,9 +1,8 @@
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
-import { createListQuery } from '../commands/list-query.ts';
 import { session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { QueryResult } from '../ui/query.tsx';
+import { Query, QueryResult } from '../ui/query.tsx';
 import { reword } from '../ui/reword.ts';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
@@ -15,7 +14,7 @@ import './apps.css';
 
 /** Lists all apps for administrators and auditors. Administrators can change and share them. */
 export function AppsScreen() {
-  const query = useMemo(() => createListQuery(fetchApps, 'xylem apps ls'), []);
+  const query = useMemo(() => new Query(fetchApps), []);
   const [search, isAdding] = [useSignal(''), useSignal(false)];
   const text = search.value.trim().toLowerCase();
   const isAdmin = session.value?.isAdmin === true;

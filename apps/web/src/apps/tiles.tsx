@@ -19,7 +19,7 @@ async function fetchTiles(): Promise<readonly Tile[]> {
   try {
     return ((await (await apiRequest('GET', '/api/apps')).json()) as { readonly tiles: readonly Tile[] }).tiles;
   } catch {
-    // The links still work if the request fails, as it does at an older root proxy.
+    // The links still work if the request fails.
     return session.value?.apps.map(({ host }) => ({ host, title: host })) ?? [];
   }
 }

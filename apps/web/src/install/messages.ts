@@ -2,7 +2,6 @@
 export interface DownloadOffer {
   /** The root proxy's own executable, uncompressed. Null if the root proxy does not run as a single executable. */
   readonly program: { readonly path: string; readonly platform: string; readonly sha256: string } | null;
-  /** Missing in the response of an older root proxy. */
   readonly downloads?: Downloads;
 }
 

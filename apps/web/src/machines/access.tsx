@@ -28,7 +28,7 @@ interface AllowedUser extends access.MachineUser {
 
 /**
  * Returns the rows of the site's access report that currently grant access to the machine. Returns undefined if the
- * report is unavailable, as with older registries.
+ * report is unavailable.
  */
 async function fetchRows({ leaf, nodes, networks }: access.Machine): Promise<AllowedUser['rows']> {
   const isOffered = ({ node }: admin.AccessReportTarget): boolean =>

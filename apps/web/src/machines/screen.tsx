@@ -23,7 +23,6 @@ import './machines.css';
 
 const REFRESH_MS = 5_000;
 const NOT_FOUND = 404;
-const NOT_IMPLEMENTED = 501;
 
 /** The page of one machine, at `/machines/<site>/<agent>`. */
 export function MachineScreen() {
@@ -52,10 +51,8 @@ function useMachine(request: access.GetMachineRequest, edits: number): MachineSt
         if (isFirst || !document.hidden) state.value = { response: await call(AccessService.getMachine, request) };
         if (isFirst) markAsRecent(request.leaf);
       } catch (error) {
-        const status = error instanceof RequestFailedError ? error.status : 0;
-        const problem =
-          status === NOT_IMPLEMENTED ? 'Upgrade this root proxy to see machine details.' : errorMessage(error);
-        state.value = { response: status === NOT_FOUND ? undefined : state.value.response, problem };
+        const isGone = error instanceof RequestFailedError && error.status === NOT_FOUND;
+        state.value = { response: isGone ? undefined : state.value.response, problem: errorMessage(error) };
       }
       if (!isStopped) timer = window.setTimeout(() => void refresh(), REFRESH_MS);
     };

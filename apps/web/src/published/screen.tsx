@@ -3,19 +3,17 @@ import type { user } from '@xylem/wire/admin';
 import { useMemo } from 'preact/hooks';
 import { fetchPublications } from '../administration/lists.ts';
 import { CommandButton } from '../commands/command-button.tsx';
-import { createListQuery } from '../commands/list-query.ts';
 import { PUBLISH_PORT, unpublishPort } from '../commands/recipes.ts';
 import { UserLink } from '../people/links.tsx';
 import { session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { QueryResult } from '../ui/query.tsx';
-import type { Query } from '../ui/query.tsx';
+import { Query, QueryResult } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 
 /** Creates the query for each screen instead of caching it globally, because the list depends on the signed-in user. */
 export function usePublications(): Query<readonly user.Publication[]> {
-  return useMemo(() => createListQuery(fetchPublications, 'xylem publish ls'), []);
+  return useMemo(() => new Query(fetchPublications), []);
 }
 
 /** Lists the user's published ports and host names. Administrators and auditors see those of all users. */

@@ -22,8 +22,7 @@ export async function fetchOwners(
     const pages = await fetchAllPages((page) => call(ResourceService.listResourceOwners, { ...page, kind, name }));
     return new Map(pages.flatMap(({ resources }) => resources.map((each) => [each.name, each.owner])));
   } catch (error) {
-    // Older registries lack this method. Other failures can be ignored too, because the separate request for the
-    // resources then fails as well.
+    // The separate request for the resources fails too, and reports the error.
     if (error instanceof RequestFailedError) return new Map();
     throw error;
   }

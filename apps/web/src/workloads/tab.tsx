@@ -6,20 +6,19 @@ import type { workload } from '@xylem/wire/admin';
 import type { ComponentProps } from 'preact';
 import { fetchApiKeys, fetchServiceAccounts, fetchWorkloadRules } from '../administration/lists.ts';
 import { CommandButton } from '../commands/command-button.tsx';
-import { createListQuery } from '../commands/list-query.ts';
 import * as recipes from '../commands/recipes.ts';
 import { GroupTags, UserLink } from '../people/links.tsx';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { QueryResult } from '../ui/query.tsx';
+import { Query, QueryResult } from '../ui/query.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { EXPIRY_WARNING_MS } from '@xylem/status/problems';
 
-const accounts = createListQuery(fetchServiceAccounts, 'xylem service-accounts ls');
-const keys = createListQuery(fetchApiKeys, 'xylem api-keys ls');
-const rules = createListQuery(fetchWorkloadRules, 'xylem workload-rules ls');
+const accounts = new Query(fetchServiceAccounts);
+const keys = new Query(fetchApiKeys);
+const rules = new Query(fetchWorkloadRules);
 
 function Change(props: Omit<ComponentProps<typeof CommandButton>, 'onClose'>) {
   const refresh = (): void => void Promise.all([accounts.refresh(), keys.refresh(), rules.refresh()]);

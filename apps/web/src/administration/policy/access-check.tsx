@@ -44,11 +44,7 @@ export function AccessCheck() {
       groups: [],
       login,
     };
-    verdict.value = await call(AdminService.checkPolicy, request).then(
-      // An older registry ignores `login`, so check here that this account is among the allowed accounts.
-      (answer) => ({ ...answer, allowed: answer.allowed && (login === undefined || answer.logins.includes(login)) }),
-      errorMessage,
-    );
+    verdict.value = await call(AdminService.checkPolicy, request).catch(errorMessage);
   };
   return (
     <form
