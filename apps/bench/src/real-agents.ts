@@ -27,7 +27,7 @@ export class RealAgents {
   /**
    * Starts one process, whose agents connect at the first `settle`.
    *
-   * @param checkout The source tree of the agents, which may be that of release 0.6.
+   * @param checkout The source tree of the agents, which may be that of an earlier release.
    */
   async start(root: string, first: number, count: number, checkout = REPOSITORY): Promise<void> {
     const dir = join(this.#rig.directory, `fleet-${first}`);

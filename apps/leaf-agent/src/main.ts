@@ -94,7 +94,7 @@ function hasSupervisor(): boolean {
 }
 
 async function startAgent(config: AgentConfig): Promise<RunningService> {
-  // This case occurs if the configuration uses the `tls` keys of release 0.1. `identity.dir` is then known only after
+  // This case occurs if the configuration uses the deprecated `tls` keys. `identity.dir` is then known only after
   // the whole configuration is loaded.
   if (isDiscarding) return discard(config).then(() => process.exit(0));
   if (config.upgrade.enabled && role === undefined) return supervise(config);

@@ -81,8 +81,8 @@ async function probeAddress(
  */
 async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProxy | undefined> {
   const url = proxyFile === undefined ? undefined : await readSecret(proxyFile, 'URL of an HTTP proxy');
-  // In release 0.2, `xylem join` wrote the proxy URL to a file named `http-proxy`. It added https:// to a URL without a
-  // scheme, even though such a proxy does not use TLS.
+  // An earlier `xylem join` added https:// to a URL without a scheme in the file `http-proxy`, even though such a proxy
+  // does not use TLS.
   const allowPlainCredentials = basename(proxyFile ?? '') === 'http-proxy';
   try {
     return url === undefined ? httpProxyFor(root) : new HttpProxy(url.reveal(), { allowPlainCredentials });

@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { AuditEntry } from '@xylem/audit';
-import { StatusError } from '@xylem/grpc';
 import { eventually } from '@xylem/testkit/eventually';
 import type { tunnel } from '@xylem/wire';
 import { AuditEventQueue } from './queue.ts';
@@ -92,13 +91,13 @@ test('a crash during an outage and a damaged file are reported as gaps', (t) => 
 
 test('events wait for a root proxy that accepts them, also across a restart', async (t) => {
   const file = queueFile(t);
-  const older = fakeTunnel('p1', () => {
-    throw new StatusError(12, 'unknown method');
+  const failing = fakeTunnel('p1', () => {
+    throw new Error('the disk is full');
   });
-  const first = startReporter(t, file, [older]);
+  const first = startReporter(t, file, [failing]);
   first.reporter.record(CREATED);
   first.reporter.record({ ...CREATED, kind: 'dial.allowed' });
-  assert.deepEqual(await once(first.problems, 'problem'), ['root proxy p1 needs an upgrade']);
+  assert.deepEqual(await once(first.problems, 'problem'), ['root proxy p1 failed: the disk is full']);
   first.reporter.close();
   assert.equal(first.local.length, 2);
 

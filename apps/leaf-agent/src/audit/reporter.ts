@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { AGENT_EVENT_KINDS } from '@xylem/audit';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { backoffMs, errorMessage } from '@xylem/base';
-import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import { AuditEventQueue } from './queue.ts';
@@ -28,7 +27,6 @@ const CALL_MS = 5_000;
 const RETRY = { minMs: 250, maxMs: 15_000 } as const;
 /** Time allowed for delivery when the agent stops. */
 const FLUSH_MS = 1_000;
-const UNIMPLEMENTED = 12;
 
 export class AuditReporter implements Pick<AuditLog, 'record' | 'healthy'> {
   readonly #deps: AuditReporterDeps;
@@ -108,8 +106,7 @@ export class AuditReporter implements Pick<AuditLog, 'record' | 'healthy'> {
         // too.
         waitMs = Math.min(waitMs, Math.max(retryAfterMs, RETRY.minMs));
       } catch (error) {
-        const isOlder = error instanceof StatusError && error.code === UNIMPLEMENTED;
-        problem = `root proxy ${proxy} ${isOlder ? 'needs an upgrade' : `failed: ${errorMessage(error)}`}`;
+        problem = `root proxy ${proxy} failed: ${errorMessage(error)}`;
       }
     }
     return waitMs === Infinity ? { problem } : { retryAfterMs: waitMs };

@@ -118,7 +118,7 @@ export function restoreConnection(
     node.onReset = (reason, detail) => predecessors.send({ type: 'reset', id, reason, detail });
   const user = resumable.restore(snapshot);
   const { request, requester, issuedAtMs } = open.grant;
-  // Release 0.4 does not hand over the session's description, so derive defaults from the grant.
+  // The agent that this one upgrades may not hand over the session's description, so derive defaults from the grant.
   const since = new Date(issuedAtMs).toISOString();
   const target = `${request.node}:${formatPort(request.port)}`;
   const session = {

@@ -77,8 +77,7 @@ export class SupervisorSocket {
     announcement?.on('error', () => undefined).once('data', () => this.#able.add(child));
     const discard = this.planDiscard();
     if (discard === undefined) return child;
-    // Builds before 0.4 never collect parked connections, so reset the connections if the child does not announce
-    // itself.
+    // A child that does not announce itself will never collect the parked connections, so reset them.
     const late = setTimeout(() => this.#able.has(child) || this.#discard(), discard.afterMs).unref();
     child.once('exit', () => clearTimeout(late));
     return child;

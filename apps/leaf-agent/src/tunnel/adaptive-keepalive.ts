@@ -19,7 +19,7 @@ const START_SPREAD_MS = 20_000;
 const RESPONSE_MS = 10_000;
 /** Delay after an inconclusive probe. Each attempt costs a TLS handshake. */
 const RETRY = { minMs: 30_000, maxMs: 6 * 3_600_000 } as const;
-/** No idle timeout is this short, so an earlier error has another cause, such as an older root proxy. */
+/** No idle timeout is this short, so an earlier error has another cause. */
 const MIN_TIMEOUT_MS = 20_000;
 
 export interface AdaptiveKeepaliveDeps {

@@ -110,7 +110,7 @@ export class Lane implements DialTransport {
   receivedAt = performance.now();
   /** When this end first sent an `open` message or payload that no bytes from the peer have followed. */
   awaitedSince: number | undefined;
-  /** Whether the peer has ever answered `ping`. Releases before 0.7 do not. */
+  /** Whether the peer has ever answered `ping`. Older agents do not. */
   peerAnswersPings = false;
   readonly #stream: Duplex;
   readonly #reader: StreamReader;
@@ -201,7 +201,7 @@ export class Lane implements DialTransport {
     return this.#isClosed ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
   }
 
-  /** Whether the peer sends heartbeats, so that a long silence indicates a dead peer. Clients of 0.2 send none. */
+  /** Whether the peer sends heartbeats, so that a long silence indicates a dead peer. */
   get peerSendsHeartbeats(): boolean {
     return this.#peerSendsHeartbeats;
   }

@@ -67,7 +67,7 @@ export class HttpProxy {
     this.host = host.replace(/^\[|\]$/g, '');
     this.port = port === '' ? DEFAULT_PORTS[tls ? 'https' : 'http'] : Number(port);
     this.allowPlainCredentials = allowPlainCredentials;
-    // Release 0.2 used plain HTTP regardless of the scheme, so plain HTTP is tried as a fallback.
+    // An agent's stored setting may say https:// for a proxy without TLS, so plain HTTP is tried as a fallback.
     const second = { port: port === '' ? DEFAULT_PORTS.squid : this.port, tls: false, fallback: tls };
     this.endpoints = [{ port: this.port, tls, fallback: false }, ...(tls || port === '' ? [second] : [])];
     this.#authorization = username === '' ? undefined : `Basic ${encodeCredentials(username, password)}`;

@@ -5,16 +5,10 @@
 
 export const RECORDING_ID = /^\d{8}T\d{6}-[a-z0-9]{8}$/;
 
-/**
- * The kind of signer that an ID encodes. `nobody` is used for the IDs of part files, and for unsigned recordings made
- * before 0.5.
- */
+/** The kind of signer that an ID encodes. `nobody` is used for the IDs of part files and of unsigned recordings. */
 export type RecordingSigner = 'agent' | 'proxy' | 'nobody';
 
-/**
- * The character at MARK_INDEX of an ID identifies the signer. IDs of unsigned files, including all IDs from 0.2 and
- * 0.3, have a hexadecimal digit there.
- */
+/** The character at MARK_INDEX of an ID identifies the signer. IDs of unsigned files have a hexadecimal digit there. */
 const MARKS = { agent: 's', proxy: 'p' } as const;
 const MARK_INDEX = 16;
 const RANDOM_CHARACTERS = 8;

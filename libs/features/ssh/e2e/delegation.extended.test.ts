@@ -104,7 +104,7 @@ test('a printed SSH configuration uses the delegated login', async () => {
   await assertConfined('ssh -F printed');
 });
 
-for (const name of ['0.4', '0.5', '0.6'])
+for (const name of ['0.4', '0.8'])
   test(`the SSH configuration that ${name} installed uses the delegated login`, async () => {
     await run(`${(await shippedReleaseCommand(findRelease(name))).join(' ')} ssh-config --install`);
     await assertConfined('ssh');

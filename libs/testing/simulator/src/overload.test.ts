@@ -7,7 +7,7 @@ test('an overload ends by itself, and more load does not slow the return of agen
   assert.equal(checkOverload(1), undefined);
 });
 
-test('release 0.6 violates this property', () => {
-  const { violation } = detectPlantedBug('handshakes and retries have fixed rates, as in release 0.6', 1);
+test('fixed rates of handshakes and retries violate this property', () => {
+  const { violation } = detectPlantedBug('handshakes and retries have fixed rates', 1);
   assert.equal(violation?.invariant, 'L16');
 });

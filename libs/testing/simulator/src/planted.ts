@@ -146,7 +146,7 @@ const FIXED_RETRY = leaf(() => {
 
 /** Bugs that show only on a finite CPU. */
 const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
-  'handshakes and retries have fixed rates, as in release 0.6': { ...FIXED_RATE, ...FIXED_RETRY },
+  'handshakes and retries have fixed rates': { ...FIXED_RATE, ...FIXED_RETRY },
   'agents do not back off under overload': FIXED_RETRY,
 };
 

@@ -44,7 +44,7 @@ export interface OwnerState {
   readonly open: SiteSwitch['open'];
   readonly lock: LockSettings | undefined;
   readonly problems: readonly string[];
-  /** Restrictions that exist only in the running agent's memory. Release 0.5 does not report them. */
+  /** Restrictions that exist only in the running agent's memory. An older agent does not report them. */
   readonly unsaved?: UnsavedRestrictions;
 }
 

@@ -22,7 +22,7 @@ const MAX_NAMED = 5;
 const BORROW_MS = 3_000;
 
 /**
- * Lists the user's nodes, and those that the user can request. Older root proxies omit the latter.
+ * Lists the user's nodes, and those that the user can request.
  *
  * @param leaf The site to list, or an empty string for all sites.
  */

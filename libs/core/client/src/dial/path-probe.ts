@@ -61,7 +61,7 @@ export function selectPath(usual: PathProbe | undefined, others: readonly PathPr
   return best === usual ? undefined : best?.address;
 }
 
-/** Resolves with undefined if the root proxy is unreachable, or too old to support FindPath. */
+/** Resolves with undefined if the root proxy is unreachable. */
 async function probePath(
   { root, domain }: ClientConfig,
   tls: TlsSource,

@@ -117,7 +117,7 @@ function describeRemedy(site: string, known: readonly AllowedSigner[], proof: Ss
     const command = `xylem site pin ${site} ${sshKeyLine(proof.key.plain, '').trim()}`;
     return `if xylem site status on the site's machine shows the new key, accept it: ${command}`;
   }
-  const causes = 'a proof needs a locked site, and release 0.7 on its agent and on the root proxies';
+  const causes = 'a proof needs a locked site, and an agent of release 0.7 or later';
   if (known.length === 0) return `${causes}; to allow such sites again: xylem site pin --no-strict`;
   return `${causes}; to connect without one: xylem site unpin ${site}`;
 }

@@ -45,7 +45,7 @@ export function renderHandoverSettings(directory: string): { readonly unit: stri
   const name = handoverSocketName(directory);
   const service = `TemporaryFileSystem=${SOCKETS}:ro
 BindPaths=-${socketPath(directory)}
-# On a restart the agent hands its connections over. One that does not handle SIGUSR2, such as 0.3, drains instead.
+# On a restart the agent hands its connections over. One that does not handle SIGUSR2 drains instead.
 RestartKillSignal=SIGUSR2
 KillMode=mixed
 ExecStop=-+/bin/sh -c '${DRAIN_IF_UNABLE}'

@@ -126,8 +126,8 @@ export function readPorts(answer: string): readonly number[] {
 }
 
 /**
- * Returns the default name of an agent or root proxy. Up to release 0.4, a machine whose host name is not a valid name
- * joined as `host`, and it keeps that name if its identity is in `directory`.
+ * Returns the default name of an agent or root proxy. Earlier releases named a machine `host` if its host name is not a
+ * valid name, and it keeps that name if its identity is in `directory`.
  */
 export function defaultMemberName(directory: string): string {
   const hasJoinedAsHost = readIdentityMetadata(directory)?.identity.endsWith('/host') === true;

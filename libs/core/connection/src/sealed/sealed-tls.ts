@@ -17,7 +17,7 @@ import { SessionOffer, VerifiedPeriod } from '../tls-sessions.ts';
 import { buildTicketHello, ticketProtocols } from './ticket.ts';
 
 /**
- * A TLS session ticket of at most this size is only a session ID, and cannot be resumed. Agents up to 0.4 send such
+ * A TLS session ticket of at most this size is only a session ID, and cannot be resumed. Older agents send such
  * tickets.
  */
 const SESSION_ID_BYTES = 32;

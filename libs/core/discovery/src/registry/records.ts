@@ -92,7 +92,7 @@ export const MEMBERSHIP_PREFIX = '/xylem/v1/';
 /** First key after the prefix. */
 export const MEMBERSHIP_PREFIX_END = '/xylem/v10';
 
-/** Site proxies and their claims have keys of their own, which registries of release 0.7 and earlier ignore. */
+/** Site proxies and their claims have keys of their own. */
 export const SITE_PREFIX = `${MEMBERSHIP_PREFIX}site-`;
 
 export function choosePrefix({ site }: { readonly site?: string | undefined }): string {

@@ -25,9 +25,7 @@ export interface Sources {
   readonly searchAudit?: (request: access.SearchAuditRequest) => Promise<access.SearchAuditResponse>;
   /** Calls a registry as an administrator or an auditor. */
   readonly registry?: Call;
-  /**
-   * Whether an error means that the method is unavailable, as in an older release or a registry with an external CA.
-   */
+  /** Whether an error means that the method is unavailable, as in a registry with an external CA. */
   readonly isUnsupported?: (error: unknown) => boolean;
 }
 

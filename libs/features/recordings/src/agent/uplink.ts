@@ -23,7 +23,6 @@ const REPEAT_MS = 60_000;
  * UNIMPLEMENTED.
  */
 const REFUSALS: ReadonlySet<number> = new Set([3, 9, 12]);
-const UNIMPLEMENTED = 12;
 const MAX_REMEMBERED = 16;
 
 /** Uploads one recording. It keeps using the same root proxy until that root proxy fails. */
@@ -78,7 +77,7 @@ export class RecordingUplink {
         return await this.#storeAt(tunnel, batch);
       } catch (error) {
         if (!(error instanceof StatusError) || !REFUSALS.has(error.code)) failure = errorMessage(error);
-        else refusals.push(error.code === UNIMPLEMENTED ? `root proxy ${tunnel.proxy} needs an upgrade` : error.detail);
+        else refusals.push(error.detail);
       }
     }
     throw tunnels.length > 0 && refusals.length === tunnels.length

@@ -47,13 +47,7 @@ export class RecordingsClient {
 
   /** Rejects with a CommandError. */
   static connect<T>(flags: ConnectionFlags, run: (client: RecordingsClient) => Promise<T>): Promise<T> {
-    return withRootProxy(loadClientConfig(flags), (root) =>
-      run(new RecordingsClient(root, flags)).catch((cause: unknown) => {
-        if (!isUnimplemented(cause)) throw cause;
-        const problem = 'the root proxy is too old to serve recordings to the CLI; upgrade it, or use the web UI';
-        throw new CommandError(STATUS.failed, problem, { cause });
-      }),
-    );
+    return withRootProxy(loadClientConfig(flags), (root) => run(new RecordingsClient(root, flags)));
   }
 
   /** The root proxies also search each page for `text`, unless it is empty. */

@@ -67,9 +67,8 @@ async function identify({ authorizer, getUserId }: Playback, user: string, sourc
   // auditor.
   if (authorizer.mayAudit(user)) return { user, source, userId: undefined, userCreatedAtMs: Number.MAX_SAFE_INTEGER };
   const { userId, createdAtMs } = await getUserId(user).catch((cause: unknown) => {
-    const isOld = cause instanceof StatusError && cause.code === status.UNIMPLEMENTED;
-    const why = isOld ? 'the registry needs an upgrade; use the web UI' : 'no registry is reachable; try again soon';
-    throw new StatusError(status.UNAVAILABLE, `cannot tell which recordings are yours, because ${why}`, { cause });
+    const detail = 'cannot tell which recordings are yours, because no registry is reachable; try again soon';
+    throw new StatusError(status.UNAVAILABLE, detail, { cause });
   });
   return { user, source, userId, userCreatedAtMs: Number(createdAtMs) };
 }

@@ -268,7 +268,6 @@ async function logInBySsh(
       ['mfa-missing', 'sign-on-required', 'unavailable'].includes(error.code)
     )
       throw error;
-    // An older root proxy ignores the challenge, but still rejects the login because the token is missing.
     if (error.challenge !== undefined) return { user, accessToken: '', mfaChallenge: JSON.stringify(error.challenge) };
     throw new RegistryRequestError('denied', error.message);
   }

@@ -50,8 +50,8 @@ export class ClusterRecordings {
           : this.#ask(name, RecordingPeerService.listOwnFiles, { viewer, filter }, PEER_MS));
         answered.push(name);
         return { ...page, files: page.files.map((file) => ({ ...file, proxy: name, isArchived: false })) };
-      } catch (error) {
-        silent.push({ name, detail: describeSilence(name, error) });
+      } catch {
+        silent.push({ name, detail: describeSilence(name) });
         return { files: [], nextPageToken: '' };
       }
     });
@@ -89,7 +89,7 @@ export class ClusterRecordings {
       if (cause instanceof StatusError && cause.code === status.NOT_FOUND) throw cause;
       if (holder === BUCKET && !(cause instanceof BucketError)) throw cause;
       const detail =
-        holder === BUCKET ? local.describeBucketFailure(errorMessage(cause), viewer) : describeSilence(holder, cause);
+        holder === BUCKET ? local.describeBucketFailure(errorMessage(cause), viewer) : describeSilence(holder);
       throw new StatusError(status.UNAVAILABLE, detail, { cause });
     }
   }
@@ -138,8 +138,6 @@ export class ClusterRecordings {
  * Describes a failed call to a peer for the user. The cause is omitted because it contains internal addresses; the root
  * proxy's log has it.
  */
-function describeSilence(name: string, error: unknown): string {
-  return error instanceof StatusError && error.code === status.UNIMPLEMENTED
-    ? `root proxy ${name} needs an upgrade, and until then only the web UI shows its recordings`
-    : `root proxy ${name} did not respond`;
+function describeSilence(name: string): string {
+  return `root proxy ${name} did not respond`;
 }

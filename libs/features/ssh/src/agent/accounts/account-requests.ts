@@ -16,8 +16,8 @@ const UPDATE_TIMEOUT_MS = 30_000;
 const responseSchema = z.object({
   error: z.string().optional(),
   /**
-   * Why an update failed. This is separate from `error`, which means that the helper refused the request, as the helper
-   * of release 0.3 does for every update.
+   * Why an update failed. This is separate from `error`, which means that the helper refused the request. A remote
+   * upgrade does not replace the helper, so it may be too old to know updates.
    */
   failure: z.string().optional(),
   change: accountChangeSchema.optional(),

@@ -2,7 +2,7 @@
  * Xylem keeps metadata ("marks") about each account that it created in the account's comment (GECOS) in /etc/passwd:
  * `Xylem user carol,,,,id=0123456789abcdef site=berlin`. One useradd or usermod call updates both the account and its
  * comment, and userdel removes both. Only root can change the first and last of the comment's comma-separated fields.
- * Release 0.3 wrote only the first field.
+ * An account that an earlier release created may have only the first field.
  */
 import { readFile } from 'node:fs/promises';
 import { isUserName } from '@xylem/base';

@@ -179,8 +179,7 @@ export class RecordingSshServer {
     login: string,
   ): Promise<LoginCertificate | undefined> {
     if (ticket === '' || !privileges.some(({ name }) => name === undefined || name === login)) return undefined;
-    // The registry audits the delegated login's name. Pass the name in the ticket's comment, because older registries
-    // reject unknown fields.
+    // The registry audits the delegated login's name, which it reads from the ticket's comment.
     const comment = request.delegation === undefined ? 'ticket' : `delegate=${request.delegation.name}`;
     const line = [...ticket.split(' ', 2), comment].join(' ');
     return this.#certificates.get(formatTarget(request), line, login).catch((error: unknown) => {

@@ -17,8 +17,8 @@ const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
 `;
 
 const SPARE_KEYS_HINT = `# Of the keys with the same comment, only the first is in use. The others take over if
-# you replace the SSH keys, or roll the server back to release 0.6. If the site's name
-# was reused, the last one is the removed site's key, which only release 0.6 uses.
+# you replace the SSH keys. If the site's name was reused, the last one is
+# the removed site's key, which signs nothing.
 `;
 
 /** Returns the comments that go to standard error before the keys. */

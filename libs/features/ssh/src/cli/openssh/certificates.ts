@@ -72,7 +72,7 @@ export async function sshLogin(
   return issued;
 }
 
-/** Requests one account explicitly, so that the registry audits the denial. Older registries reject this request. */
+/** Requests one account explicitly, so that the registry audits the denial. */
 function askForAccount(
   identityDir: string,
   target: string,

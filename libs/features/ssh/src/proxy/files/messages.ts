@@ -20,7 +20,7 @@ export interface Listing {
 }
 
 export type FilesLogin =
-  /** `logins` lists the accounts that the policy grants. Older root proxies omit it. */
+  /** `logins` lists the accounts that the policy grants. */
   | { readonly kind: 'open'; readonly login: string; readonly logins?: readonly string[] }
   /** The node rejected the certificate and requires a password or key. */
   | { readonly kind: 'login'; readonly login: string; readonly problem: string; readonly banner?: string }

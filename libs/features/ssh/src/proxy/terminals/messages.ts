@@ -71,7 +71,7 @@ export interface ShellSummary {
   readonly proxy: string;
   readonly id: string;
   readonly login: string;
-  /** The accounts that the policy granted when the session opened. Older root proxies omit it. */
+  /** The accounts that the policy granted when the session opened. */
   readonly logins?: readonly string[];
   /** Address of the SSH server, such as `web.berlin:22`. */
   readonly address: string;
