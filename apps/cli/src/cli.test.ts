@@ -436,7 +436,7 @@ describe('xylem', () => {
     assert.equal(elsewhere.status, 1);
     assert.match(
       elsewhere.out,
-      /connected, but it does not support this request; check that the address is a root proxy's public port \(listen, default 7200\)\n$/,
+      /connected, but it does not support this request; check that the address is a root proxy's public port \(listen, default 7200\), and that its release is [\d.]+ or later\n$/,
     );
   });
 

@@ -153,12 +153,11 @@ async function completeTargets(self: Command, typed: readonly string[]): Promise
 function readScope(
   targets: string[],
   { label: labels, rule }: RequestFlags,
-): Pick<NewRequest, 'target' | 'targets' | 'labels' | 'wholeRule'> {
+): Pick<NewRequest, 'targets' | 'labels' | 'wholeRule'> {
   if (labels !== undefined && targets.length > 0)
     throw new CommandError(STATUS.usage, 'a request is for nodes or for --label, not both; make two requests');
   for (const target of targets) readTarget(target);
-  // Registries of release 0.3 accept only `target`.
-  if (targets.length > 0) return targets.length === 1 ? { target: targets[0] } : { targets };
+  if (targets.length > 0) return { targets };
   if (labels !== undefined) {
     readLabelInput(() => parseLabelSelector(labels));
     return { labels };

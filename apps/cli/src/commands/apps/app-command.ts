@@ -1,7 +1,5 @@
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { Command } from 'commander';
@@ -12,21 +10,12 @@ type AddCommand = (
   run: (registry: Registry, self: Command) => Promise<string>,
 ) => Command;
 
-/**
- * Returns a function that adds an administrator's command to `group`. The command prints the result of `run`.
- *
- * @param tooOld The error for a registry that lacks a method.
- */
-export function createCommandAdder(group: Command, terminal: Terminal, tooOld: string): AddCommand {
-  const explain = (error: unknown): never => {
-    throw isUnimplemented(error) ? new CommandError(STATUS.protocol, tooOld) : error;
-  };
+/** Returns a function that adds an administrator's command to `group`. The command prints the result of `run`. */
+export function createCommandAdder(group: Command, terminal: Terminal): AddCommand {
   return (usage, description, run) => {
     const command = withAdminOptions(group.command(usage))
       .description(description)
       .option(...JSON_OPTION);
-    return command.action(() =>
-      printFromRegistry(terminal, command, (registry) => run(registry, command).catch(explain)),
-    );
+    return command.action(() => printFromRegistry(terminal, command, (registry) => run(registry, command)));
   };
 }

@@ -15,6 +15,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { withProgress } from '@xylem/client/terminal/progress';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { selectSharingClient } from '../../shared/admin/local-admin.ts';
 import { awaitCertificate } from './certificate.ts';
 import { checkApp } from './checks.ts';
@@ -71,11 +72,7 @@ export function addAppsCommand(program: Command, terminal: Terminal): void {
     'after',
     EXAMPLES,
   );
-  const add = createCommandAdder(
-    group,
-    terminal,
-    'the registry is too old for xylem apps; upgrade it, or edit apps in the policy with xylem policy get and set',
-  );
+  const add = createCommandAdder(group, terminal);
   const put = (registry: Registry, self: Command): Promise<string> => putApp(registry, self, terminal);
   withAppOptions(add('add <host> <node.site:port>', 'add an app, and check its name, certificate and upstream', put));
   add('ls', 'list all apps; to see only those that you may open, run xylem ls', listApps);
@@ -221,10 +218,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
   );
   if (app === undefined) throw new CommandError(STATUS.protocol, 'the registry did not describe the app');
   if (portUserCount === undefined && 'openTo' in self.opts())
-    throw new CommandError(
-      STATUS.failed,
-      'the registry is too old for --open-to and ignored it, but made all other changes; upgrade the registry',
-    );
+    throw outdatedServerError('--open-to was ignored, but all other changes were made');
   const login =
     selectAdminDirectory(adminFlags(self)) === undefined ? loadClientConfig(connectionFlags(self)) : undefined;
   const findings = await checkApp(app, root, login);

@@ -22,7 +22,7 @@ export async function awaitCertificate(
   const isPending = (): boolean => response.app?.certificateState === 'pending';
   // Only a few attempts are allowed, so none is spent while DNS is wrong.
   const mayRetry = response.app?.certificateState === 'failed' && (await checkDns(host, response.root)).state === 'ok';
-  // An auditor may not retry, and an older registry cannot. The app then shows the time of the next attempt.
+  // An auditor may not retry. The app then shows the time of the next attempt.
   const retry = mayRetry
     ? await channel.unary(AdminService.retryAppCertificate, { host }, deadlineMs).catch(() => undefined)
     : undefined;

@@ -13,7 +13,7 @@ import { createCommandAdder } from './app-command.ts';
 import { readHost } from './app-host.ts';
 
 export function addHttp2Command(apps: Command, terminal: Terminal): void {
-  const add = createCommandAdder(apps, terminal, 'the server is too old for xylem apps http2; upgrade it');
+  const add = createCommandAdder(apps, terminal);
   add('http2', 'show or set whether browsers get HTTP/2 for apps and published hosts', showOrSet)
     .addArgument(new Argument('[state]', "default removes a host's own setting").choices(['on', 'off', 'default']))
     .argument('[host]', 'an app or published host (default: all that have no setting of their own)');
@@ -34,7 +34,7 @@ async function showOrSet({ channel, deadlineMs }: Registry, self: Command): Prom
   return `HTTP/2 to browsers: ${isEnabled ? 'on' : 'off'}\n${own.sort().join('')}`;
 }
 
-/** Returns the line of `xylem apps show` for an app whose browsers get HTTP/1.1. An older registry sends no setting. */
+/** Returns the line of `xylem apps show` for an app whose browsers get HTTP/1.1. */
 export function suggestHttp2(
   { host, options }: Pick<admin.App, 'host' | 'options'>,
   setting: access.Http2Setting | undefined,

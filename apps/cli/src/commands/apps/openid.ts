@@ -28,11 +28,7 @@ export function addOpenIdCommand(apps: Command, terminal: Terminal): void {
     'openid',
     "let an app sign its users in with Xylem's OpenID provider",
   ).addHelpText('after', EXAMPLE);
-  const add = createCommandAdder(
-    group,
-    terminal,
-    'the server is no OpenID provider; it needs release 0.8 and the built-in CA',
-  );
+  const add = createCommandAdder(group, terminal);
   const put = (registry: Registry, self: Command): Promise<string> => putClient(registry, self, terminal);
   add('add <host>', 'create a client for an app, and print its issuer, ID and secret', put).requiredOption(
     REDIRECT,

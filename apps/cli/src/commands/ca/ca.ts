@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { escapeUnprintable } from '@xylem/base';
+import { OUTDATED_SERVER_REMEDY, escapeUnprintable } from '@xylem/base';
 import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
@@ -142,7 +142,7 @@ function newSshKeyLines(replacement: admin.SshKeyReplacement | undefined): reado
 /** Says what a forward step means for SSH servers. */
 function sshStepLines({ phase, keepsSshKeys, newSshKeys }: admin.RotateAuthorityResponse): readonly string[] {
   if (keepsSshKeys === undefined)
-    return ['this registry is older than 0.7, so the last step changes the key that each SSH server must trust'];
+    return [`the last step changes the key that each SSH server must trust; ${OUTDATED_SERVER_REMEDY}`];
   if (newSshKeys !== undefined) return newSshKeyLines(newSshKeys);
   return phase === 'steady'
     ? ['the SSH keys are unchanged; if the old key was stolen, replace them with: xylem ca distrust']

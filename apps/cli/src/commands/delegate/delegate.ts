@@ -4,7 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, logOut, requestDelegations } from '@xylem/api';
+import { MAX_DELEGATED_TARGETS, createDelegation, logOut, requestDelegations } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
 import { errorMessage, escapeUnprintable, formatTarget, isName, parseDuration } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
@@ -253,8 +253,6 @@ function request({ identityDir }: ClientConfig, revoke?: string): Promise<readon
 }
 
 function explain(error: unknown, isChange: boolean): never {
-  if (error instanceof EnrolmentError && error.code === 'unknown')
-    throw new CommandError(STATUS.protocol, 'the registry is too old for delegated logins; upgrade it');
   throw toRegistryRequestError(error, isChange ? 'delegate ls' : undefined);
 }
 

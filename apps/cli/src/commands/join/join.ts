@@ -529,7 +529,7 @@ function agentConfig({ address, directory, nodes }: JoinPlan, identity: string):
 function writeProxy(directory: string, root: string): string {
   const url = httpProxyUrlFor(root);
   // The file name matters. In a file named http-proxy, the agent does not require TLS for an https:// URL, because
-  // release 0.2 added that prefix to URLs without a scheme.
+  // an earlier release added that prefix to URLs without a scheme.
   const [name, other] = /^https:\/\//i.test(url) ? ['https-proxy', 'http-proxy'] : ['http-proxy', 'https-proxy'];
   const file = join(directory, name);
   writeKeyFile(file, `${url}\n`);

@@ -78,7 +78,7 @@ export async function joinOrResume(options: JoinOptions): Promise<JoinResult> {
   const current = findIdentity(directory);
   const origin = current === undefined ? [] : [leafOf(current), ...listRootNames(current.material.ca)];
   const [digest, leaf, ...roots] = readUnfinished(directory)?.split('\n') ?? ['', ...origin];
-  // Release 0.6 recorded the key. That is ambiguous, because the running agent may renew its old identity with it.
+  // An earlier release recorded the key, which is ambiguous: the running agent may renew its old identity with it.
   const isRecorded = ({ material }: StoredIdentity): boolean =>
     [material.cert, material.key].some((pem) => digestJoin(options, pem) === digest);
   const onIssued = (certificate: string): void =>

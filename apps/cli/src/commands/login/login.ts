@@ -5,7 +5,7 @@ import { formatApproximateDuration } from '@xylem/status';
 import { EnrolmentError, ACCESS_TOKEN_FILE, authenticate, formatCaPin, fetchLoginMethods } from '@xylem/api';
 import { KeyFileError, hasIdentity } from '@xylem/pki';
 import type { EnrolmentAddress, Secret } from '@xylem/pki';
-import type { LoginMethods, LoginProof, LoginSigner, MfaPrompt, StoredLogin } from '@xylem/api';
+import type { LoginProof, LoginSigner, MfaPrompt, StoredLogin } from '@xylem/api';
 import { IdTokenError } from '@xylem/api/workloads';
 import { Option } from 'commander';
 import type { Command } from 'commander';

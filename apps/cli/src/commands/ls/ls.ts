@@ -12,7 +12,6 @@ import { loadClientConfig } from '@xylem/client/profiles/config';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import { selectNodes } from '@xylem/client/cluster/node-selection';
 import type { LabelledNode } from '@xylem/client/cluster/node-selection';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
 import type { SelectionFlags } from '@xylem/client/options/selection';
@@ -20,6 +19,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { markPartial } from '@xylem/client/terminal/partial';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { CliFeature } from '@xylem/client/feature';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { formatNetworkTable } from './networks.ts';
 import {
   createAccessEndFormatter,
@@ -96,8 +96,7 @@ function listRequestable(
   { json }: ListFlags,
   terminal: Terminal,
 ): void {
-  if (response.requestable === undefined)
-    throw new CommandError(STATUS.protocol, 'the root proxy does not list requestable nodes; upgrade it');
+  if (response.requestable === undefined) throw outdatedServerError('the root proxy lists no requestable nodes');
   const requestable = selectRequestable(response, selector, 'all').map(describeRequestableNode);
   const apps = describeRequestableApps(response, selector);
   const { omitted } = response.requestable;

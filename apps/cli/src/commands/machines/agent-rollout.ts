@@ -1,7 +1,7 @@
 /** Upgrades agents in waves. It performs no I/O of its own, apart from waiting. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { compareVersions } from '@xylem/base/versions';
-import { errorMessage } from '@xylem/base';
+import { SUPPORT_WINDOW, errorMessage } from '@xylem/base';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatAccessDuration } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
@@ -126,8 +126,10 @@ export async function rollOutUpgrade(
 function describeSessions(connected: upgrade.ConnectedAgent | undefined, release: AgentRelease): readonly string[] {
   const { agent = '', version = '', status } = connected ?? {};
   const kinds = 'recorded, database and kubectl sessions';
-  if (compareVersions(version, '0.5.0') < 0) return [`${agent}: version ${version} closes its ${kinds}, if it has any`];
-  if (status?.sessions === undefined) return [];
+  if (status?.sessions === undefined) {
+    const isOutdated = compareVersions(version, SUPPORT_WINDOW.agents) < 0;
+    return isOutdated ? [`${agent}: version ${version} may close its ${kinds}, if it has any`] : [];
+  }
   const { count, examples, deadlineMs } = status.sessions;
   const fate =
     compareVersions(version, release.version) > 0
@@ -227,7 +229,7 @@ class UpgradeWave {
     const status = connected?.status?.orderNonce === pending.nonce ? connected.status : undefined;
     pending.silenceDeadline = status === undefined ? Math.min(pending.silenceDeadline, now + restartMs) : Infinity;
     if (status === undefined) {
-      // Agents of release 0.3 forget an order if they restart before they finish downloading the new version.
+      // Older agents forget an order if they restart before they finish downloading the new version.
       if (connected?.status !== undefined && connected.status.nonce !== pending.nonce)
         return this.#finish(agent, 'failed', `restarted without finishing the upgrade (last state: ${pending.phase})`);
       // An agent may restart before any of its reports was polled.

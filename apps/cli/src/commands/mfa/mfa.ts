@@ -33,10 +33,8 @@ interface MfaFlags {
 export function addMfaCommands(program: Command, terminal: Terminal): void {
   const note = (text: string): void => terminal.note(text);
   const mfa = addCommandGroup(program, 'mfa', 'verify and manage your second factors');
-  const change = async (self: Command, action: string, flags: MfaFlags): Promise<AccountSummary> => {
-    await fetchFactors(loginDirectory(self));
-    return changeAccount(loginDirectory(self), { action }, flags, terminal);
-  };
+  const change = (self: Command, action: string, flags: MfaFlags): Promise<AccountSummary> =>
+    changeAccount(loginDirectory(self), { action }, flags, terminal);
   addAccountCommand(mfa, 'verify', 'verify a second factor, for nodes that require recent verification')
     .option('--code-file <file>', CODE_FILE_HELP)
     .action(async ({ codeFile }: MfaFlags, self: Command) => {
@@ -89,15 +87,11 @@ function rethrow(error: unknown): never {
   throw toAccountError(error);
 }
 
-type OwnFactors = NonNullable<AccountSummary['mfa']> & Pick<AccountSummary, 'passkeys'>;
+type OwnFactors = AccountSummary['mfa'] & Pick<AccountSummary, 'passkeys'>;
 
 async function fetchFactors(directory: string): Promise<OwnFactors> {
   const { mfa, passkeys } = await requestAccount(directory, {});
-  if (mfa !== undefined) return { ...mfa, passkeys };
-  throw new CommandError(
-    STATUS.unavailable,
-    'the registry is too old to support second factors; upgrade the root cluster',
-  );
+  return { ...mfa, passkeys };
 }
 
 function formatFactors({ totpAddedAtMs, recoveryCodesLeft, passkeys }: OwnFactors): string {

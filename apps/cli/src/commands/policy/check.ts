@@ -6,6 +6,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { fetchAgents } from '../../shared/admin/admin-lists.ts';
 
 export interface CheckPolicyOptions {
@@ -42,14 +43,12 @@ export async function checkPolicy(registry: Registry, options: CheckPolicyOption
     { ...request, login: account, app },
     registry.deadlineMs,
   );
-  if (app !== undefined && answer.app === undefined)
-    throw new CommandError(STATUS.protocol, "the registry is too old to check an app; check the app's node and port");
+  const ignoresAccount = account !== undefined && answer.allowed && !answer.logins.includes(account);
   if (account !== undefined && answer.database !== undefined)
     throw new CommandError(STATUS.usage, `${node}.${leaf} is a database; omit the account to list the user's roles`);
-  const { rule, logins, mfaMaxAgeSeconds, expiresAt, unknownTarget } = answer;
-  // An older registry ignores the account in the request, so check the account here too.
-  const allowed = answer.allowed && (account === undefined || logins.includes(account));
-  const reason = allowed === answer.allowed ? answer.reason : `${answer.reason}, but not as ${account}`;
+  if (ignoresAccount || (app !== undefined && answer.app === undefined))
+    throw outdatedServerError(`cannot check ${options.target}`);
+  const { allowed, reason, rule, logins, mfaMaxAgeSeconds, expiresAt, unknownTarget } = answer;
   const ends = logins.map((login, index) => [login, answer.loginExpiries[index]] as const).filter(([, end]) => end);
   const version = Number(answer.version);
   if (json) {

@@ -31,7 +31,7 @@ export async function diffPolicy(
     channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs),
     fetchAllPages((page) => channel.unary(AdminService.listUsers, { ...page, name: '' }, deadlineMs)),
     fetchAllPages((page) => channel.unary(AdminService.listIdentities, page, deadlineMs)),
-    // The labels and apps are used only for warnings, and older registries do not have them.
+    // The labels and apps are used only for warnings.
     fetchSiteLabels({ channel, deadlineMs }).catch(() => undefined),
     fetchAllPages((page) => channel.unary(AdminService.listApps, page, deadlineMs)).catch(() => []),
   ]);

@@ -94,9 +94,7 @@ function transferRates(one: access.LiveConnection, before: access.LiveConnection
 
 function describeEncryption({ sealed, endToEndSsh }: access.LiveConnection): string {
   if (sealed === true) return 'end to end (sealed)';
-  // An older root proxy does not report which connections are SSH.
-  if (endToEndSsh === undefined) return 'not sealed';
-  return endToEndSsh ? 'end to end (SSH)' : 'per hop';
+  return endToEndSsh === true ? 'end to end (SSH)' : 'per hop';
 }
 
 function formatJson({ connections, leftOut, omission }: access.ListConnectionsResponse): string {

@@ -4,7 +4,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { seemsInteractive } from '@xylem/client/options/interactive';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
@@ -43,10 +43,7 @@ export async function assertEmailStored(command: Command, name: string): Promise
   if (!command.getOptionValue('email')) return;
   const user = await withRegistry(adminFlags(command), (registry) => fetchUser(registry, name));
   if (user === undefined || user.details?.email !== undefined) return;
-  throw new CommandError(
-    STATUS.failed,
-    `the email address of ${name} was not saved: the registry is too old for --email; upgrade it`,
-  );
+  throw outdatedServerError(`the email address of ${name} was not saved`);
 }
 
 /**
@@ -57,19 +54,9 @@ async function chooseKeepPublications(command: Command, name: string, terminal: 
   const { keepPublications, yes, json } = command.opts<{ keepPublications?: true; yes?: true; json?: true }>();
   if (keepPublications !== true && (yes ?? json ?? !seemsInteractive())) return false;
   const answer = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
-    channel
-      .unary(AdminService.checkUserChange, { name, deactivate: false, groups: [] }, deadlineMs)
-      .catch((error: unknown) => {
-        if (!isUnimplemented(error)) throw error;
-      }),
+    channel.unary(AdminService.checkUserChange, { name, deactivate: false, groups: [] }, deadlineMs),
   );
-  if (answer?.canKeepPublications !== true) {
-    if (keepPublications !== true) return false;
-    throw new CommandError(
-      STATUS.failed,
-      'nothing was changed: the registry is too old for --keep-publications; upgrade it',
-    );
-  }
+  if (answer.canKeepPublications !== true) throw outdatedServerError('nothing was changed');
   if (keepPublications === true || answer.publications.length === 0) return keepPublications === true;
   terminal.note(`${escapeUnprintable(`${name} has published: ${answer.publications.join('; ')}`)}\n`);
   const question = 'remove these for good, because a credential may have been stolen?';

@@ -3,7 +3,6 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { canPrompt, promptYesNo } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -21,10 +20,7 @@ export async function confirmUserChange(
   terminal: Terminal,
 ): Promise<void> {
   const { warnings } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
-    channel.unary(AdminService.checkUserChange, change, deadlineMs).catch((error: unknown) => {
-      if (isUnimplemented(error)) return { warnings: [] };
-      throw error;
-    }),
+    channel.unary(AdminService.checkUserChange, change, deadlineMs),
   );
   for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
   if (warnings.length === 0 || command.opts<{ yes?: boolean }>().yes === true || !canPrompt()) return;

@@ -6,7 +6,6 @@ import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
@@ -311,12 +310,7 @@ async function updateUser(
 ): Promise<string> {
   const { name } = request;
   const deadlineMs = chooseDeadline(registry, request.password);
-  const answer = await registry.channel.unary(AdminService.updateUser, request, deadlineMs).catch((error: unknown) => {
-    if (!isUnimplemented(error)) throw error;
-    const remedy = `upgrade it, or replace whole lists with: xylem users add ${name} --replace`;
-    throw new CommandError(STATUS.failed, `${name} is unchanged: the registry is too old for users set; ${remedy}`);
-  });
-  const { user, warnings } = answer;
+  const { user, warnings } = await registry.channel.unary(AdminService.updateUser, request, deadlineMs);
   if ((before.hasPassword && request.password !== '') || request.removeSshKeys.length > 0)
     warnings.push(endedLoginsWarning(name));
   if (user?.disabled === true) warnings.push(stillDisabledWarning(name));

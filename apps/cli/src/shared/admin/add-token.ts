@@ -5,6 +5,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { isName, isProxyName, parseDuration, escapeUnprintable } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 
 /** A new join token, with an explanation to show to the administrator. */
 export interface AddedToken {
@@ -21,7 +22,7 @@ export async function withdrawToken(
   action: string,
 ): Promise<never> {
   await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
-  throw new CommandError(STATUS.failed, `no token was created: this registry cannot ${action}; upgrade it`);
+  throw outdatedServerError(`no token was created, because the registry cannot ${action}`);
 }
 
 interface AddTokenOptions {

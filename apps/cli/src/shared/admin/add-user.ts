@@ -4,7 +4,7 @@ import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { fetchUser } from './admin-lists.ts';
 
 export interface AddUserOptions {
@@ -64,10 +64,8 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     warnings,
     logins: stored,
   } = await registry.channel.unary(AdminService.putUser, request, deadlineMs);
-  if (logins !== undefined && stored === undefined) {
-    const problem = `user ${name} was saved without the requested SSH logins, because the registry is too old for --login`;
-    throw new CommandError(STATUS.failed, `${problem}; upgrade it, or list the logins in a policy rule`);
-  }
+  if (logins !== undefined && stored === undefined)
+    throw outdatedServerError(`user ${name} was saved without the requested SSH logins`);
   const dropped = before?.groups.filter((group) => groups?.every((kept) => normalizeGroupName(kept) !== group)) ?? [];
   if (dropped.length > 0) {
     const remedy = 'to add a group and keep the others, use: xylem users set --add-group';

@@ -10,7 +10,6 @@ export async function fetchUsers({ channel, deadlineMs }: Registry): Promise<rea
 
 export async function fetchUser({ channel, deadlineMs }: Registry, name: string): Promise<admin.User | undefined> {
   const { users } = await channel.unary(AdminService.listUsers, { pageSize: 1, pageToken: '', name }, deadlineMs);
-  // An older registry ignores the filter and returns all users.
   return users.find((user) => user.name === name);
 }
 
@@ -19,7 +18,7 @@ export async function hasUsers({ channel, deadlineMs }: Registry): Promise<boole
   return users.length > 0;
 }
 
-/** With `leaf`, a registry of 0.7 or later lists only that site. The same holds for the other lists. */
+/** With `leaf`, only that site is listed. The same holds for the other lists. */
 export async function fetchIdentities(
   { channel, deadlineMs }: Registry,
   leaf?: string,

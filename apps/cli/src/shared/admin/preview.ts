@@ -7,7 +7,6 @@ import type { AccessState } from '@xylem/policy/review';
 import { AdminService, ResourceService, fetchAllPages } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { listAccessChanges } from './access-changes.ts';
 import { fetchAgents, fetchUsers } from './admin-lists.ts';
@@ -25,10 +24,7 @@ export async function fetchAccessState(registry: Registry): Promise<FetchedState
   const [{ yaml }, users, siteLabels] = await Promise.all([
     registry.channel.unary(AdminService.getPolicy, { version: 0n }, registry.deadlineMs),
     fetchUsers(registry),
-    fetchSiteLabels(registry).catch((error: unknown) => {
-      if (isUnimplemented(error)) return new Map();
-      throw error;
-    }),
+    fetchSiteLabels(registry),
   ]);
   const read = readPolicy(yaml);
   const policy = read.ok ? read.policy : { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };

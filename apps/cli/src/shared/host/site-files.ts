@@ -90,15 +90,14 @@ export async function fetchSiteReport(
       if (report !== undefined && isApplied(report)) return report;
       problem = report ? 'it uses other settings' : `${url} answers with status ${response.status}`;
       if (response.status !== 404) continue;
-      problem += ', as agents before 0.5 do';
+      problem += ', as older agents do';
       break;
     } catch (error) {
       if (isRefused(error)) return undefined;
       if (!signal.aborted) problem = errorMessage(error);
     }
   }
-  const remedy =
-    'until the agent is restarted with release 0.5 or later, assume that the site is neither closed nor locked';
+  const remedy = 'until the agent is restarted with this release, assume that the site is neither closed nor locked';
   throw new CommandError(
     STATUS.unavailable,
     `the running agent does not confirm the site's state: ${problem}; ${remedy}`,

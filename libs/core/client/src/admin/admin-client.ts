@@ -1,4 +1,4 @@
-import { BUSY_RETRY_MS } from '@xylem/base';
+import { BUSY_RETRY_MS, OUTDATED_SERVER_REMEDY } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
@@ -98,7 +98,7 @@ export function toAdminError(error: unknown, route: RouteKind): unknown {
       return fromGrpcError(
         'the registry',
         error,
-        'the address may belong to a root proxy, an older version, or a registry that uses an external CA (tls.*)',
+        `unless the address belongs to a root proxy or the registry uses an external CA (tls.*), ${OUTDATED_SERVER_REMEDY}`,
       );
     case PERMISSION_DENIED:
       return fromGrpcError('the registry', error, denialRemedy(error, route));
@@ -111,7 +111,7 @@ function connectRemedy({ stage, reason }: ConnectError, { adminDir, isThroughRoo
   if (reason === 'packet-size') return 'then run this command again';
   if (isThroughRootProxy) {
     return stage === 'tls'
-      ? 'the registry may be down, or too old to accept administration commands from a logged-in user; try xylem doctor, or run this command on the server'
+      ? 'the registry may be down; try xylem doctor, or run this command on the server'
       : 'try: xylem doctor';
   }
   // A registry closes new connections when it is out of file descriptors.

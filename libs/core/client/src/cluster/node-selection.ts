@@ -10,6 +10,7 @@ import {
 import type { LabelSelector, Labels } from '@xylem/policy/labels';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
+import { outdatedServerError } from './status-error.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
 export interface LabelledNode {
@@ -45,12 +46,8 @@ export interface SelectedNodes {
 /** Returns the listed nodes that match. Throws a CommandError if the selector needs labels that the response lacks. */
 export function selectNodes(response: access.ListNodesResponse, selection: NodeSelection): SelectedNodes {
   const { selector, includesReported } = selection;
-  if (selector.length > 0 && response.labels === undefined) {
-    throw new CommandError(
-      STATUS.failed,
-      'cannot select by --label: the root proxy sent no labels; upgrade the root proxies and registries',
-    );
-  }
+  if (selector.length > 0 && response.labels === undefined)
+    throw outdatedServerError('cannot select by --label, because the root proxy sent no labels');
   const all = listLabelledNodes(response);
   const matchesReported = ({ labels, reportedLabels }: LabelledNode): boolean =>
     matchesLabelSelector(selector, { ...reportedLabels, ...labels });

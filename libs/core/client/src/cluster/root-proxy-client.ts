@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { errorCode, errorMessage } from '@xylem/base';
+import { SUPPORT_WINDOW, errorCode, errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
@@ -174,7 +174,8 @@ export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
 
 /** Returns a remedy for errors caused by a wrong port or certificate, and an empty string for other errors. */
 export function rootProxyRemedy({ code, reason, detail }: StatusError): string {
-  if (code === UNIMPLEMENTED) return "check that the address is a root proxy's public port (listen, default 7200)";
+  if (code === UNIMPLEMENTED)
+    return `check that the address is a root proxy's public port (listen, default 7200), and that its release is ${SUPPORT_WINDOW.servers} or later`;
   if (code !== PERMISSION_DENIED) return '';
   const cause = reason ?? legacyRootProxyReason(detail);
   return cause === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(cause);

@@ -1,4 +1,4 @@
-import { escapeUnprintable } from '@xylem/base';
+import { OUTDATED_SERVER_REMEDY, escapeUnprintable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
@@ -38,7 +38,12 @@ export function fromGrpcError(who: string, error: StatusError, remedy = ''): Com
   return new CommandError(status, remedy === '' ? message : `${message}; ${remedy}`, { cause: error });
 }
 
-/** Reports whether a call failed because the server lacks the method, as an older release may. */
+/** Returns the error for a response that shows that the server is below the support window. */
+export function outdatedServerError(consequence: string): CommandError {
+  return new CommandError(STATUS.protocol, `${consequence}; ${OUTDATED_SERVER_REMEDY}`);
+}
+
+/** Reports whether a call failed because the server lacks the method, as a registry with an external CA may. */
 export function isUnimplemented(error: unknown): boolean {
   return error instanceof StatusError && error.code === UNIMPLEMENTED;
 }
