@@ -1,7 +1,7 @@
 import { outcomeFromWire } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { toPrintableAscii } from '@xylem/base';
-import { AGENT_RECORDING, readDenialReason, APP_RULES } from '@xylem/policy';
+import { readDenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { DialAccessRequest } from '@xylem/proxy/auth/authorizer';
@@ -38,17 +38,9 @@ export class NextHopDialler {
     const { leaf, node } = pending.request;
     pending.port = port;
     tunnel.use(1);
-    // Check the policy again, because the port, the kind of node and the agent's capabilities depend on the tunnel.
-    const dial = describeDialThrough(tunnel, pending.request, port);
-    const denial = this.#deps.authorizer.refusal(dial);
+    // Check the policy again, because the port and the kind of node depend on the tunnel.
+    const denial = this.#deps.authorizer.refusal(describeDialThrough(tunnel, pending.request, port));
     if (denial !== undefined) return { outcome: 'denied', ...denial };
-    const { app, ...forPort } = pending.request.userRequest;
-    // An older agent decides by the port, and its own denial would hide the cause.
-    if (app !== undefined && tunnel.hello.capabilities?.names.includes(APP_RULES) !== true) {
-      const detail = `the agent of ${leaf}/${tunnel.hello.agent} is too old for the rules of ${app}; ask an administrator to upgrade it`;
-      if (this.#deps.authorizer.refusal({ ...dial, userRequest: forPort }))
-        return { outcome: 'denied', reason: 'other', detail };
-    }
     const open = { target: { leaf, node, port }, hops: 0, user: '' };
     const wasResponsive = !tunnel.isUnresponsive;
     const answer = await this.sendOpenRequest(pending, { kind: 'tunnel', tunnel }, open);
@@ -127,7 +119,9 @@ export class NextHopDialler {
       pending.lane = undefined;
       this.releaseLane(route, lane);
     }
-    const reason = outcome === 'denied' ? readDenialReason(response) : undefined;
+    const reported = outcome === 'denied' ? readDenialReason(response) : undefined;
+    // This code tells the previous hop that no agent has seen the dial, so an agent must not be able to send it.
+    const reason = reported === 'agent-too-old' && route.kind === 'tunnel' ? 'other' : reported;
     return { outcome, reason, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
   }
 
@@ -170,17 +164,16 @@ function deadlineMargin(leftMs: number): number {
 }
 
 /**
- * Extends a request with the agent's capabilities and the kind of node, for the policy check.
+ * Extends a request with the kind of node, for the policy check.
  *
- * @param tunnel Undefined if another root proxy holds the tunnel. That root proxy then checks the agent's capabilities.
+ * @param tunnel Undefined if another root proxy holds the tunnel. That root proxy then checks the kind of node.
  */
 export function describeDialThrough(
   tunnel: Tunnel | undefined,
   request: RouterDialRequest,
   port: number,
 ): DialAccessRequest {
-  const lacksAgentRecording = tunnel && tunnel.hello.capabilities?.names.includes(AGENT_RECORDING) !== true;
   const offered = tunnel?.hello.nodes.find(({ name }) => name === request.node);
   const isDatabase = tunnel && offered?.databaseProtocol !== undefined;
-  return { ...request, port, lacksAgentRecording, isDatabase };
+  return { ...request, port, isDatabase };
 }

@@ -1,9 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Target } from '@xylem/base';
 import type { ClaimingProxy } from '@xylem/discovery';
+import type { Denial } from '@xylem/policy';
 import type { peer } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import { findAgentRefusal } from './unsupported-agents.ts';
 import { selectRoute, noRoute, resolvePort } from './select-route.ts';
 import type { LaneRoute, RouteAttempts } from './select-route.ts';
 import { describeLocalRoute, RECONNECT_MS, SiteLocator } from './site-locator.ts';
@@ -15,8 +17,7 @@ import type { DialRouterDeps } from './deps.ts';
 
 /** Maximum number of leaf clusters remembered to distinguish `leaf-offline` from `no-such-leaf`. */
 const MAX_KNOWN_LEAVES = 10_000;
-/** Peer outcomes that guarantee that the node was not dialled, so that it is safe to try another peer. */
-const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
+const NO_ROUTE: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
 
 /** How long a new dial waits for an agent that is expected to reconnect, and the polling interval. */
 const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
@@ -85,7 +86,7 @@ export class RouteFinder {
     );
     let tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
     let result = await this.#tryRoutes(pending, tried, slowPeers);
-    while (request.hops === 0 && pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome)) {
+    while (request.hops === 0 && pending.route.kind === 'none' && isNotDialled(result)) {
       const searchedAt = now();
       const found = await this.#locator.search(request, request.user);
       if (found === undefined)
@@ -96,13 +97,13 @@ export class RouteFinder {
       if (found.isKnown) this.rememberLeaves([request.leaf]);
       if (found.isOffered) tried = { peers: new Set(), unlisted: undefined };
       result = await this.#tryRoutes(pending, tried, slowPeers);
-      if (pending.route.kind === 'none' && NOT_DIALLED.has(result.outcome) && request.resume === undefined) {
+      if (pending.route.kind === 'none' && isNotDialled(result) && request.resume === undefined) {
         result = await this.#trySlowPeers(pending, slowPeers, result);
         // Search again meanwhile, because the agent leaves a peer that is dead.
         if (slowPeers.awaited.length > 0) continue;
       }
       // A resume does not wait here, because the user's endpoint retries it.
-      const mayWait = NOT_DIALLED.has(result.outcome) && request.resume === undefined && now() < waitUntil;
+      const mayWait = isNotDialled(result) && request.resume === undefined && now() < waitUntil;
       if (!mayWait || !(await this.#isAgentExpected(request, result, searchedAt))) break;
       await delay(MOVING.intervalMs, undefined, { ref: false });
     }
@@ -152,9 +153,10 @@ export class RouteFinder {
     if (proxy !== undefined) {
       pending.route = { kind: 'peer', proxy };
       const answer = await this.#forward(pending, { ...pending.route, isLastResort: true });
-      if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
+      if (answer !== undefined && !isNotDialled(answer)) return answer;
       pending.route = { kind: 'none' };
-      if (answer !== undefined) return answer.outcome === 'no-such-node' ? answer : earlier;
+      if (answer !== undefined)
+        return answer.outcome === 'no-such-node' || answer.outcome === 'denied' ? answer : earlier;
     }
     const late = proxy ?? slowPeers.awaited[0];
     if (late === undefined || pending.deadline - now() >= MIN_ATTEMPT_MS) return earlier;
@@ -171,12 +173,18 @@ export class RouteFinder {
   async #tryRoutes(pending: PendingDial, tried: RouteAttempts, slowPeers: SlowPeers): Promise<AttemptResult> {
     const { request } = pending;
     const { leaf } = request;
+    const findRefusal = ({ hello }: Tunnel): Denial | undefined =>
+      findAgentRefusal(hello, request, this.#deps.authorizer);
     let overload: AttemptResult | undefined;
     while (!pending.isOver) {
       const tunnels = [...(this.#deps.tunnels.get(leaf) ?? [])];
       const holders = (): readonly ClaimingProxy[] => this.#locator.holders(request, tried.peers);
       const isKnown = this.#knownLeaves.has(leaf);
-      const route = selectRoute(request, { tunnels, holders, isKnown, isIsolated: this.isIsolated }, tried);
+      const route = selectRoute(
+        request,
+        { tunnels, holders, isKnown, isIsolated: this.isIsolated, findRefusal },
+        tried,
+      );
       pending.route = route;
       if (route.kind === 'none') return overload ?? route;
       if (route.kind === 'tunnel') {
@@ -191,14 +199,21 @@ export class RouteFinder {
       const answer =
         mayWait && peer?.isSilent === true && peer.isConnected ? undefined : await this.#forward(pending, route);
       if (answer === undefined) slowPeers.add(route.proxy);
-      if (answer === undefined || answer.outcome === 'tunnel-lost' || NOT_DIALLED.has(answer.outcome))
+      if (answer === undefined || answer.outcome === 'tunnel-lost' || isNotDialled(answer))
         this.#locator.forget(request, route.proxy);
       // If `via` names only the peer, the peer itself is overloaded and has not contacted an agent. Try the next peer
       // here, because the user cannot choose a different peer.
       if (answer?.outcome === 'overloaded' && pending.response?.via.length === 1) overload = answer;
-      else if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
+      else if (answer !== undefined && !isNotDialled(answer)) return answer;
       if (answer?.outcome === 'no-such-node') tried.unlisted = noRoute('no-such-node', answer.detail);
+      if (answer?.reason === 'agent-too-old')
+        tried.refused = { ...noRoute('denied', answer.detail), reason: answer.reason };
     }
     return CANCELLED;
   }
+}
+
+/** Whether the result guarantees that the node was not dialled, so that it is safe to try another route. */
+function isNotDialled({ outcome, reason }: AttemptResult): boolean {
+  return NO_ROUTE.has(outcome) || reason === 'agent-too-old';
 }

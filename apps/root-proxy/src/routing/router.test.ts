@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage } from '@xylem/connection';
+import { CAPABILITIES } from '@xylem/policy';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { DialRouter } from './router.ts';
 import type { DialRouterLimits } from './router.ts';
@@ -50,7 +51,12 @@ class FakeLane {
 /** Creates a router with the given local tunnels and peers. Every lane that it takes is added to `lanes`. */
 function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000 }) {
   const tunnels = Array.from({ length: agents }, (_, at) => {
-    const hello = { leaf: 'berlin', agent: `a${at}`, nodes: [{ name: 'web', ports: [80] }] };
+    const hello = {
+      leaf: 'berlin',
+      agent: `a${at}`,
+      nodes: [{ name: 'web', ports: [80] }],
+      capabilities: { names: CAPABILITIES },
+    };
     const made = {
       id: `berlin/a${at}/x/t1`,
       hello,

@@ -24,6 +24,7 @@ import { findCloseCause } from './close-cause.ts';
 import { recoverRoutedDial } from './early-data.ts';
 import { OpenConnection } from './open-connection.ts';
 import type { AbortCause, ConnectionOwner, RoutedDialResult } from './open-connection.ts';
+import { findAgentRefusal } from './unsupported-agents.ts';
 import { releaseRoute, summarizeRoute } from './select-route.ts';
 import { turnKey, userQuotaKey } from './quotas.ts';
 import type { SealedRoute } from './sealed-route.ts';
@@ -366,7 +367,7 @@ export class DialRouter implements ConnectionOwner {
     for (const entry of [...this.#open.values()]) {
       if (!isAffected(entry.dial.request.leaf)) continue;
       const dial = describeDialThrough(entry.tunnel, entry.dial.request, entry.dial.port);
-      const denial = findCloseCause(this.#deps.authorizer, dial, entry.grant);
+      const denial = findCloseCause(this.#deps.authorizer, dial, entry.grant) ?? this.#findAgentRefusal(entry);
       if (denial === undefined) continue;
       if (entry.snapshot() !== undefined) total += 1;
       entry.cut('denied', denial);
@@ -379,6 +380,11 @@ export class DialRouter implements ConnectionOwner {
       total += 1;
     }
     return total;
+  }
+
+  /** Returns why the connection's agent no longer serves its user, who may have ceased to be an administrator. */
+  #findAgentRefusal({ tunnel, dial }: OpenConnection): string | undefined {
+    return tunnel && findAgentRefusal(tunnel.hello, dial.request, this.#deps.authorizer)?.detail;
   }
 
   /** Closes the connections and pending dials of a user or a login, except those of `keptLogins`. Returns their number. */
@@ -438,7 +444,7 @@ export class DialRouter implements ConnectionOwner {
     const { route, lane } = open;
     assert(sealed !== undefined, `dial ${id} was not granted a sealed lane`);
     const denial = (): string | undefined =>
-      this.#deps.authorizer.denial(describeDialThrough(open.tunnel, request, port));
+      this.#deps.authorizer.denial(describeDialThrough(open.tunnel, request, port)) ?? this.#findAgentRefusal(open);
     const admitNext = (): number | undefined => {
       if (open.tunnel?.isDraining === true || denial() !== undefined) return undefined;
       const admission = this.#admission.check(request);

@@ -34,11 +34,16 @@ function route(
     others = [],
     isKnown = true,
     isIsolated = false,
+    findRefusal,
   }: Partial<RouteCandidates> & { readonly others?: readonly ClaimingProxy[] },
   changes: Partial<Parameters<typeof selectRoute>[0]> = {},
   tried: RouteAttempts = { peers: new Set(), unlisted: undefined },
 ): string {
-  const found = selectRoute({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown, isIsolated }, tried);
+  const found = selectRoute(
+    { ...WEB, ...changes },
+    { tunnels, holders: () => others, isKnown, isIsolated, findRefusal },
+    tried,
+  );
   if (found.kind === 'none') return found.outcome;
   return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
 }
@@ -71,6 +76,23 @@ test('A57: an agent that offers a node named after another connected agent recei
   assert.equal(route({ tunnels: [thief, web] }, { port: 443 }), 'no-such-node');
   assert.equal(route({ tunnels: [thief, tunnel('web', { isUnresponsive: true }, own)] }), 'web:80');
   assert.equal(route({ tunnels: [thief, tunnel('web', {}, [])] }), 'a1:80', 'it offers no such node');
+});
+
+test('an agent that must not serve the dial is passed over, and named only if nothing else offers the target', () => {
+  const findRefusal = ({ hello }) => (hello.agent === 'a2' ? undefined : { reason: 'agent-too-old', detail: '' });
+  const [old, lastResort] = [tunnel('a1'), tunnel('a2', { hasClaim: false, isDraining: true })];
+  const refused = { kind: 'none', outcome: 'denied', detail: '' };
+  for (const [what, around, expected, changes, tried] of [
+    ['alone', { tunnels: [old] }, 'denied'],
+    ['beside any other agent', { tunnels: [old, lastResort] }, 'a2:80'],
+    ['beside an agent without the node', { tunnels: [old, tunnel('a2', {}, [])] }, 'denied'],
+    ['beside a peer', { tunnels: [old], others: [holder('p2', false)] }, 'p2'],
+    ['without the port', { tunnels: [old] }, 'no-such-node', { port: 81 }],
+    ['in a resume', { tunnels: [old, lastResort] }, 'denied', { resume: { agent: 'a1' } }],
+    ['if the node is named after it', { tunnels: [tunnel('web'), tunnel('a2')] }, 'denied'],
+    ['at a peer', { tunnels: [tunnel('a2', {}, [])] }, 'denied', {}, { peers: new Set(), refused }],
+  ])
+    assert.equal(route({ ...around, findRefusal }, changes, tried), expected, what);
 });
 
 test('uses a draining tunnel or peer only if no other route exists', () => {

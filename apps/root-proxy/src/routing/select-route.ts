@@ -2,6 +2,7 @@ import type { DialOutcome } from '@xylem/connection';
 import { isUdp, formatPort, formatPortRange, isNetworkHost, matchesNetworkPattern } from '@xylem/base';
 import type { PortRange, Target } from '@xylem/base';
 import type { ClaimingProxy } from '@xylem/discovery';
+import type { Denial, DenialReason } from '@xylem/policy';
 import type { RouteSummary } from '../telemetry/events.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
@@ -22,6 +23,8 @@ export interface NoRoute {
   readonly kind: 'none';
   readonly outcome: Exclude<DialOutcome, 'connected'>;
   readonly detail: string;
+  /** Set if the outcome is `denied`. */
+  readonly reason?: DenialReason;
 }
 
 export interface RouteCandidates {
@@ -36,6 +39,8 @@ export interface RouteCandidates {
    * removed this root proxy, so its agents may be unable to open new lanes to it.
    */
   readonly isIsolated?: boolean;
+  /** Returns why the tunnel's agent must not serve the dial. Another agent may still serve it. */
+  readonly findRefusal?: (tunnel: Tunnel) => Denial | undefined;
 }
 
 /** The peers that a dial has already tried. */
@@ -43,6 +48,8 @@ export interface RouteAttempts {
   readonly peers: Set<string>;
   /** Set if a peer that serves the leaf cluster reported that the node does not exist. */
   unlisted: NoRoute | undefined;
+  /** Set if a peer reported that only an agent that must not serve the dial offers the target. */
+  refused?: NoRoute;
 }
 
 export type RouteQuery = Pick<RouterDialRequest, 'leaf' | 'node' | 'port' | 'hops'> & {
@@ -71,7 +78,7 @@ const PATH_TOLERANCE = { ms: 5, ratio: 1.2 } as const;
  */
 export function selectRoute(
   dial: RouteQuery,
-  { tunnels, holders, isKnown, isIsolated = false }: RouteCandidates,
+  { tunnels, holders, isKnown, isIsolated = false, findRefusal }: RouteCandidates,
   tried: RouteAttempts,
 ): SelectedRoute | NoRoute {
   const { leaf, node, hops, resume } = dial;
@@ -82,10 +89,11 @@ export function selectRoute(
   const fitting = (own.length > 0 ? own : listing.length > 0 ? listing : tunnels).filter(
     ({ hello }) => resume === undefined || hello.agent === resume.agent,
   );
+  const serving = fitting.filter((tunnel) => findRefusal?.(tunnel) === undefined);
   const mayLeave = hops === 0 && (tried.unlisted === undefined || tried.peers.size < MAX_PEERS_TRIED);
   for (const isLast of [false, true]) {
     const here = chooseTunnel(
-      fitting.filter(({ isDraining, isUnresponsive }) => (isDraining || isUnresponsive || isIsolated) === isLast),
+      serving.filter(({ isDraining, isUnresponsive }) => (isDraining || isUnresponsive || isIsolated) === isLast),
       dial,
     );
     if (here !== undefined) return here;
@@ -94,6 +102,10 @@ export function selectRoute(
     const peer = pickRandom(keepNearest(untried, ({ pathMs }) => pathMs));
     if (peer !== undefined) return { kind: 'peer', proxy: peer.proxy, port: dial.port };
   }
+  const excluded = chooseTunnel(fitting, dial);
+  const refusal = excluded?.kind === 'tunnel' ? findRefusal?.(excluded.tunnel) : undefined;
+  if (refusal !== undefined) return { kind: 'none', outcome: 'denied', ...refusal };
+  if (tried.refused !== undefined) return tried.refused;
   const unlisted = fitting.length > 0 ? explainMissingNode(fitting, dial) : tried.unlisted;
   if (unlisted !== undefined) return unlisted;
   return isKnown

@@ -4,6 +4,7 @@ import { status as Status } from '@grpc/grpc-js';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { Identity, TlsMaterial } from '@xylem/pki';
+import { CAPABILITIES } from '@xylem/policy';
 import { eventually } from '@xylem/testkit/eventually';
 import { carry, tunnel, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -232,8 +233,8 @@ test('a forwarded dial times out if the agent does not respond, and the peer sta
   const agent = await channelTo(p2.ports.public, { kind: 'agent', leaf: 'silent', agent: 'a1' }, `p2.${DOMAIN}`);
   const control = agent.stream(TunnelService.attach);
   const hello = { leaf: 'silent', agent: 'a1', minVersion: 1, maxVersion: 2, instanceNonce: 'n', tunnelId: 't' };
-  const nodes = [{ name: 'web', ports: [80] }];
-  control.send({ kind: { $case: 'hello', value: tunnel.AgentHello.fromPartial({ ...hello, nodes }) } });
+  const offer = { nodes: [{ name: 'web', ports: [80] }], capabilities: { names: [...CAPABILITIES] } };
+  control.send({ kind: { $case: 'hello', value: tunnel.AgentHello.fromPartial({ ...hello, ...offer }) } });
   await eventually('the claim is recorded', () => claimedBySilent());
   const channel = await channelTo(p1.ports.public, ada);
   const target = { ...WEB, leaf: 'silent' };

@@ -22,6 +22,16 @@ export class Administrator {
     await this.#channel.unary(AdminService.revoke, { identity, reason: 'key lost' }, WAIT_MS);
   }
 
+  async setPolicy(yaml: string): Promise<void> {
+    const { version } = await this.#channel.unary(
+      AdminService.getPolicy,
+      admin.GetPolicyRequest.fromPartial({}),
+      WAIT_MS,
+    );
+    const request = admin.SetPolicyRequest.fromPartial({ yaml, expectedVersion: version });
+    await this.#channel.unary(AdminService.setPolicy, request, WAIT_MS);
+  }
+
   removeSite(leaf: string): Promise<admin.RemoveSiteResponse> {
     return this.#channel.unary(AdminService.removeSite, { leaf, agent: '', checkOnly: false }, WAIT_MS);
   }

@@ -3,6 +3,7 @@ import { outcomeToWire, openLane } from '@xylem/connection';
 import type { DialOutcome, Lane, MutualTlsOptions } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
+import { APP_RULES, RULE_REQUIREMENTS } from '@xylem/policy';
 import { eventually } from '@xylem/testkit/eventually';
 import { TunnelService } from '@xylem/wire';
 import type { carry, tunnel } from '@xylem/wire';
@@ -69,7 +70,13 @@ export class ScriptedAgent {
   }
 
   /** Attaches to `proxy`, claims leaf cluster `leaf` and offers port 80 of node web. */
-  static async attach(world: World, proxy: WorldProxy, leaf: string, agent: string): Promise<ScriptedAgent> {
+  static async attach(
+    world: World,
+    proxy: WorldProxy,
+    leaf: string,
+    agent: string,
+    changes: Partial<tunnel.AgentHello> = {},
+  ): Promise<ScriptedAgent> {
     const scripted = await ScriptedAgent.open(world, proxy, leaf, agent);
     const hello = {
       minVersion: 1,
@@ -84,6 +91,8 @@ export class ScriptedAgent {
       software: 'test',
       traceparent: '',
       clockMs: 0n,
+      capabilities: { names: [RULE_REQUIREMENTS, APP_RULES] },
+      ...changes,
     };
     scripted.say({ $case: 'hello', value: hello });
     await scripted.waitToReceive('claimGranted');

@@ -79,7 +79,8 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
     status,
     text: `${isHidden ? 'Access to this app is restricted. Ask its publisher.' : reason}\n`,
     headers,
-    cause: error.outcome,
+    // Giving the user access would not help, so the error page must not advise that.
+    cause: error.reason === 'agent-too-old' ? error.reason : error.outcome,
     detail: reason,
   };
 }

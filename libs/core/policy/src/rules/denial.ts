@@ -12,6 +12,7 @@ const DENIAL_REASONS = [
   'account-not-granted',
   'closed',
   'locked',
+  'agent-too-old',
   'policy',
   'other',
 ] as const;

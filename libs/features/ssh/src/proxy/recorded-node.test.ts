@@ -205,12 +205,12 @@ test('A176: a user cannot log in with the certificate of another login by append
 
 test('A177: an agent that cannot record is not sent a dial for a recorded SSH server', async (t) => {
   await site.setRules(t, { ...RECORDED, nodes: ['web:22,80'] });
-  const older = await ScriptedAgent.attach(site.world, site.proxy, 'old', 'a1');
+  const older = await ScriptedAgent.attach(site.world, site.proxy, 'old', 'a1', { capabilities: undefined });
   t.after(() => older.channel.close());
   for (const more of [{}, { seal: { reusable: true } }]) {
     const { outcome } = await site.dial(t, { leaf: 'old', node: 'web', port: 80 }, { wantsHostKey: true }, more);
-    assert.equal(outcome.denialReason, 'recording-required');
-    assert.match(outcome.detail, /its agent is too old to record; upgrade the agent/);
+    assert.equal(outcome.denialReason, 'agent-too-old');
+    assert.match(outcome.detail, /agent old\/a1 is older than .* must upgrade it/);
   }
 });
 
