@@ -15,7 +15,7 @@ export class SimulatedAgent {
   #table: ResumableConnections;
   #parked: ReturnType<ResumableConnections['snapshot']> | undefined;
 
-  /** @param knowsStandby False for an agent before 0.4, which cannot hand over either. */
+  /** @param knowsStandby False for an agent without standby channels, which cannot hand over either. */
   constructor(createTable: () => ResumableConnections, knowsStandby: boolean) {
     this.#createTable = createTable;
     this.#knowsStandby = knowsStandby;

@@ -57,7 +57,7 @@ export async function simulateResumption({
   const { violation, hash, lines } = world.trace;
   const report = { violation, hash, trace: [...lines] };
   world.close();
-  const agent = options.isOldAgent ? ' to an agent of 0.3' : '';
+  const agent = options.isOldAgent ? ' to an agent without standby channels' : '';
   return {
     ...report,
     summary: `${world.connections.length} connections of ${clients} clients${agent}: ${faults.join(', ')}`,

@@ -154,8 +154,6 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
     } catch (error) {
       if (!(error instanceof EnrolmentError)) throw error;
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
-      const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
-      const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
       const mayBeUndone = options.retriesRefusal === true && error.code !== 'revoked';
       const isWaiting = error.final ? mayBeUndone : error.code === 'approval-pending';
       // Also try the join token if the CA is untrusted: without a CA hand-over, only a new token's pin can restore
@@ -163,7 +161,7 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
       const mayJoin = isWaiting || error.reason === 'untrusted-ca';
       if (mayJoin && (await tryJoinToken(options, refused, error.final))) return true;
       const kind = error.final ? 'renewal-refused' : isWaiting ? 'approval-pending' : 'renewal-failed';
-      if (detail !== awaited) onEvent({ kind, detail: isWaiting ? detail : `${detail}${hint}` });
+      if (detail !== awaited) onEvent({ kind, detail });
       awaited = isWaiting ? detail : undefined;
       if (error.final && !isWaiting) return false;
       refusals = error.final ? refusals + 1 : 0;
@@ -222,9 +220,10 @@ function describeUnusableIdentity(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
   const { facts, material } = readIdentityDirectory(directory);
   if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
-  // A certificate from release 0.1 must be renewed: it was issued by an intermediate CA, and peers verify signed
-  // statements against the root alone.
-  return isFormat1Certificate(material.cert) ? 'is from release 0.1 and the registry refused to renew it' : undefined;
+  // Peers verify signed statements against the root alone, so a certificate of an intermediate CA must be renewed.
+  return isFormat1Certificate(material.cert)
+    ? 'has an outdated format and the registry refused to renew it'
+    : undefined;
 }
 
 /** Returns the message of a retryable join failure. Throws for any other failure. */

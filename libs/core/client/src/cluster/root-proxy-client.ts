@@ -90,7 +90,7 @@ function readLogin(config: ClientConfig): FileTlsSource {
 /** Logins whose certificate format has been checked. Parsing a certificate costs more than the rest of a warm dial. */
 const currentFormatLogins = new WeakSet<TlsMaterial>();
 
-/** Throws a LoginRequiredError if the login has expired or uses a 0.1 certificate. */
+/** Throws a LoginRequiredError if the login has expired or has a certificate of format 1. */
 export function assertLoggedIn(tls: FileTlsSource, directory: string): void {
   const overMs = Date.now() - tls.notAfterMs();
   const material = tls.current();

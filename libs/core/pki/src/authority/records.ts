@@ -81,7 +81,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   const notAfterMs = asInteger(fields?.['notAfterMs']);
   const trust = asInteger(fields?.['trust']);
   const address = asString(fields?.['address']) ?? '';
-  // Release 0.1 calls this field `lock`. Its registries may still write to the same etcd during an upgrade.
+  // Records of store format 1 call this field `lock`.
   const revoked = decodeIdentityRevocation(fields?.['revoked'] ?? fields?.['lock']);
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;

@@ -12,7 +12,7 @@ export interface CertificateRenewalRequest {
   readonly identity: string;
   /** Key fingerprint and validity of the presented certificate, which is authentic but may have expired. */
   readonly presented: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
-  /** Set if a 0.1 intermediate CA signed the certificate. It is then accepted only if its key is the one on record. */
+  /** Set if the intermediate CA of format 1 signed the certificate. It is then accepted only if its key is the one on record. */
   readonly isFormat1?: boolean;
   /** Set if a retired root signed the certificate. It is then accepted only if its key is the one on record. */
   readonly isFromRetiredRoot?: boolean;
@@ -26,7 +26,7 @@ export interface CertificateRenewalRequest {
 const MAX_CLAIMED_GENERATION = 2 ** 40;
 /**
  * If an agent joined with an ID token, its identity record holds this prefix and the token's owner in place of a key
- * fingerprint. No certificate matches such a record, so 0.2 registries also refuse renewals for that agent.
+ * fingerprint. No certificate matches such a record.
  */
 export const WORKLOAD_KEY_PREFIX = 'workload:';
 
@@ -84,7 +84,7 @@ export function decideRenewal(
   if (request.isFormat1 === true && presented.key !== record?.key) {
     return rejectEnrolment(
       'replaced',
-      'the certificate from release 0.1 is not the latest one issued to this identity',
+      'the certificate has an outdated format, and is not the latest one issued to this identity',
       rejoin,
     );
   }

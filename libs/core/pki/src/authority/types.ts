@@ -36,7 +36,7 @@ export interface TokenSources {
   /** One or more CIDR ranges. */
   readonly ranges: readonly string[];
   /**
-   * Whether the address of a relaying root proxy also matches. Set for 0.1 tokens, because 0.1 registries saw
+   * Whether the address of a relaying root proxy also matches. Set for tokens of store format 1, whose registries saw
    * only that address.
    */
   readonly matchesRelay: boolean;
@@ -70,7 +70,7 @@ export interface IdentityRecord {
   readonly trust: number;
   /** Set if the holder of the newest certificate supports CA hand-overs. Older registries drop this field on write. */
   readonly followsHandovers?: true;
-  /** The leaf cluster to which a root proxy is bound. Registries of release 0.7 and earlier drop it on write. */
+  /** The leaf cluster to which a root proxy is bound. */
   readonly site?: string;
   /** Set by a restore that cannot tell whether `key` is still the newest. Cleared when a certificate is next issued. */
   readonly isKeyUnverified?: true;

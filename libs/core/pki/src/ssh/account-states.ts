@@ -12,10 +12,7 @@ const accountState = z.object({
   login: z.string(),
   /** The user for whom the account was created. The next five fields describe whoever has that name now. */
   user: z.string(),
-  /**
-   * `unknown` if the registry has no record of the name, for example after a restore or if release 0.3 removed the
-   * user.
-   */
+  /** `unknown` if the registry has no record of the name, for example after a restore. */
   status: z.enum(['active', 'disabled', 'removed', 'unknown']),
   /** Empty if the user has no record. */
   userId: z.string().regex(/^(?:[0-9a-f]{32})?$/),

@@ -4,7 +4,7 @@ import { SshFieldReader } from './wire.ts';
 
 export interface VerifiedSshCertificate {
   readonly user: string;
-  /** The user's ID, shortened by `abbreviateUserId`. Registries of 0.3 omit it. */
+  /** The user's ID, shortened by `abbreviateUserId`. Absent if the serial number is 0. */
   readonly userId?: string;
   /** The node that it was issued for, such as `web.berlin`. */
   readonly node: string;

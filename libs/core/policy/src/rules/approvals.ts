@@ -37,8 +37,7 @@ export interface Approval {
  * Returns what an approval of the request allows under the current policy. It leaves out whatever the user could not
  * request now, so the result is never wider than the requestable rules.
  *
- * The rules from the first part are named `request-<id>`, and those from later parts `request-<id>.2` and so on. Agents
- * of release 0.3 look up accounts by rule name, so rules with different conditions must have different names.
+ * The rules from the first part are named `request-<id>`, and those from later parts `request-<id>.2` and so on.
  */
 export function resolveRequest(
   policy: Policy,
