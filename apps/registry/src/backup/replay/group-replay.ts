@@ -5,11 +5,12 @@ import type { Policy } from '@xylem/policy';
 import type { SignOnChange } from '../../accounts/users/user-change.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
 import { MAX_GROUPS } from '../../accounts/users/users.ts';
-import { isListed, proveMembership } from './legacy-lists.ts';
+import { proveMembership } from './migration/text-memberships.ts';
+import type { TextMembership } from './migration/text-memberships.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
-import type { LoggedChange } from './logged-change.ts';
+import { isListed } from './text-list.ts';
 
 interface RestoredGroups extends Pick<UserRecord, 'groups' | 'external'> {
   /** False if the log cannot establish a relevant group membership. The restore report then mentions the user. */
@@ -40,24 +41,21 @@ export class GroupReplay {
   }
 
   /**
-   * Applies an event of an earlier release, which logged the groups as ambiguous text. If the text appears to name a
-   * group that only restricts access, the user is assumed to be a member.
+   * Applies groups that were logged as ambiguous text. If the text appears to name a group that only restricts access,
+   * the user is assumed to be a member.
    */
-  assignFromText(event: LoggedChange): void {
+  assignFromText(list: TextMembership | undefined): void {
     const candidates = new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)]);
     const { true: latest = [], undefined: unproven = [] } = Object.groupBy(candidates, (group) => {
       const had = this.#unproven.includes(group) ? undefined : this.#latest.includes(group);
-      const isLikely = had === true || isListed(event.textLists.groups, group);
+      const isLikely = had === true || isListed(list, group);
       const isAssumed = isLikely && getGroupEffect(this.#policy, group) === 'restricts';
-      return String(proveMembership(event, 'groups', group, had) ?? (isAssumed || undefined));
+      return String(proveMembership(list, group, had) ?? (isAssumed || undefined));
     });
     [this.#latest, this.#unproven] = [latest, unproven];
   }
 
-  /**
-   * @param signOn Undefined for a login logged by an earlier release, which may have been a single sign-on with any
-   * groups.
-   */
+  /** @param signOn Undefined for a login that may have been a single sign-on with any groups. */
   signOn(signOn: SignOnChange | undefined): void {
     this.#signOn = signOn ?? this.#signOn;
     this.#isSignOnUnproven = signOn === undefined;

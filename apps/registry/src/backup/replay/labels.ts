@@ -19,21 +19,15 @@ import {
   labelRemovalsKey,
   labelsKey,
 } from '../../store/records/label-record.ts';
-import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../store/records/workload-records.ts';
 import { readChangedLabels } from './events.ts';
 import type { ReplayEvent } from './events.ts';
-import type { TextList } from './logged-change.ts';
 import { parseAgent } from './machines.ts';
+import { addRuleLabels } from './migration/rule-labels.ts';
 import { getLabelEffect, nameUsersRestrictedBy } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 type LabelEvent = ReplayEvent<'labels'>;
-
-/**
- * In the logs of earlier releases, this `reason` is the only sign that a leaf cluster's nodes also lost their labels.
- */
-const SITE_REMOVAL_REASON = 'the site was removed';
 
 export function replayLabels(store: RestoredStore, events: readonly LabelEvent[], policy: Policy): void {
   const leafOf = ({ kind, subject }: LabelEvent): string | undefined =>
@@ -45,19 +39,10 @@ export function replayLabels(store: RestoredStore, events: readonly LabelEvent[]
   }
 }
 
-/**
- * Adds the workload rule's labels to each join that used an ID token, because earlier releases did not log those
- * labels.
- */
-function addRuleLabels(store: RestoredStore, events: readonly LabelEvent[]): readonly LabelEvent[] {
-  const logged = new Map<string, TextList | undefined>();
-  return events.map((event) => {
-    if (event.kind === 'workload-rule.put') logged.set(event.subject, event.textLists.labels);
-    const rule = event.change === undefined ? event.values.rule : undefined;
-    if (rule === undefined) return event;
-    const items = store.getSaved(`${WORKLOAD_RULES_PREFIX}${rule}`, decodeWorkloadRule)?.labels ?? [];
-    return { ...event, textLists: { ...event.textLists, labels: logged.get(rule) ?? { items, mayBeCut: false } } };
-  });
+function applyEdit(before: Labels, { labelEdit }: LabelEvent): Labels {
+  if (labelEdit === undefined) throw new LabelError('invalid event');
+  const kept = Object.entries(before).filter(([key]) => !labelEdit.removed.includes(key));
+  return { ...Object.fromEntries(kept), ...parseLabels(labelEdit.set) };
 }
 
 class SiteReplay {
@@ -106,22 +91,22 @@ class SiteReplay {
   }
 
   #apply(event: LabelEvent): void {
-    if (event.values.isSiteRemoved === true || event.reason === SITE_REMOVAL_REASON) {
-      if (!this.#store.includes(event)) for (const node of this.#latest.keys()) this.#latest.set(node, NO_LABELS);
-    }
+    if (event.values.isSiteRemoved === true && !this.#store.includes(event))
+      for (const node of this.#latest.keys()) this.#latest.set(node, NO_LABELS);
     const changed = readChangedLabels(event);
     if (event.kind !== 'labels.changed') {
       if (changed !== undefined) this.#set('', parseLabels(changed));
-      else if (event.change === undefined && !this.#store.includes(event)) this.#joinAtEarlierRelease(event);
+      else if (event.offeredLabels !== undefined && !this.#store.includes(event)) this.#addOffered(event);
       return;
     }
     const node = event.subject.slice(0, Math.max(0, event.subject.lastIndexOf('.')));
     if (node !== '' && !isName(node)) throw new LabelError('invalid event');
     const before = this.#latest.get(node) ?? NO_LABELS;
-    const labels = changed === undefined ? this.#readFromText(event, before) : parseLabels(changed);
+    const labels = changed === undefined ? applyEdit(before, event) : parseLabels(changed);
+    if (event.doubt !== undefined) this.#cannotReplay(event, event.doubt);
     this.#set(node, labels);
     if (node !== '' || event.values.isSiteRemoved === true) return;
-    for (const key of Object.keys({ ...before, ...parseLabels(event.textLists.before?.items ?? []) }))
+    for (const key of Object.keys({ ...before, ...parseLabels(event.formerLabels?.items ?? []) }))
       if (getLabel(labels, key) === undefined && !this.#store.includes(event)) this.#removals.set(key, event.atMs);
   }
 
@@ -133,12 +118,11 @@ class SiteReplay {
   }
 
   /**
-   * Applies a join logged by an earlier release, whose event lists all of the token's labels. The join brought a
-   * removed label back only if the token was newer than the removal, so such a label is added only if it restricts
-   * access.
+   * Applies a join whose event lists all of the token's labels. The join brought a removed label back only if the token
+   * was newer than the removal, so such a label is added only if it restricts access.
    */
-  #joinAtEarlierRelease(event: LabelEvent): void {
-    const { items = [], mayBeCut = false } = event.textLists.labels ?? {};
+  #addOffered(event: LabelEvent): void {
+    const { items = [], mayBeCut = false } = event.offeredLabels ?? {};
     if (mayBeCut) this.#cannotReplay(event, 'lists only some labels');
     const added = Object.entries(parseLabels(items)).filter(
       ([key, value]) =>
@@ -149,20 +133,6 @@ class SiteReplay {
 
   #cannotReplay(event: LabelEvent, cause: string): void {
     this.#store.cannotReplay(event, cause, nameUsersRestrictedBy(this.#store, this.#policy));
-  }
-
-  /** Returns the labels after an event of an earlier release, whose list may have been too long for the log. */
-  #readFromText(event: LabelEvent, before: Labels): Labels {
-    const { after, set, removed } = event.textLists;
-    if (after === undefined) throw new LabelError('invalid event');
-    const visible = parseLabels(after.items);
-    if (!after.mayBeCut) return visible;
-    if (set === undefined || removed === undefined || set.mayBeCut || removed.mayBeCut) {
-      this.#cannotReplay(event, 'lists only some labels, so the others were removed');
-      return visible;
-    }
-    const kept = Object.entries(before).filter(([key]) => !removed.items.includes(key));
-    return { ...Object.fromEntries(kept), ...parseLabels(set.items) };
   }
 
   /**

@@ -40,7 +40,7 @@ test('keys stay revoked although their names do not fit in the details of the ev
   assert.deepEqual([left, undecided], [['customer-webhook-key-24'], '']);
 });
 
-test('a list of keys that 0.5 cut short removes every key, and is undecided', async (t) => {
+test('a list of keys that is only in the details, and cut short, removes every key, and is undecided', async (t) => {
   const { left, undecided } = await replay(t, { details: revocation.details });
   assert.deepEqual(left, []);
   assert.match(undecided, /lists only some of the revoked keys/);

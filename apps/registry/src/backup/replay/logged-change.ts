@@ -1,13 +1,16 @@
 /**
- * The audit log truncates an event's `details`, so only this file reads them. The rest of the replay uses
- * `LoggedChange`, which has no `details`.
+ * The audit log truncates an event's `details`, so only this file and migration/ read them. The rest of the replay
+ * uses `LoggedChange`, which has no `details`.
  *
- * Truncated single values are dropped. Lists come from the event's `change`, which is never truncated. Lists that
- * earlier releases logged as text become a `TextList`, so that they cannot be used as strings by mistake.
+ * Truncated single values are dropped. Lists come from the event's `change`, which is never truncated. A list that is
+ * logged only as text becomes a `TextList`, so that it cannot be used as a string by mistake.
  */
 import { isTruncatedText } from '@xylem/audit';
-import type { LocatedAuditLine } from '@xylem/audit';
-import { UNLISTED } from '../../accounts/users/user-withdrawals.ts';
+import { convertEvent } from './migration/old-events.ts';
+import type { TextMemberships } from './migration/text-memberships.ts';
+import type { PlacedLine } from './order.ts';
+import { readTextList } from './text-list.ts';
+import type { TextList } from './text-list.ts';
 
 const FLAGS = [
   'active',
@@ -69,32 +72,6 @@ const IDENTIFIERS = [
   'target',
   'token',
 ] as const;
-/** The details in which releases up to 0.5 logged lists as text. Do not add to them: log new lists in `change`. */
-const TEXT_LISTS = [
-  'addedKeys',
-  'after',
-  'before',
-  'groups',
-  'labels',
-  'logins',
-  'removed',
-  'removedGroups',
-  'removedLogins',
-  'removedPasskeys',
-  'removedSshKeys',
-  'revokedKeys',
-  'set',
-] as const;
-
-/** The `groups` and `logins` details are truncated at this length, with no truncation marker. */
-const MAX_USER_LIST_CHARACTERS = 200;
-
-/** A list that was logged as human-readable text. */
-export interface TextList {
-  /** If the text may have been truncated, its last item is omitted. */
-  readonly items: readonly string[];
-  readonly mayBeCut: boolean;
-}
 
 type Fields<Keys extends readonly string[], Value> = Readonly<Partial<Record<Keys[number], Value>>>;
 
@@ -105,16 +82,48 @@ export interface PlacedLine extends LocatedAuditLine {
   readonly isAfterBackup: boolean;
 }
 
+export type EventValues = Fields<typeof FLAGS, boolean> &
+  Fields<typeof INTEGERS, number> &
+  Fields<typeof IDENTIFIERS, string>;
+
+/** The names that remain after an event. */
+export type KeptNames = { readonly only: readonly string[] } | { readonly except: readonly string[] };
+
 export interface LoggedChange extends Omit<PlacedLine, 'details'> {
-  readonly values: Fields<typeof FLAGS, boolean> & Fields<typeof INTEGERS, number> & Fields<typeof IDENTIFIERS, string>;
-  readonly textLists: Fields<typeof TEXT_LISTS, TextList>;
+  readonly values: EventValues;
+  /** The keys that a publication got. */
+  readonly addedKeys?: TextList | undefined;
+  /** The labels before the event. */
+  readonly formerLabels?: TextList | undefined;
+  /** Like `values.endsLogins`, but also true if the event does not say, and its kind of change may end logins. */
+  readonly mayEndLogins?: boolean;
+  /** Undefined if the event does not say. */
+  readonly removesSshKeys?: boolean | undefined;
+  /** Undefined if the event does not identify the keys. */
+  readonly keptSshKeys?: KeptNames | undefined;
+  readonly keptPasskeys?: KeptNames | undefined;
+  /** The user's groups and logins, if no `change` has them. */
+  readonly memberships?: TextMemberships;
+  /** Set if the event is, or may be, a single sign-on. */
+  readonly signOn?: 'logged-groups' | 'unknown-groups';
+  /** The labels of a workload rule, or those of a join's token if no `change` says which of them the site got. */
+  readonly offeredLabels?: TextList | undefined;
+  /** A change of labels of which only the difference is known. */
+  readonly labelEdit?: { readonly set: readonly string[]; readonly removed: readonly string[] };
+  /** Why `change` withdraws more than the event may have. The restore reports it. */
+  readonly doubt?: string;
   /** An administrator's comment, which may be shortened. */
   readonly reason: string;
   /** Whether the subject or an identifier was shortened. The event is then reported as undecided. */
   readonly isCut: boolean;
 }
 
-export function toLoggedChange({ details, ...line }: PlacedLine): LoggedChange {
+export function isKept(kept: KeptNames, name: string): boolean {
+  return 'only' in kept ? kept.only.includes(name) : !kept.except.includes(name);
+}
+
+export function toLoggedChange(placed: PlacedLine): LoggedChange {
+  const { details, ...line } = placed;
   const select = (keys: readonly string[], accepts: (value: unknown) => boolean): [string, unknown][] =>
     keys.filter((key) => accepts(details[key])).map((key) => [key, details[key]]);
   const isText = (value: unknown): boolean => typeof value === 'string';
@@ -123,24 +132,18 @@ export function toLoggedChange({ details, ...line }: PlacedLine): LoggedChange {
   // be derived from them.
   const isNeeded = (key: string): boolean =>
     (key !== 'issuer' && key !== 'sub') || (line.change === undefined && line.kind.startsWith('identity.'));
+  const values: EventValues = Object.fromEntries([
+    ...select(FLAGS, (value) => typeof value === 'boolean'),
+    ...select(INTEGERS, Number.isSafeInteger),
+    ...select(IDENTIFIERS, (value) => isText(value) && !isCut(value)),
+  ]);
   return {
     ...line,
-    values: Object.fromEntries([
-      ...select(FLAGS, (value) => typeof value === 'boolean'),
-      ...select(INTEGERS, Number.isSafeInteger),
-      ...select(IDENTIFIERS, (value) => isText(value) && !isCut(value)),
-    ]),
-    textLists: Object.fromEntries(select(TEXT_LISTS, isText).map(([key, text]) => [key, parseList(key, String(text))])),
+    values,
+    addedKeys: readTextList(details['addedKeys'], ' '),
+    formerLabels: readTextList(details['before']),
     reason: String(details['reason'] ?? ''),
     isCut: isCut(line.subject) || select(IDENTIFIERS, isCut).some(([key]) => isNeeded(key)),
+    ...convertEvent(placed, values),
   };
-}
-
-function parseList(key: string, text: string): TextList {
-  const items = text === '' ? [] : text.split(key === 'addedKeys' || key === 'revokedKeys' ? ' ' : ',');
-  const mayBeCut =
-    key === 'groups' || key === 'logins'
-      ? text.length >= MAX_USER_LIST_CHARACTERS
-      : text === UNLISTED || isTruncatedText(text);
-  return { items: mayBeCut ? items.slice(0, -1) : items, mayBeCut };
 }

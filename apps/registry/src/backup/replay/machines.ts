@@ -151,7 +151,7 @@ function applySuccession(store: RestoredStore, before: IdentityRecord, event: Ma
   const { lineage, cut: reason } = successionChange.safeParse(event.change).data ?? {};
   if (reason !== undefined && store.revoke(buildCutRevocation(record.identity, record.issuedAtMs, reason, lineage)))
     store.withdrawn.add(`${record.identity}: revoked the certificates from before it joined again`);
-  // Earlier releases log no lineage.
+  // An event without a lineage starts one if it is a join.
   const isJoin = event.kind === 'identity.joined' && event.values.awayMs === undefined;
   return { ...record, lineage: lineage ?? (isJoin ? startLineage(record) : getLineage(before)) };
 }
@@ -167,7 +167,7 @@ function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRec
   const owner = issuer === undefined || subject === undefined ? undefined : formatWorkloadOwner(issuer, subject);
   const key = keyChange.safeParse(event.change).data?.key ?? owner ?? event.values.keyFingerprint;
   const previousKey = event.values.previousKeyFingerprint;
-  // Earlier releases do not log the key of a renewal.
+  // A renewal may be logged without its key.
   const unverified = key === undefined && { isKeyUnverified: true as const };
   if (event.kind === 'identity.renewed' && record.generation > 0 && previousKey === undefined)
     return { ...record, notAfterMs: Math.max(record.notAfterMs, notAfterMs), ...unverified };

@@ -11,15 +11,16 @@ import {
 } from '../../machines/fleet/records.ts';
 import { ANNOUNCED_PREFIX, RECEIVERS_PREFIX } from '../../store/records/receiver-record.ts';
 import { SCIM_TOKENS_PREFIX } from '../../accounts/scim/records.ts';
+import { keyChange } from '../../accounts/users/publication-keys.ts';
 import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import { API_KEYS_PREFIX, WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
 import { readChangedLabels } from './events.ts';
-import { mayBeListed } from './legacy-lists.ts';
 import type { LoggedChange } from './logged-change.ts';
 import { isAuthentication } from './misuse.ts';
 import type { Misuses } from './misuse.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
+import { mayBeListed } from './text-list.ts';
 import { UserReplay } from './user-replay.ts';
 
 export const MISUSE_CAUSE = 'because it may have been obtained with a withdrawn credential';
@@ -99,7 +100,7 @@ function reverse(store: RestoredStore, event: LoggedChange): boolean {
       // The app may keep a session of its own.
       return false;
     case 'user.published':
-      return event.textLists.revokedKeys === undefined;
+      return keyChange.safeParse(event.change).data?.revokedKeys.length === 0;
     default:
       // A join may also have set the labels of its site.
       return isAuthentication(event) && readChangedLabels(event) === undefined;
@@ -117,7 +118,7 @@ function removePublications(store: RestoredStore, bySubject: ReadonlyMap<string,
         return [];
       }
       const { old = [], added = [] } = Object.groupBy(one.keys ?? [], ({ name }) =>
-        changes.some(({ textLists }) => mayBeListed(textLists.addedKeys, name)) ? 'added' : 'old',
+        changes.some(({ addedKeys }) => mayBeListed(addedKeys, name)) ? 'added' : 'old',
       );
       ended.push(...added.map(({ name }) => `the key ${name} of ${one.at}`));
       return [{ ...one, keys: one.keys && old }];

@@ -4,6 +4,7 @@ import { userKey } from '@xylem/pki';
 import { fleetDeviceKey, fleetTokenKey } from '../../machines/fleet/records.ts';
 import { WORKLOAD_RULE } from '../../testing/replay-records.ts';
 import { WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
+import { toLoggedChange } from './logged-change.ts';
 import { findMisuses } from './misuse.ts';
 import { RestoredStore } from './restored-store.ts';
 
@@ -11,13 +12,8 @@ const [SNAPSHOT_MS, ROLLBACK_MS] = [1_000, 5_000];
 const [ROOT, BOB, BOX] = ['user/admin@r1', 'user/bob', 'leaf/berlin/agent/a1'];
 const FLEET = 'f1ee7000';
 
-const event = (kind: string, actor: string, subject: string, values = {}, change?: object) => ({
-  kind,
-  actor,
-  subject,
-  values,
-  change,
-});
+const event = (kind: string, actor: string, subject: string, details = {}, change?: object) =>
+  toLoggedChange({ kind, actor, subject, details, change });
 const byRoot = (kind: string, subject: string, values = {}, change?: object) =>
   event(kind, ROOT, subject, values, change);
 const byBob = (kind: string, values = {}) => event(kind, BOB, BOB, values);

@@ -236,7 +236,8 @@ class MisuseTracer {
 
   #noteUserChange(event: LoggedChange): void {
     const { kind, subject, values } = event;
-    if (endsAllLogins(event)) this.#withdraw(`actor ${subject}`);
+    if (kind === 'user.removed' || kind === 'identity.revoked' || event.mayEndLogins === true)
+      this.#withdraw(`actor ${subject}`);
     else if (kind === 'user.logout' && values.delegation === undefined) {
       const untilMs = Math.max(values.notAfterMs ?? Infinity, this.#withdrawn.get(`login ${subject}`)?.untilMs ?? 0);
       this.#withdraw(`login ${subject}`, { untilMs });
@@ -273,19 +274,6 @@ function readSnapshotPolicy(store: RestoredStore): string {
   if (record === undefined || record.setAtMs < store.backupAtMs) return record?.yaml ?? '';
   const version = record.history.find(({ setAtMs }) => setAtMs < store.backupAtMs);
   return (version && store.get(policyTextKey(version.text), String)) ?? '';
-}
-
-/** The conditions after `endsLogins` cover the events of earlier releases, which lack that value. */
-function endsAllLogins({ kind, values }: LoggedChange): boolean {
-  if (kind === 'user.removed' || kind === 'identity.revoked') return true;
-  return (
-    values.endsLogins ??
-    (/^(?:user\.(?:reset|mfa-reset|deactivated)|api-key\.revoked)$/.test(kind) ||
-      values.disabled === true ||
-      values.password === 'set' ||
-      values.action === 'set-password' ||
-      values.action === 'remove-ssh-key')
-  );
 }
 
 function needsAdministrator(event: LoggedChange): boolean {

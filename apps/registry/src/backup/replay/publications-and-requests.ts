@@ -18,26 +18,27 @@ import {
 import { keyChange } from '../../accounts/users/publication-keys.ts';
 import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import type { ReplayEvent } from './events.ts';
+import { EVERY_KEY } from './migration/old-events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 type GrantEvent = ReplayEvent<'grants'>;
-
-const EVERY_KEY = '*';
 
 export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]): void {
   /** The last change of each public port or host name, of each key, and of all publications of a user. */
   const changes = new Map<string, GrantEvent>();
   for (const event of events) {
     switch (event.kind) {
-      case 'user.published':
+      case 'user.published': {
+        const { revokedKeys = [], isLimited = false } = keyChange.safeParse(event.change).data ?? {};
+        const user = event.actor.slice('user/'.length);
+        if (event.doubt !== undefined) store.cannotReplay(event, event.doubt);
         if (event.values.keysOnly !== true) changes.set(event.subject, event);
-        for (const name of listRevokedKeys(store, event)) changes.set(`${event.subject} ${name}`, event);
-        if (event.textLists.addedKeys !== undefined)
-          rememberKeyedHosts(store, event.actor.slice('user/'.length), [event.subject]);
-        if (keyChange.safeParse(event.change).data?.isLimited === true)
-          rememberKeyedHosts(store, event.actor.slice('user/'.length), [markLimited(event.subject)]);
+        for (const name of revokedKeys) changes.set(`${event.subject} ${name}`, event);
+        if (event.addedKeys !== undefined) rememberKeyedHosts(store, user, [event.subject]);
+        if (isLimited) rememberKeyedHosts(store, user, [markLimited(event.subject)]);
         break;
+      }
       case 'access.denied':
       case 'access.revoked':
         closeRequest(store, event);
@@ -66,18 +67,6 @@ export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]
     if (ended.length > 0) store.put(userKey(user.name), encodeUser({ ...user, published }));
     for (const what of ended) store.withdrawn.add(`user/${user.name}: removed ${what}`);
   }
-}
-
-/**
- * Returns the names of the keys that an event revoked. Release 0.5 logged them only as text. If that text was
- * truncated, all keys of the host count as revoked.
- */
-function listRevokedKeys(store: RestoredStore, event: GrantEvent): readonly string[] {
-  const exact = keyChange.safeParse(event.change).data?.revokedKeys;
-  const { items = [], mayBeCut = false } = event.textLists.revokedKeys ?? {};
-  if (exact !== undefined || !mayBeCut || event.values.keysOnly !== true) return exact ?? items;
-  store.cannotReplay(event, 'lists only some of the revoked keys, so all earlier keys of the host were removed');
-  return [EVERY_KEY];
 }
 
 /**

@@ -16,8 +16,9 @@ import { abbreviatePasskey, abbreviateSshKey } from '../../accounts/users/user-w
 import { coverLogins } from './ended-logins.ts';
 import type { ReplayEvent } from './events.ts';
 import { GroupReplay } from './group-replay.ts';
-import { hasWithdrawals, mayBeListed, proveMembership } from './legacy-lists.ts';
+import { isKept } from './logged-change.ts';
 import type { LoggedChange } from './logged-change.ts';
+import { proveMembership } from './migration/text-memberships.ts';
 import { choosePasswordRecovery, describeRecovery } from './recovery.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -57,8 +58,7 @@ export class UserReplay {
     this.#factors = this.#savedFactors = store.get(factorKey(saved.name), decodeFactors);
     this.#passkeyCount = saved.passkeys.length;
     const revocation = store.get(revocationKey(`user/${saved.name}`), decodeRevocation);
-    // Drop publications that predate the user's revocation. Earlier releases left them in the record and relied on the
-    // revocation to disable them.
+    // A record may still have the publications that the user's revocation has ended.
     this.#user.published = saved.published.filter(({ sinceMs }) => sinceMs >= (revocation?.beforeMs ?? 0));
     this.#changedAtMs = Math.max(saved.changedAtMs, revocation?.beforeMs ?? 0);
   }
@@ -182,10 +182,7 @@ export class UserReplay {
     if (!user.disabled) this.#reportCredentials();
   }
 
-  /**
-   * Applies the groups and logins in an event's `change`. For events of earlier releases, uses what their text lists
-   * prove.
-   */
+  /** Applies the groups and logins in an event's `change`, or else what its text proves. */
   #applyState(event: UserChange, isIncluded: boolean): void {
     const user = this.#user;
     const state = userChange.safeParse(event.change).data;
@@ -199,18 +196,17 @@ export class UserReplay {
       if (isIncluded) user.disabled = state.disabled;
     } else if (event.kind === 'user.signed-on') this.#groups.signOn(signOnChange.safeParse(event.change).data);
     else if (!isIncluded && (event.kind === 'user.put' || event.kind === 'user.invited')) {
-      this.#groups.assignFromText(event);
-      const had = user.logins ?? [];
-      user.logins = this.#saved.logins?.filter((each) => proveMembership(event, 'logins', each, had.includes(each)));
+      this.#groups.assignFromText(event.memberships?.groups);
+      const [list, had] = [event.memberships?.logins, user.logins ?? []];
+      user.logins = this.#saved.logins?.filter((each) => proveMembership(list, each, had.includes(each)));
     }
   }
 
   #logIn(event: UserChange): void {
-    const isSignOn = (event.values.by ?? 'single sign-on') === 'single sign-on';
-    if (!isSignOn || this.#store.includes(event)) return;
+    if (event.signOn === undefined || this.#store.includes(event)) return;
     this.#groups.lapse(event.atMs);
     // A user with a password cannot use single sign-on.
-    if (event.change === undefined && this.#user.password === undefined) this.#groups.signOn(undefined);
+    if (event.signOn === 'unknown-groups' && this.#user.password === undefined) this.#groups.signOn(undefined);
   }
 
   #applyScim(event: UserChange): void {
@@ -245,7 +241,7 @@ export class UserReplay {
       this.#dropSelfAddedCredentials(event);
     }
     const count = event.values.sshKeys ?? Infinity;
-    if (hasWithdrawals(event) || count < user.sshKeys.length) this.#dropSshKeys(event);
+    if (event.removesSshKeys !== undefined || count < user.sshKeys.length) this.#dropSshKeys(event);
     else this.#mayHaveOtherKeys ||= count !== Infinity;
   }
 
@@ -278,12 +274,9 @@ export class UserReplay {
   #changePasskeys(event: UserChange): void {
     const user = this.#user;
     const count = event.values.passkeys ?? 0;
-    // Earlier releases logged only the number of passkeys, so remove all passkeys if the number fell.
-    const isSmaller = count < this.#passkeyCount;
-    const kept = userChange.safeParse(event.change).data?.passkeys;
-    const isKept = (id: string): boolean =>
-      kept?.includes(id) ?? !(hasWithdrawals(event) ? mayBeListed(event.textLists.removedPasskeys, id) : isSmaller);
-    user.passkeys = user.passkeys.filter((each) => isKept(abbreviatePasskey(each)));
+    // If only the number of passkeys is known, remove all of them when it falls.
+    const kept = event.keptPasskeys ?? (count < this.#passkeyCount ? { only: [] } : { except: [] });
+    user.passkeys = user.passkeys.filter((each) => isKept(kept, abbreviatePasskey(each)));
     this.#passkeyCount = count;
   }
 
@@ -326,19 +319,16 @@ export class UserReplay {
    * Removes the SSH keys that the event names. If the event does not identify the removed keys, removes all of the
    * user's SSH keys.
    */
-  #dropSshKeys(event: UserChange): void {
-    const removed = hasWithdrawals(event) ? event.textLists.removedSshKeys : { items: [], mayBeCut: true };
-    if (removed === undefined) return;
+  #dropSshKeys({ removesSshKeys, keptSshKeys: kept, atMs }: UserChange): void {
+    if (removesSshKeys === false) return;
     const user = this.#user;
-    const kept = userChange.safeParse(event.change).data?.sshKeys;
-    if (kept === undefined && removed.mayBeCut && user.sshKeys.length > 0)
+    if (kept === undefined && user.sshKeys.length > 0)
       this.#lose(
         'lost an SSH key, and the log does not say which',
         xylem('users', 'set', user.name, '--add-ssh-key', 'FILE'),
       );
-    const isKept = (key: string): boolean => kept?.includes(key) ?? !mayBeListed(removed, key);
-    user.sshKeys = user.sshKeys.filter((line) => isKept(abbreviateSshKey(line)));
-    this.endLogins(event.atMs);
+    user.sshKeys = user.sshKeys.filter((line) => kept !== undefined && isKept(kept, abbreviateSshKey(line)));
+    this.endLogins(atMs);
   }
 
   #reportWithdrawals(): void {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { proveMembership } from './legacy-lists.ts';
-import { toLoggedChange } from './logged-change.ts';
+import { toLoggedChange } from '../logged-change.ts';
+import { proveMembership } from './text-memberships.ts';
 
 const CUT = `ops,${'x'.repeat(196)}`;
 
@@ -21,6 +21,6 @@ test('the text of an earlier release proves a membership only if no other readin
     [{ details: { groups: 'a,ops' } }, false, true],
   ] as const) {
     const event = toLoggedChange({ kind: 'user.put', subject: 'user/bob', ...line });
-    assert.equal(proveMembership(event, 'groups', 'ops', had), expected, JSON.stringify(line));
+    assert.equal(proveMembership(event.memberships?.groups, 'ops', had), expected, JSON.stringify(line));
   }
 });
