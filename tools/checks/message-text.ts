@@ -8,10 +8,9 @@ import { isProductCode } from './workspace.ts';
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/client/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['libs/core/client/src/compat/publish-request.ts', 'earlier releases'],
-  ['apps/registry/src/backup/replay/labels.ts', 'earlier releases'],
-  ['apps/registry/src/backup/replay/user-replay.ts', 'earlier releases'],
+  ['apps/registry/src/backup/replay/migration/old-events.ts', 'earlier releases'],
   ['libs/core/status/src/compat/legacy-reasons.ts', 'earlier releases'],
-  ['apps/registry/src/store/legacy-reasons.ts', 'earlier releases'],
+  ['apps/registry/src/store/migration/text-reasons.ts', 'earlier releases'],
   ['apps/registry/src/store/records/user-state-record.ts', 'earlier releases'],
   ['apps/root-proxy/src/auth/revocation-checker.ts', 'earlier releases'],
   ['apps/root-proxy/src/rpc/agent-upgrades.ts', 'the loader of Linux, and earlier releases'],

@@ -13,6 +13,7 @@ import { OwnIdentity } from './own-identity.ts';
 import { chooseSweepTime, pruneExpiredIdentities } from '../identities/prune-identities.ts';
 import { ReturnQueue } from '../identities/returns.ts';
 import { RevocationKeeper } from '../identities/revocation-keeper.ts';
+import { RecordMigration } from '../../store/migration/record-migration.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 
 export interface CaServiceOptions {
@@ -52,7 +53,8 @@ export class CaService {
   readonly returns: ReturnQueue;
   readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
-  readonly #revocations: RevocationKeeper;
+  readonly #migration: RecordMigration;
+  readonly #revocations: RevocationKeeper | undefined;
   readonly #listeners = new Set<() => void>();
   #enrolPort = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -67,11 +69,10 @@ export class CaService {
     this.store = store;
     this.keyring = keyring;
     this.#own = own;
-    this.#revocations = new RevocationKeeper({
-      store,
-      hasExternalCa: options.hasExternalCa === true,
-      onError: (error) => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) }),
-    });
+    const hasExternalCa = options.hasExternalCa === true;
+    const onError = (error: unknown): void => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) });
+    this.#migration = new RecordMigration({ store, hasExternalCa, onError });
+    this.#revocations = hasExternalCa ? new RevocationKeeper({ store, onError }) : undefined;
     const now = (): number => Date.now();
     this.returns = new ReturnQueue({ store, audit, now, absenceMs });
     this.enrolments = new EnrolmentService({
@@ -97,10 +98,7 @@ export class CaService {
     const keyring = new Keyring(domain, trust);
     const own = await OwnIdentity.open({ ...options, keyring, now: () => Date.now() });
     const service = new CaService(options, keyring, own);
-    // A registry must start even if the store is full. Maintenance tries again.
-    await service.#revocations
-      .recreateExpired()
-      .catch((error: unknown) => onEvent({ kind: 'tending-failed', detail: errorMessage(error) }));
+    await service.#migration.start();
     return service;
   }
 
@@ -137,6 +135,8 @@ export class CaService {
     await this.#own.start(enrolPort);
     this.#stopWatchingClock = onClockJump((forwardMs) => {
       this.#sweepAt -= Math.max(0, forwardMs);
+      // A clock that was ahead may have let revocations expire early.
+      if (forwardMs < 0) this.#migration.repeat();
       this.#scheduleMaintenance(false);
     });
     this.#scheduleMaintenance(false);
@@ -154,7 +154,8 @@ export class CaService {
     this.#closed = true;
     this.#stopWatchingClock?.();
     clearTimeout(this.#timer);
-    this.#revocations.close();
+    this.#migration.close();
+    this.#revocations?.close();
     // Close the store first, so that maintenance in progress does not wait for an unreachable store.
     this.store.close();
     await this.#maintenance;
@@ -200,7 +201,6 @@ export class CaService {
     const now = performance.now();
     // A sweep reads every identity, which would slow down the first load of a large store.
     if (now < this.#sweepAt || this.store.mirror.revision === 0n) return;
-    await this.#revocations.recreateExpired();
     const { absenceMs } = this.#options;
     await pruneExpiredIdentities(this.store, await chooseSweepTime(this.store, Date.now(), absenceMs), absenceMs);
     this.#sweepAt = now + SWEEP_INTERVAL_MS;

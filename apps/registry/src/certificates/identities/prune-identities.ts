@@ -1,8 +1,7 @@
 import {
   AUTHORITY_PREFIX,
   IDENTITIES_PREFIX,
-  INVENTORY_PREFIX,
-  identityKey,
+  inventoryKey,
   WORKLOAD_KEY_PREFIX,
   compareUnchanged,
   decodeIdentity,
@@ -10,8 +9,8 @@ import {
 } from '@xylem/pki';
 import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { planWrite, retryOnConflict } from '../../store/transaction.ts';
-import { RETURNS_PREFIX } from './return-records.ts';
+import { planDeletion, planWrite, retryOnConflict } from '../../store/transaction.ts';
+import { returnKey } from './return-records.ts';
 
 /** Holds the result of `readPruningCutoff`, in decimal. */
 const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
@@ -19,7 +18,8 @@ const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
 const DAY_MS = 24 * 60 * 60_000;
 /** How long after the end of `absenceMs` a machine can still ask for approval. */
 const RETURN_WINDOW_MS = 730 * DAY_MS;
-const BATCH = 64;
+/** An identity has up to three records, and etcd allows 128 writes per transaction by default. */
+const BATCH = 40;
 export const MAX_SWEEP_STEP_MS = 7 * DAY_MS;
 
 /**
@@ -50,14 +50,11 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     Math.max(record.notAfterMs + absenceMs + (canReturn(record) ? RETURN_WINDOW_MS : 0), getLatestExpiry(record)) +
       DAY_MS <
     nowMs;
-  const active = new Set<string>();
   const gone = await store.list(IDENTITIES_PREFIX, (text) => {
     const record = decodeIdentity(text);
-    if (record === undefined || isGone(record)) return record;
-    if (record.revoked === undefined) active.add(record.identity);
-    return undefined;
+    return record !== undefined && isGone(record) ? record : undefined;
   });
-  // Advance the cutoff even if nothing is deleted here, because earlier releases delete records without advancing it.
+  // Advance the cutoff even if nothing is deleted here, because `chooseSweepTime` counts from it.
   const cutoffMs = gone.reduce(
     (latest, { record }) => Math.max(latest, record === undefined ? 0 : getLatestExpiry(record) + 1),
     nowMs - absenceMs - DAY_MS,
@@ -70,30 +67,12 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
   let deleted = 0;
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
-    const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
+    const names = batch.map(({ key }) => key.slice(IDENTITIES_PREFIX.length));
+    const { steps } = planDeletion(...batch.map(({ key }) => key), ...names.map(inventoryKey), ...names.map(returnKey));
     // If an identity renews concurrently, its whole batch is left for the next sweep.
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
-  await deleteOrphans(store, active);
   return deleted;
-}
-
-/**
- * Deletes the records that describe a machine whose identity is gone or revoked. Earlier releases left them behind. The
- * fleet's own sweeper deletes devices.
- *
- * @param active The identities that need no check.
- */
-async function deleteOrphans(store: RegistryStore, active: ReadonlySet<string>): Promise<void> {
-  for (const prefix of [INVENTORY_PREFIX, RETURNS_PREFIX]) {
-    for await (const { key } of store.scan(prefix, '')) {
-      if (active.has(key.slice(prefix.length))) continue;
-      const ownerKey = identityKey(key.slice(prefix.length));
-      const { record: text, modRevision } = await store.read(ownerKey, String);
-      if (text !== undefined && decodeIdentity(text)?.revoked === undefined) continue;
-      await store.commit({ compares: [{ key: ownerKey, modRevision }], steps: [{ type: 'delete', key }] });
-    }
-  }
 }
 
 /** Reports whether the record is of an agent or root proxy whose key an administrator could approve. */

@@ -66,14 +66,12 @@ test('an agent whose certificate has expired is listed with a cause, even if no 
   assert.equal(Math.round(Number(agent.absentMs) / DAY_MS), 31);
 });
 
-test('an inventory entry that an earlier release left behind is not listed, and is deleted', async (t) => {
-  const { store, connectAgent, keysOf } = await startRegistry(t);
+test('an inventory entry without an identity is not listed', async (t) => {
+  const { store, connectAgent } = await startRegistry(t);
   await connectAgent();
   await store.commit({ compares: [], steps: [{ type: 'delete', key: identityKey(AGENT) }] });
   await eventually(() => store.mirror.get(identityKey(AGENT)) === undefined);
   assert.deepEqual(readAgentPage(store.mirror, {}).agents, []);
-  await pruneExpiredIdentities(store, Date.now(), 30 * DAY_MS);
-  assert.deepEqual(await keysOf('berlin'), []);
 });
 
 test('a root proxy that is removed from the list stays revoked', async (t) => {

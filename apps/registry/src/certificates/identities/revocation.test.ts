@@ -142,7 +142,7 @@ test("an agent's revocation ends soon after its certificates do", async (t) => {
 test('A113: with an external CA, a revocation never expires', async (t) => {
   const store = await embedded(t);
   const records = openRegistryStore(store, () => undefined);
-  const keeper = new RevocationKeeper({ store: records, hasExternalCa: true, onOmitted() {}, onError() {} });
+  const keeper = new RevocationKeeper({ store: records, onError() {} });
   t.after(() => (keeper.close(), records.close()));
   const value = encodeRecord({ identity: 'proxy/p1', beforeMs: Date.now(), reason: '' });
   const put = { type: 'putFor', key: revocationKey('proxy/p1'), value, ttlMs: 60_000 } as const;

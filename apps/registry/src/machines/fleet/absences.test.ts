@@ -29,13 +29,6 @@ for (const [name, state, minutes, limit, expected] of [
   ['for more than a week', { claims: 0 }, 7 * 24 * 60 + 1, 10, true],
   ['after it said goodbye', { claims: 0, own: { presence: { wasStopped: true } } }, 0.3, 0.25, true],
   ['just after it said goodbye', { own: { presence: { wasStopped: true } } }, 0.25, 0.25, false],
-  [
-    'after it said goodbye to an older root proxy',
-    { claims: 0, own: { detail: 'the agent was stopped' } },
-    11,
-    10,
-    true,
-  ],
 ]) {
   test(`a machine that is offline (${JSON.stringify(name)}) is ${expected ? 'removed' : 'kept'}`, () => {
     const absences = create(state);

@@ -4,7 +4,6 @@
  */
 import type { RegistryRunner } from '@xylem/discovery';
 import { INVENTORY_PREFIX, inventoryKey } from '@xylem/pki';
-import { isLegacyAgentStop } from '../../store/legacy-reasons.ts';
 import { decodeInventoryEntry } from '../inventory/inventory.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 
@@ -45,8 +44,7 @@ export class Absences {
   /** Reports whether a machine that has been offline for `offlineMs` has been so for `limitMs` through its own fault. */
   exceeds(identity: string, offlineMs: number, limitMs: number): boolean {
     if (offlineMs <= limitMs) return false;
-    const entry = this.#read(inventoryKey(identity));
-    if (entry?.presence?.wasStopped ?? isLegacyAgentStop(entry?.detail ?? '')) return true;
+    if (this.#read(inventoryKey(identity))?.presence?.wasStopped === true) return true;
     return (
       offlineMs > MAX_UNWITNESSED_MS || (this.#witnessedMs.get(identity) ?? 0) > Math.max(limitMs, MIN_WITNESSED_MS)
     );

@@ -18,7 +18,3 @@ test('the removal of an ephemeral device is recognized by its code, whatever its
   assert.equal(isRemoval('reworded', 'ephemeral-offline'), true);
   assert.equal(isRemoval('stolen'), false);
 });
-
-test('a removal that an earlier release stored is recognized by its text', () => {
-  assert.equal(isRemoval('the ephemeral device was offline'), true);
-});

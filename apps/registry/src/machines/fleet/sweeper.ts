@@ -5,7 +5,6 @@ import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planR
 import type { IdentityRecord } from '@xylem/pki';
 import { describeKnownAgent } from '../inventory/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../../store/records/label-record.ts';
-import { isLegacyEphemeralRemoval } from '../../store/legacy-reasons.ts';
 import { createPacer } from '../../store/pacer.ts';
 import { endAbandonedSites, revokeOutlivedSiteProxies, withdrawFromSite } from '../site-end.ts';
 import type { SiteEndServices } from '../site-end.ts';
@@ -39,14 +38,11 @@ const INTERVAL_MS = 5_000;
 /** A permanent device becomes obsolete only when its identity is deleted, so each sweep checks only this many. */
 const PERMANENT_PER_SWEEP = 1_000;
 /** The revocation code for an ephemeral device that went offline. Such identities are omitted from lists. */
-const EPHEMERAL_REMOVAL_CODE = 'ephemeral-offline';
+export const EPHEMERAL_REMOVAL_CODE = 'ephemeral-offline';
 
 /** Reports whether an identity was revoked because its ephemeral device went offline. */
 export function isRemovedEphemeralDevice({ revoked }: Pick<IdentityRecord, 'revoked'>): boolean {
-  if (revoked === undefined) return false;
-  return revoked.code === undefined
-    ? isLegacyEphemeralRemoval(revoked.reason)
-    : revoked.code === EPHEMERAL_REMOVAL_CODE;
+  return revoked?.code === EPHEMERAL_REMOVAL_CODE;
 }
 
 /** Sweeps periodically until it is closed. Every replica may run one, because all deletions are conditional. */

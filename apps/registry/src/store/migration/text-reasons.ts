@@ -1,16 +1,46 @@
-/** Recognizes the texts that earlier releases stored without a code. Never change the texts here. */
+/** Adds a code to the records that have their reason only as text. Never change the texts here. */
+import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, encodeRecord } from '@xylem/pki';
+import type { TransactionPlan } from '@xylem/pki';
+import { ACME_KEYS, decodeAcmeFailures } from '../../certificates/web/acme/records.ts';
+import type { AcmeFailure } from '../../certificates/web/acme/records.ts';
+import { EPHEMERAL_REMOVAL_CODE } from '../../machines/fleet/sweeper.ts';
+import { decodeInventoryEntry } from '../../machines/inventory/inventory.ts';
+import type { RegistryStore } from '../registry-store.ts';
+import { planWrite } from '../transaction.ts';
 
-/** Reports whether an ACME failure without `isRateLimited` was caused by a rate limit. */
-export function isLegacyAcmeRateLimit(detail: string): boolean {
-  return detail.endsWith('(rateLimited)') || detail.endsWith('deferred to stay within the ACME rate limit');
+const EPHEMERAL_REMOVAL = 'the ephemeral device was offline';
+const AGENT_STOP = 'the agent was stopped';
+
+export async function planReasonCodes(store: RegistryStore): Promise<readonly TransactionPlan[]> {
+  const backoff = await store.read(ACME_KEYS.backoff, String);
+  const reads = [
+    ...(await store.list(IDENTITIES_PREFIX, convertIdentity)),
+    ...(await store.list(INVENTORY_PREFIX, convertInventoryEntry)),
+    { ...backoff, record: convertAcmeFailures(backoff.record ?? '') },
+  ];
+  return reads.filter(({ record }) => record !== undefined).map((read) => planWrite(read, read.record));
 }
 
-/** Reports whether a revocation without `code` is the removal of an ephemeral device. */
-export function isLegacyEphemeralRemoval(reason: string): boolean {
-  return reason === 'the ephemeral device was offline';
+function convertIdentity(text: string): string | undefined {
+  const record = text.includes(EPHEMERAL_REMOVAL) ? decodeIdentity(text) : undefined;
+  if (record?.revoked?.reason !== EPHEMERAL_REMOVAL || record.revoked.code !== undefined) return undefined;
+  return encodeRecord({ ...record, revoked: { ...record.revoked, code: EPHEMERAL_REMOVAL_CODE } });
 }
 
-/** Reports whether an inventory entry without `presence` is that of an agent that said it was stopping. */
-export function isLegacyAgentStop(detail: string): boolean {
-  return detail === 'the agent was stopped';
+function convertInventoryEntry(text: string): string | undefined {
+  const entry = text.includes(AGENT_STOP) ? decodeInventoryEntry(text) : undefined;
+  if (entry?.detail !== AGENT_STOP || entry.presence !== undefined) return undefined;
+  return JSON.stringify({ ...entry, presence: { distance: 0, isMetered: false, wasStopped: true } });
+}
+
+/** Other failures stay without `isRateLimited`, because they may have had a Retry-After that was not stored. */
+function convertAcmeFailures(text: string): string | undefined {
+  const failures = decodeAcmeFailures(text) ?? [];
+  const lacksCode = ({ detail, isRateLimited }: AcmeFailure): boolean =>
+    isRateLimited === undefined &&
+    (detail.endsWith('(rateLimited)') || detail.endsWith('deferred to stay within the ACME rate limit'));
+  if (!failures.some(lacksCode)) return undefined;
+  return JSON.stringify({
+    failures: failures.map((each) => (lacksCode(each) ? { ...each, isRateLimited: true } : each)),
+  });
 }

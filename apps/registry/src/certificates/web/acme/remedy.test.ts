@@ -14,11 +14,3 @@ test('the remedy for a stored failure follows its code, whatever its text', () =
   assert.equal(isToldToWait({ detail: 'a message that was truncated', isRateLimited: true }), true);
   assert.equal(isToldToWait({ detail: 'not (rateLimited)', isRateLimited: false }), false);
 });
-
-test('a rate limit that an earlier release stored is recognized by its text', () => {
-  const weekly =
-    '40 certificates were ordered in the last week; new host names are deferred to stay within the ACME rate limit';
-  assert.equal(isToldToWait({ detail: weekly }), true);
-  assert.equal(isToldToWait({ detail: 'too many certificates (rateLimited)' }), true);
-  assert.equal(isToldToWait({ detail: 'no such host (dns)' }), false);
-});

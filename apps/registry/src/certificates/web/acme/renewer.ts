@@ -7,7 +7,6 @@ import { generatePrivateKey } from '@xylem/pki';
 import type { TransactionStep } from '@xylem/pki';
 import type { AcmeSettings } from '../../../config.ts';
 import type { RegistryStore } from '../../../store/registry-store.ts';
-import { isLegacyAcmeRateLimit } from '../../../store/legacy-reasons.ts';
 import type { SuppliedCertificates } from '../supplied.ts';
 import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './issuer.ts';
@@ -83,11 +82,8 @@ const DISCOVERY_DELAY_MS = 5_000;
 const WEEKLY_LIMIT = `${MAX_ORDERS_PER_WEEK} certificates were ordered in the last week; new host names are deferred to stay within the ACME rate limit`;
 
 /** Returns the remedy for an ACME failure, which concerns either one host name or the whole certificate order. */
-export function acmeRemedy(
-  { name, detail, isRateLimited }: AcmeFailure,
-  challenge?: AcmeSettings['challenge'],
-): string {
-  if (isRateLimited ?? isLegacyAcmeRateLimit(detail)) return 'wait for the next attempt';
+export function acmeRemedy({ name, isRateLimited }: AcmeFailure, challenge?: AcmeSettings['challenge']): string {
+  if (isRateLimited === true) return 'wait for the next attempt';
   if (name === ORDER_FAILURE_NAME) return 'check the acme settings and that the registry can reach the CA';
   return challenge === 'http-01'
     ? 'make sure that the name resolves and that its port 80 forwards /.well-known/acme-challenge/ to the root proxies, or stop using the name'
