@@ -43,7 +43,7 @@ export function findSshSecret({ trust, retired }: Roots): KeptSecret {
 
 /**
  * Returns the secrets of one site's SSH CAs. The first one signs. The others are those that would sign after a
- * machine's return, after a replacement of the keys, or after a rollback to release 0.6, which ignores removals and kept secrets.
+ * machine's return, or after a replacement of the keys.
  *
  * @param removal The value at `removedSiteKey`.
  * @param reversible Set while a returning machine can undo that removal.
@@ -57,7 +57,7 @@ export function listSiteSecrets(
   const separate = (secret: Buffer): Buffer =>
     removal === undefined ? secret : deriveSecret(secret, `xylem-ssh-site ${removal}`);
   const returning = reversible ? [listSiteSecrets(current, ofRoots, reversible.before)[0]] : [];
-  const all = [separate(current), ...returning, ...ofRoots.map(separate), ofRoots[0]];
+  const all = [separate(current), ...returning, ...ofRoots.map(separate)];
   const others = all
     .filter((secret, index) => all.findIndex((each) => each.equals(secret)) === index)
     .slice(1, MAX_SITE_SECRETS);
