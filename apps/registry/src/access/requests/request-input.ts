@@ -82,12 +82,11 @@ export function buildRequestRecords(
   const approversOf = ({ rule }: StoredRequestPart): string =>
     listDistinct(rules.find(({ name }) => name === rule)?.requestable.approvers.map(formatSubject) ?? []).join('\n');
   const parts = readParts(input, terms.durationMs, requester, context, listAgents);
-  const records = [...Map.groupBy(parts, approversOf).values()].map((own): AccessRequestRecord => {
-    const [first, ...others] = own;
-    const [only, ...more] = first?.targets ?? [];
-    const isSingleNode = first !== undefined && only !== undefined && others.length + more.length === 0;
-    return { ...terms, id: createRequestId(), ...(isSingleNode ? { ...only, rule: first.rule } : { parts: own }) };
-  });
+  const records = [...Map.groupBy(parts, approversOf).values()].map((own): AccessRequestRecord => ({
+    ...terms,
+    id: createRequestId(),
+    parts: own,
+  }));
   for (const record of records) checkNotDenied(record, requester, context);
   if (input.labels === undefined) return records;
   const covering = records.filter((record) => {

@@ -154,16 +154,6 @@ test('A185: one request covers several nodes, labels or a rule, and never more t
     await decide('revoke', id);
   });
 
-  await t.test('only a request for one node is stored with the fields that release 0.3 reads', async () => {
-    await ask({ targets: ['web.a'] });
-    const stored = store.mirror.under(ACCESS_REQUESTS_PREFIX).map((text) => JSON.parse(text));
-    const legacy = stored.filter((each) => ['leaf', 'node', 'port', 'rule'].some((field) => field in each));
-    assert.deepEqual(
-      legacy.map((each) => Object.keys(each).sort().join()),
-      ['durationMs,id,leaf,node,port,reason,requestedAtMs,rule,status,untilMs,user'],
-    );
-  });
-
   await t.test('a request that cannot be granted as a whole is refused', async () => {
     const before = active.requests.length;
     for (const [scope, expected] of [
@@ -212,7 +202,7 @@ test('A186: an extension needs an approval, stays within the limit, and ends wit
   await decide('revoke', first.id);
   assert.deepEqual([reachable(), [...new Set(active.requests.map(({ status }) => status))]], [[], ['revoked']]);
 
-  // A registry of release 0.3 revokes only the record that it can read.
+  // A revocation that reached only the original request ends its extension too.
   const [{ id }] = await ask({ target: 'web.a' });
   await decide('approve', id);
   await decide('approve', (await extend(id, '1h')).id);

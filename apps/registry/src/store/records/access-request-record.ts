@@ -31,8 +31,8 @@ const part = z.strictObject({
 });
 
 /**
- * Unknown fields make a record invalid, because a later release may add a field that restricts the access. Requests for
- * a single node use the first form. Release 0.3 reads only that form, and ignores records with `parts`.
+ * Unknown fields make a record invalid, because a later release may add a field that restricts the access. The
+ * first form, for a single node, is only read.
  */
 const schema = z.union([
   z.strictObject({ ...common, ...target, rule: z.string() }),
