@@ -9,20 +9,13 @@ function line(atMs: number, actor: string, details = {}): string {
   return formatAuditLines(atMs, { service: 's', instance: 'i' }, entry)[0];
 }
 
-test('an older root proxy, which ignores filters, returns no other lines or copies, and no late events', async () => {
+test('an event that an agent reported twice is found once, and gaps are passed on', async () => {
   const reported = (atMs: number) => line(atMs, 'user/ann', { eventId: 'e1', reportedBy: 'berlin/a1' });
-  const lines = [reported(30), reported(20), line(10, 'user/bob')];
-  for (const [beforeMs, requests] of [
-    [0n, 1],
-    [50n, 2],
-  ] as const) {
-    const problems: string[] = [];
-    const search = async () => ({ lines, sinceMs: 0n, silent: ['r1 is away'] });
-    const query = access.SearchAuditRequest.fromPartial({ user: 'ann', beforeMs });
-    const pages = searchEvents({ search, onProblem: (text) => void problems.push(text) }, query, 9);
-    if (requests === 2) assert.deepEqual(await pages.next(), { value: [], done: false });
-    assert.deepEqual([await pages.next(), problems], [{ value: [reported(30)], done: true }, ['r1 is away']]);
-  }
+  const problems: string[] = [];
+  const search = async () => ({ lines: [reported(30), reported(20)], sinceMs: 0n, silent: ['r1 is away'] });
+  const query = access.SearchAuditRequest.fromPartial({});
+  const pages = searchEvents({ search, onProblem: (text) => void problems.push(text) }, query, 9);
+  assert.deepEqual([await pages.next(), problems], [{ value: [reported(30)], done: true }, ['r1 is away']]);
 });
 
 test('progress names the minute that a search has reached, once that is in the past', () => {

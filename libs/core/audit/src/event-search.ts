@@ -1,5 +1,5 @@
 /** Finds the events of a period, by paging through the audit log from its newest event. */
-import { createAuditMatcher, createCopyFilter, UNLABELLED_EVENTS } from './filter.ts';
+import { createCopyFilter } from './filter.ts';
 import type { AuditQuery } from './filter.ts';
 import type { SessionSource } from './session-search.ts';
 
@@ -16,14 +16,10 @@ export async function* searchEvents(
 ): AsyncGenerator<string[], string[]> {
   const isFirstCopy = createCopyFilter();
   async function* read(part: AuditQuery): AsyncGenerator<string[], string[]> {
-    // Older root proxies ignore most filters, so apply the filters again here.
-    const matches = createAuditMatcher(part, () => source.onProblem(UNLABELLED_EVENTS));
     for (let { beforeMs } = part; ;) {
-      const { lines, sinceMs, silent, isComplete } = await source.search({ ...part, beforeMs, enough });
-      // An older root proxy cannot select late events, and would send everything that it has logged since the period.
-      if (part.occurredAfterMs !== undefined && isComplete === undefined) return [];
+      const { lines, sinceMs, silent } = await source.search({ ...part, beforeMs, enough });
       for (const problem of silent) source.onProblem(problem);
-      const found = lines.filter((text) => matches(text) && isFirstCopy(text));
+      const found = lines.filter((text) => isFirstCopy(text));
       if (sinceMs <= part.afterMs) return found;
       yield found;
       beforeMs = sinceMs;

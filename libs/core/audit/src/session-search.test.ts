@@ -29,8 +29,6 @@ function leg(from: number, to: number, proxy: string, given: Details = {}, share
 
 interface Options {
   readonly open?: readonly string[];
-  /** Whether the root proxy ignores the filters, as releases before 0.4 do. */
-  readonly isOld?: boolean;
   readonly problems?: string[];
   /** Replaces parts of the root proxy's answers. */
   readonly page?: object;
@@ -43,20 +41,20 @@ interface Options {
 async function find(
   log: readonly string[],
   query: Partial<AuditQuery> = {},
-  { open = [], isOld = false, problems = [], page, listing, requests, batches }: Options = {},
+  { open = [], problems = [], page, listing, requests, batches }: Options = {},
 ): Promise<AuditSession[]> {
   const connections = open.map((id) => ({ id, ageMs: 3_600_000n, upBytes: 7n }));
   const pages = searchSessions(
     {
       async search(request) {
         requests?.push(request);
-        const matches = createAuditMatcher(isOld ? { ...request, labels: undefined, ids: undefined } : request);
-        const found = log.filter(matches);
+        const silent: string[] = [];
+        const found = log.filter(createAuditMatcher(request, () => void silent.push(UNLABELLED_EVENTS)));
         const sinceMs = Math.max(0, ...found.map(auditLineTime));
         return {
           lines: found.filter((text) => auditLineTime(text) === sinceMs),
           sinceMs: BigInt(sinceMs),
-          silent: [],
+          silent,
           ...page,
         };
       },
@@ -232,9 +230,8 @@ test('a label or a request finds the whole session, although it resumed under ot
     ...leg(5, 9, 'p2', { resumed: true, labels: 'env=test', requests: 'r2' }),
     ...leg(10, 11, 'p1', { session: 'other', labels: 'env=production', requests: 'r11' }),
   ];
-  for (const isOld of [false, true])
-    for (const query of [{ labels: 'env=prod' }, { labels: 'env=test' }, { request: 'r1' }, { request: 'r2' }])
-      assert.deepEqual(summarize(await find(log, query, { isOld })), ['s1 closed 9m 20B'], JSON.stringify(query));
+  for (const query of [{ labels: 'env=prod' }, { labels: 'env=test' }, { request: 'r1' }, { request: 'r2' }])
+    assert.deepEqual(summarize(await find(log, query)), ['s1 closed 9m 20B'], JSON.stringify(query));
 });
 
 test('a session on a host with several nodes is found by the labels of each', async () => {
@@ -255,7 +252,7 @@ test('a request finds the sessions of its extensions, with their recordings', as
 
 test('a search by label says that it cannot find connections whose labels are not on record', async () => {
   const problems: string[] = [];
-  assert.deepEqual(await find(leg(0, 5, 'p1', {}, {}), { labels: 'env!=test' }, { isOld: true, problems }), []);
+  assert.deepEqual(await find(leg(0, 5, 'p1', {}, {}), { labels: 'env!=test' }, { problems }), []);
   assert.deepEqual(problems, [UNLABELLED_EVENTS]);
 });
 

@@ -1,6 +1,6 @@
 /** Finds the sessions that were open during a period, by paging through the audit log from its newest event. */
 import type { access } from '@xylem/wire/access';
-import { createAuditMatcher, parseAuditLine, UNLABELLED_EVENTS } from './filter.ts';
+import { parseAuditLine } from './filter.ts';
 import type { AuditQuery } from './filter.ts';
 import { describeSessionEnd, foldSessions, listLegs, readField, readSessionId } from './session.ts';
 import type { AuditSession } from './session.ts';
@@ -92,13 +92,11 @@ class SessionSearch {
    * the end.
    */
   async *#read(query: AuditQuery, enough: number): AsyncGenerator<number> {
-    // Older root proxies ignore most filters.
-    const matches = createAuditMatcher(query, () => this.#report(UNLABELLED_EVENTS));
     let { beforeMs } = query;
     do {
       const { lines, sinceMs, silent } = await this.#source.search({ ...query, beforeMs, enough });
       for (const problem of silent) this.#report(problem);
-      for (const text of lines) if (matches(text)) this.#add(text);
+      for (const text of lines) this.#add(text);
       beforeMs = sinceMs > query.afterMs ? sinceMs : 0n;
       yield Number(beforeMs);
     } while (beforeMs > 0n);
@@ -189,7 +187,7 @@ class SessionSearch {
 
   /**
    * Whether the events duplicate a session that the forwarding root proxy also logged. They are matched by route and
-   * time, because releases before 0.4 log no shared session ID.
+   * time, because the events may have no shared session ID.
    */
   #isCopy(lines: readonly AuditLine[]): boolean {
     return listLegs(lines).every(({ first, startMs = NaN }) =>

@@ -2,7 +2,7 @@
 
 export { AUDIT_CSV_HEADER, formatAuditCsvRow, formatCsvCells, formatSessionCsvRow, SESSION_CSV_HEADER } from './csv.ts';
 export { describeSearchProgress, searchEvents } from './event-search.ts';
-export { AUDIT_TIME_FORMS, parseAuditLine, parseAuditTime, UNLABELLED_EVENTS } from './filter.ts';
+export { AUDIT_TIME_FORMS, parseAuditLine, parseAuditTime } from './filter.ts';
 export type { AuditQuery } from './filter.ts';
 export { searchSessions } from './session-search.ts';
 export type { SessionSource } from './session-search.ts';
