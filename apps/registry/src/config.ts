@@ -166,7 +166,7 @@ const keys = z.strictObject({
         .string()
         .min(1)
         .optional()
-        .describe('CA directory of a 0.1 installation, read during migration; default: authority in dataDir'),
+        .describe('CA directory of a store of format 1, read during its migration; default: authority in dataDir'),
       certificateTtlMs: durationMs({ min: 10_000, max: 30 * 24 * HOUR_MS })
         .default(HOUR_MS)
         .describe('lifetime of agent, root proxy and registry certificates; they are renewed halfway through'),

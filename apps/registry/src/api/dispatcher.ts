@@ -33,8 +33,8 @@ import type { CallContext, Operation, RegistryServices } from './services.ts';
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
 /**
- * How long to wait for change confirmations if a gRPC caller sends no timeout. It is brief because the 0.5 CLI may use
- * a short timeout.
+ * How long to wait for change confirmations if a gRPC caller sends no timeout. It is brief because the caller may have
+ * a short deadline.
  */
 const UNKNOWN_TIMEOUT_WAIT_MS = 250;
 

@@ -218,7 +218,7 @@ export const USER_ROUTES: readonly Operation<Services>[] = [
           token,
         );
         if (add === undefined) return account;
-        // Respond with an error status, because the web UI of a 0.2 root proxy displays only error messages.
+        // This route's response has no field for a pending passkey.
         const message = `To finish adding the passkey, run: xylem passkeys approve ${account.pendingCode}`;
         throw new RegistryRequestError('approval-required', message);
       },

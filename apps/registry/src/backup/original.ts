@@ -149,7 +149,7 @@ export function judgeOriginal(
 function listAddresses({ records, server }: Backup): OriginalAddresses {
   const { roots, announced, earlier, retired } =
     decodeAddresses(records.find(({ key }) => key === ADDRESSES_KEY)?.value ?? '') ?? NO_ADDRESSES;
-  // Releases before 0.6 have the address only in their configuration.
+  // A backup without an address record has the address only in its configuration.
   const configured: unknown = parseDocument(server?.registry ?? '').get('root');
   return {
     roots: [...new Set([...Object.values(roots), ...(typeof configured === 'string' ? [configured] : [])])],

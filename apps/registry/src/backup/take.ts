@@ -12,7 +12,7 @@ import { HEARTBEATS_PREFIX, REGISTRIES_PREFIX, listRegistryIds } from '../store/
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
 
-/** An older release would restore OpenID codes and tokens that have been used or revoked since. */
+/** OpenID codes and tokens may have been used or revoked by the time of a restore. */
 const OMITTED_PREFIXES = [REGISTRIES_PREFIX, HEARTBEATS_PREFIX, OPENID_TOKENS_PREFIX];
 
 /** Reads the contents of a new backup from a running registry's store. Rejects with a BackupError. */

@@ -26,7 +26,7 @@ async function open(t) {
     set,
     isPublished: async () => JSON.parse(await readAlice()).published.length > 0,
     addAddress: (host) => bench.call(AdminService.addAddress, { address: `${host}:443`, isEarlier: false }),
-    /** Stores an app and a publication under one name, as release 0.6 does. */
+    /** Stores an app and a publication under one name, past the check for conflicts. */
     async hidePublication() {
       const steps = [{ type: 'put', key: userKey('alice'), value: await readAlice(), lease: 0n }];
       await set(withApp());

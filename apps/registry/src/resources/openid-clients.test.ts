@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AdminService, ResourceService, fetchAllPages } from '@xylem/wire/admin';
 import { hashSecret } from '../store/hashed-secrets.ts';
-import { OWNERS_PREFIX } from '../store/records/apply-records.ts';
 import { OPENID_CLIENTS_PREFIX } from '../store/records/openid-records.ts';
 import { openRegistryStore } from '../store/registry-store.ts';
 import { declareUsers, listChanges, listStoredValues, openResourceBench } from '../testing/resource-bench.ts';
@@ -44,11 +43,6 @@ test('an export holds no secret, and applying or editing it keeps the secret', a
   assert.deepEqual(
     pages.map(({ resources }) => resources[0].kind),
     ['Policy', 'OpenIdClient'],
-  );
-  assert.doesNotMatch(
-    String(await listStoredValues(bench.store, OWNERS_PREFIX)),
-    /OpenIdClient/,
-    'release 0.7 reads these',
   );
 });
 

@@ -65,7 +65,7 @@ function findCaFiles(dataDir: string): readonly string[] {
 function holdsCredentials(directory: string): boolean {
   try {
     // Also look for individual files. A directory that was copied with its symbolic links dereferenced has no `current`
-    // link, and 0.1 kept its CA keys in authority/roots.
+    // link, and a format 1 store has its CA keys in authority/roots.
     return hasIdentity(directory) || ['identity.json', 'roots'].some((name) => existsSync(join(directory, name)));
   } catch {
     // Ignore directories that the registry cannot read, such as lost+found.

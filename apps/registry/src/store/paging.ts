@@ -21,8 +21,7 @@ const MAX_PAGE_CHARACTERS = 1024 * 1024;
 
 /**
  * Reads one page, in key order. The token is the last key of the previous page, so records that are added or removed
- * between two pages never cause others to be skipped or repeated. A page size of 0 returns the whole list, as clients
- * that predate paging expect.
+ * between two pages never cause others to be skipped or repeated. A page size of 0 returns the whole list.
  */
 export async function readPage<Record>(
   { store, prefix, decode, filter }: ListSource<Record>,

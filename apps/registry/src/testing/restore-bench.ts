@@ -115,7 +115,7 @@ export async function openRollbackBench(t: TestContext) {
   };
 }
 
-/** Writes the log that release 0.4 would have written in place of another. */
+/** Writes a copy of a log whose events have no `change`, as the earliest logs do. */
 export function downgradeAuditLog(from: string, to: string): void {
   let [head, text] = [{ sequence: 0, chain: '0'.repeat(64) }, ''];
   for (const line of readFileSync(from, 'utf8').trimEnd().split('\n')) {

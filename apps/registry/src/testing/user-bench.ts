@@ -71,7 +71,7 @@ export async function changeRecords(
   await records.commit({ compares: [], steps }).finally(() => records.close());
 }
 
-/** Returns a user's stored record with only the fields that a 0.2 registry keeps when it rewrites one. */
+/** Returns a user's stored record with only the fields that the earliest records have. */
 export async function readAsOldRegistry(store: RecordStore, user: string): Promise<object> {
   const records = openRegistryStore(store, () => undefined);
   const { record } = await records.read(userKey(user), JSON.parse).finally(() => records.close());

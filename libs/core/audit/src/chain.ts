@@ -38,8 +38,8 @@ export function computeChainHash(previous: string, body: string): string {
 }
 
 /**
- * Appends `sequence` and `chain` to a JSON object. `time` stays the first field, because the audit search in 0.2
- * expects it there.
+ * Appends `sequence` and `chain` to a JSON object. `time` stays the first field, because searches look for it
+ * there.
  */
 export function chainLine(previous: ChainHead, json: string): { readonly text: string; readonly head: ChainHead } {
   const sequence = previous.sequence + 1;
@@ -48,7 +48,7 @@ export function chainLine(previous: ChainHead, json: string): { readonly text: s
   return { text: `${unclosed},"chain":"${chain}"}`, head: { sequence, chain } };
 }
 
-/** Parses a chained line. Returns undefined if the line has no hash, because release 0.2 wrote it or it is corrupt. */
+/** Parses a chained line. Returns undefined if the line was written without a hash, or is corrupt. */
 export function parseChainedLine(text: string): ChainedLine | undefined {
   const [, unclosed, chain] = (text.length <= MAX_LINE_CHARACTERS ? CHAINED.exec(text) : null) ?? [];
   if (unclosed === undefined || chain === undefined) return undefined;

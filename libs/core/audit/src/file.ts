@@ -14,7 +14,7 @@ const MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 /** Suffix of a rotated file: its rotation time in Unix milliseconds. */
 const ROTATED_SUFFIX = /^\d{13}$/;
-/** Release 0.1 named rotated files by their last sequence number, and never deleted them. */
+/** The earliest rotated files are named by their last sequence number. */
 const FORMAT_1_ROTATED_SUFFIX = /^\d{12}$/;
 
 /** Rotates and deletes audit files on behalf of a process that may write only the current file, not its directory. */

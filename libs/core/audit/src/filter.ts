@@ -10,13 +10,13 @@ export type AuditQuery = Omit<access.SearchAuditRequest, 'enough'>;
 
 /** Warning shown when a search by label encounters connections that were logged without labels. */
 export const UNLABELLED_EVENTS =
-  'root proxies before 0.4 logged connections without labels, so a search by label does not find those';
+  'some connections were logged without labels, so a search by label does not find those';
 
 /** The accepted forms of a time, for help texts and errors. */
 export const AUDIT_TIME_FORMS = 'a duration such as 2h or 7d, or a time such as 2026-03-01 or 2026-03-01T14:30Z';
 
 const ABSOLUTE_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:?\d\d)?)?$/;
-/** Lines written by release 0.1 start with their sequence number. */
+/** The earliest lines start with their sequence number. */
 const LINE_TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
 /** These patterns cannot match text inside a JSON value, because quotation marks are escaped there. */
 const SESSION_EVENT = /"kind":"(?:dial\.allowed",.*"outcome":"done"|dial\.closed"|recording\.started")/;

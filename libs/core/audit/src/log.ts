@@ -165,7 +165,7 @@ class FileAuditLog implements AuditLog {
 
   async #openFile(): Promise<void> {
     const { lines, tornBytes, sha256 } = await this.#file.open(this.#options.isDefault === true);
-    // Resume the hash chain after a partially written line, or after lines that release 0.2 wrote without a hash.
+    // Resume the hash chain after a partially written line, or after lines without a hash.
     if (lines > 0)
       this.#gapLine =
         tornBytes === undefined

@@ -20,7 +20,7 @@ export type AuditLogFiles = readonly AuditSource[];
 export interface LocatedAuditLine extends AuditLine {
   readonly atMs: number;
   readonly position: string;
-  /** The line's chain hash, which identifies duplicates of the line. Absent in lines from release 0.2. */
+  /** The line's chain hash, which identifies duplicates of the line. Absent if the line was written without one. */
   readonly hash?: string | undefined;
   /** The line's number in the hash chain, which orders the events of one millisecond. */
   readonly sequence?: number | undefined;

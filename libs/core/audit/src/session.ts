@@ -82,7 +82,7 @@ export function readField(line: AuditLine | undefined, name: string): string {
   return String(line?.details[name] ?? '');
 }
 
-/** Returns the ID of an event's session. Releases before 0.4 identify only the leg. */
+/** Returns the ID of an event's session. An event without `session` identifies only its leg. */
 export function readSessionId(line: AuditLine): string {
   return readField(line, 'session') || readField(line, 'connection');
 }

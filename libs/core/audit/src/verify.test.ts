@@ -12,7 +12,7 @@ import { searchAudit } from './search.ts';
 import type { AuditEntry } from './types.ts';
 import { verifyAudit } from './verify.ts';
 
-/** Three lines written by a 0.1 registry. */
+/** Three lines in format 1. */
 const FORMAT_1 = readFileSync(join(import.meta.dirname, 'fixtures/format-1.audit'), 'utf8');
 const WRITER = { service: 'registry', instance: 'r1', onAlarm: () => undefined };
 const entry = (subject: string): AuditEntry => ({ kind: 'user.put', actor: 'user/admin', subject, outcome: 'done' });
@@ -43,7 +43,7 @@ async function verify(expected?: string) {
 
 const SOUND = { firstSequence: 1, lost: 0, unchained: 0, restarts: 0, faults: [] };
 
-test('the chain of 0.1 continues across restarts and rotation', async () => {
+test('a chain in format 1 continues across restarts and rotation', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
   await write(2);
   await write(3, { maxFileBytes: 1 });
@@ -51,7 +51,7 @@ test('the chain of 0.1 continues across restarts and rotation', async () => {
   assert.deepEqual(await verify(), { ...SOUND, lines: 9, last: 9 });
 });
 
-test('lines of 0.2 between chained lines are counted, and later changes to them are detected', async () => {
+test('unchained lines between chained lines are counted, and later changes to them are detected', async () => {
   writeFileSync(path, FORMAT_1 + unchained(2_000));
   await write(1);
   assert.deepEqual(await verify(), { ...SOUND, lines: 5, last: 5, unchained: 2_000 });
@@ -61,7 +61,7 @@ test('lines of 0.2 between chained lines are counted, and later changes to them 
   assert.deepEqual((await verify()).faults, [4]);
 });
 
-test('the chain restarts after a whole file of 0.2', async () => {
+test('the chain restarts after a whole file of unchained lines', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
   writeFileSync(`${path}.1700000000000`, unchained(3));
   writeFileSync(path, unchained(2));
@@ -109,7 +109,7 @@ test('a line torn by a crash counts as lost, and a missing line feed loses nothi
   assert.deepEqual(await verify(), { ...SOUND, lines: 5, last: 5, lost: 1 });
 });
 
-test('search finds 0.1 lines, also in files that release 0.1 rotated', async () => {
+test('search finds lines in format 1, also in files named by a sequence number', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
   const current = FORMAT_1.replaceAll('proxy/p1', 'proxy/p2');
   writeFileSync(path, current);

@@ -18,7 +18,7 @@ const decodeSetting = jsonDecoder(
   }),
 );
 
-/** A deployment that was created by release 0.6 or earlier has no record. */
+/** Only a new deployment gets a record at its creation. Without one, HTTP/2 stays off. */
 const UNSET: access.Http2Setting = { isEnabled: false, hosts: [] };
 
 interface Http2SettingDeps {

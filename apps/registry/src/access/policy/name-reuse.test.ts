@@ -20,12 +20,12 @@ type Bench = Awaited<ReturnType<typeof openUserBench>>;
 
 /** Each removes alice and adds another user of that name, with the same password. */
 const REPLACEMENTS: Record<string, (bench: Bench, store: RecordStore) => Promise<void>> = {
-  'this registry, and a 0.2 registry rewrites the new user': async ({ call, putUser }, store) => {
+  'this registry, and the new user loses its creation time': async ({ call, putUser }, store) => {
     await call(AdminService.removeUser, { name: 'alice' });
     await putUser('alice', { password: PASSWORD, inherit: true });
     await changeRecords(store, { [userKey('alice')]: await readAsOldRegistry(store, 'alice') });
   },
-  'a 0.2 registry': async (_, store) => {
+  'a registry that keeps no state record': async (_, store) => {
     const removal = { identity: 'user/alice', beforeMs: Date.now(), reason: 'the user was removed' };
     const successor = await readAsOldRegistry(store, 'alice');
     await changeRecords(store, { [userKey('alice')]: successor, [revocationKey('user/alice')]: removal });

@@ -24,7 +24,7 @@ export async function listInheritance(store: RegistryStore, name: string): Promi
     store.read(userStateKey(name), String),
     store.read(identityKey(`user/${name}`), String),
   ]);
-  // A user whom a 0.2 registry removed has no state record.
+  // A removed user may have left only an identity record.
   if (state.record === undefined && login.record === undefined) return [];
   const [{ record }, rules] = await Promise.all([
     store.read(POLICY_KEY, decodePolicyRecord),

@@ -44,7 +44,7 @@ test('A107: requireMfa for a single sign-on group still covers an SSH key and a 
 
   await signOn(['web'], 1);
   await eventually(async () => (await logInBySsh()).accessToken !== '');
-  // The second sign-on was recorded by a 0.2 registry, which omits a group such as Ops=1.
+  // The second sign-on was stored without `complete`, and so omits a group such as Ops=1.
   for (const lapse of [() => signOn(['ops'], 1), () => signOn([], 1, {})]) {
     await lapse();
     await assert.rejects(logInBySsh(), /a second factor is required/);

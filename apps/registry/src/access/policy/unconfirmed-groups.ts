@@ -112,7 +112,7 @@ export class UnconfirmedGroups {
 /** Returns the groups of which the last sign-on does not show whether the user is a member. */
 function listUnreported({ external }: UserRecord, groups: Iterable<string>): readonly string[] {
   if (external === undefined || external.complete === true) return [];
-  // A 0.2 registry omits only the names that it does not support.
+  // A sign-on that was stored without `complete` lists only the groups with basic names.
   return [...groups].filter((group) => external.complete === false || !isBasicGroupName(group));
 }
 

@@ -120,7 +120,7 @@ function readAgentFact(mirror: Mirror, identity: string): string | undefined {
   const list = (isCluster: boolean): readonly string[] =>
     (reported ?? []).flatMap((node) => ((node.isCluster === true) === isCluster ? node.name : [])).sort();
   const hasAllNodes = reported !== undefined && reported.length < MAX_NODES;
-  // Databases are listed in `nodes` as well, because older registries do not read `databases`.
+  // Databases are listed in `nodes` as well.
   const databases = (reported ?? []).flatMap((node) => (node.databaseProtocol === undefined ? [] : node.name)).sort();
   // Keep only the machine addresses that belong to a reported host or match a network rule. The addresses of mobile
   // devices change often, and would fill the history.
@@ -157,7 +157,7 @@ export function listNetworkRules(mirror: Mirror): readonly Rule[] {
 function readUserFacts(mirror: Mirror, escapedName: string): readonly Fact[] {
   const stored = decodeUser(mirror.get(`${USERS_PREFIX}${escapedName}`) ?? '');
   const record = stored?.disabled === false ? stored : undefined;
-  // A 0.2 registry drops the user's creation time, so fall back to the state record. The time distinguishes this user's
+  // A record may lack the user's creation time, so fall back to the state record. The time distinguishes this user's
   // access requests from those of an earlier user with the same name.
   const state = decodeUserState(mirror.get(`${USER_STATES_PREFIX}${escapedName}`) ?? '');
   const createdAtMs = record?.createdAtMs ?? (state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs);

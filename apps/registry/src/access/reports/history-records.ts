@@ -1,7 +1,7 @@
 /**
  * The stored history for access reports: a log of changes to facts, and a head that says what the log covers.
  *
- * The keys are outside the range that registries watch, so older registries never see them, and inside the range that
+ * The keys are outside the range that registries watch, and inside the range that
  * backups and the migration to etcd copy.
  */
 import { promisify } from 'node:util';

@@ -146,7 +146,7 @@ test('access reports', async (t) => {
     await as('alice', { action: 'approve', id: extension.id });
     const temporary = 'temporary on-call bob berlin,tokyo';
     await until([USUAL[0], temporary, temporary, USUAL[1]]);
-    // A registry of release 0.3 revokes only the request that it can read.
+    // Only the original request is revoked, not its extension.
     const { records } = await readSnapshot(store);
     const { key, value } = records.find((each) => each.key.endsWith(`/access-requests/${id}`)) ?? assert.fail(id);
     await changeRecords(store, { [key]: { ...JSON.parse(value), status: 'revoked' } });

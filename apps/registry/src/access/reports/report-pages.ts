@@ -97,7 +97,6 @@ function encodeRow({ row, isSample, ...part }: RowPart, whole: Period): admin.Ac
     kubernetesGroups: [...(rule.kubernetesGroups ?? [])],
     databaseRoles: [...(rule.databaseRoles ?? [])],
     databases: [...(rule.databases ?? [])],
-    // Clients before 0.7 ignore `app`, but print the kind of an unknown condition.
     conditions: [
       ...(row.app === undefined ? [] : [{ kind: 'app-only', maxAgeMs: undefined, ports: [], networks: undefined }]),
       ...row.conditions,

@@ -51,7 +51,7 @@ export function formatRequestLabels(request: AccessRequestRecord): string {
   return formatLabelSelector(listRequestParts(request)[0]?.labels ?? []);
 }
 
-/** Summarizes a request's scope. Older clients show only this summary, so it must not understate the scope. */
+/** Summarizes a request's scope. A reader may see only this summary, so it must not understate the scope. */
 export function formatRequestScope(request: AccessRequestRecord): string {
   const targets = listRequestTargets(request);
   const labels = formatRequestLabels(request);

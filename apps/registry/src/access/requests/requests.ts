@@ -373,7 +373,7 @@ export class AccessRequestService {
       announcement.send();
     }
     for (const original of requests.filter(({ status }) => status === 'revoked')) {
-      // Revoke leftover extensions. A 0.3 registry cannot read extensions, so it revokes only the original request.
+      // The extensions are revoked in writes of their own, which may not have happened.
       if (extended.has(original.id)) await this.#revokeRelated(original, original.revokedBy ?? original.user, '');
     }
     const closed = requests.filter((request) => !isStoredAsOpen(request));

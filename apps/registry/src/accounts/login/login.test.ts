@@ -281,7 +281,7 @@ async function openProvider(t: TestContext): Promise<Provider> {
   };
 }
 
-/** Logs in as a 0.2 client does, with an ID token that the client obtained itself. */
+/** Logs in with an ID token that the client obtained itself. */
 function idToken(fetch: (nonce: string) => Promise<string>): LoginProof {
   return {
     kind: 'singleSignOn',

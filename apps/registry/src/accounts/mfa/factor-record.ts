@@ -21,10 +21,7 @@ const factorRecord = z.object({
   failures: z.record(z.string(), z.object({ count: instant, lastAtMs: instant })),
 });
 
-/**
- * A user's authenticator app and recovery codes. They are stored apart from the user, because a 0.2 registry drops
- * unknown fields when it rewrites a user.
- */
+/** A user's authenticator app and recovery codes. */
 export type FactorRecord = z.output<typeof factorRecord>;
 
 export const NO_FACTORS: FactorRecord = { recoveryCodes: [], failures: {} };

@@ -1,6 +1,6 @@
 /**
  * The stored SCIM tokens, users and groups. These records never grant access; they only determine whose access to
- * withdraw. Older registries do not read them.
+ * withdraw.
  */
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';

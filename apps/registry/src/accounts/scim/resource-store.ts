@@ -164,7 +164,7 @@ export class ResourceStore<Record extends Resource> {
     return [first, ...(this.#kind.mayShareName === undefined ? [] : await this.#store.list(`${first.key}/`, String))];
   }
 
-  /** Skips stale entries, which a registry of release 0.4 leaves when it renames or deletes a group with a shared name. */
+  /** Skips stale entries, whose group has been renamed or deleted. */
   async #findNamed(name: string, entries: readonly VersionedRecord<string>[]): Promise<Record[]> {
     const reads = await Promise.all(entries.flatMap(({ record }) => record ?? []).map((id) => this.#records.find(id)));
     const key = scimNameKey(this.type.name, name);

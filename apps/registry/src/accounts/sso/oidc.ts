@@ -127,7 +127,7 @@ export class OidcRelyingParty {
     return readIdentity(claims, fetched, this.settings);
   }
 
-  /** Verifies an ID token that a client obtained itself, as 0.2 clients do. */
+  /** Verifies an ID token that a client obtained itself. */
   async verifyIdToken(idToken: string, salt: string, request: string): Promise<ExternalIdentity> {
     const { clientId, webClientId = clientId } = this.settings;
     // Accept only tokens for public clients. The registry redeems a confidential client's codes itself, so a token for

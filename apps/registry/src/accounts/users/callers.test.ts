@@ -117,7 +117,7 @@ test('only a user who can log in again is told to', async (t) => {
   assert.deepEqual(await readRefusal(), askAdministrator);
 });
 
-test('a login survives a rewrite by a 0.2 registry, but not a user that such a registry disables', async (t) => {
+test("a login survives the loss of its user's newer fields, but not a disabling without a revocation", async (t) => {
   const { store, withoutRevocation, listAllowed } = await openLoggedIn(t);
   const all = await listAllowed();
   await withoutRevocation({ [userKey('alice')]: await readAsOldRegistry(store, 'alice') });

@@ -54,7 +54,7 @@ export class PasswordHasher {
 
   /** Rejects with a RegistryRequestError if the registry is busy or the password was decoded with the wrong encoding. */
   async hash(user: string, password: string): Promise<PasswordHash> {
-    // Older clients replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
+    // A client may replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
     if (password.includes('\uFFFD'))
       throw new RegistryRequestError(
         'invalid',

@@ -23,8 +23,8 @@ const BATCH = 20;
 const WATCHED = [USERS_PREFIX, USER_STATES_PREFIX, REVOCATIONS_PREFIX];
 
 /**
- * Looks users up in the store mirror. A user's state record can be missing or outdated after a restore, or after a
- * change by an older registry. The state is then derived, and a background sweep stores it. Safe to run on every
+ * Looks users up in the store mirror. A user's state record can be missing or outdated after a restore or an
+ * upgrade. The state is then derived, and a background sweep stores it. Safe to run on every
  * replica, because all writes are conditional.
  */
 export class UserDirectory {

@@ -42,7 +42,7 @@ for (const kind of STORES) {
   });
 }
 
-test('an ID survives every change, also by a 0.2 registry, and passes to no other user', async (t) => {
+test('an ID survives every change, also one that drops the creation time, and passes to no other user', async (t) => {
   const store = await embedded(t);
   const { putUser, call, findUser } = await openUserBench(t, store);
   await putUser('alice');

@@ -46,8 +46,8 @@ export interface UserTransaction extends UserView {
 }
 
 /**
- * Resolves a user's state. Publications that predate the user's revocation are omitted, even if an older registry wrote
- * the revocation. A sign-on whose time an older registry did not record counts from now.
+ * Resolves a user's state. Publications that predate the user's revocation are omitted, even if the record still has
+ * them. A sign-on that was stored without its time counts from now.
  */
 export function viewUser(records: UserRecords, nowMs: number): UserView {
   const user = records.user && withSignOnTime(records.user, nowMs);
@@ -139,8 +139,7 @@ function listLeftovers(
   if (stored.user === undefined) return all;
   if (stored.state === undefined || stored.state.id === state.id)
     return state.revokedBeforeMs > (stored.state?.revokedBeforeMs ?? 0) ? [pendingPasskeyKey(name)] : [];
-  // An older registry has recreated the user. Keep the second factors only if the new user enrolled them, because a 0.2
-  // registry does not delete the previous user's.
+  // The user was recreated without an update of the state record, so the second factors may be the previous user's.
   const { totp } = factors ?? {};
   const areFactorsOwn = totp === undefined ? record.createdAtMs !== undefined : totp.addedAtMs > state.createdAtMs;
   return areFactorsOwn ? [pendingPasskeyKey(name)] : all;

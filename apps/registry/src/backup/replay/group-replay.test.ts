@@ -47,7 +47,7 @@ test('a restore repeats changes of groups whose list is long or whose names have
   assert.deepEqual(r3.report.undecided, []);
 });
 
-test('if the log of release 0.4 does not prove a membership, the user is named and must log in again', async (t) => {
+test('if a log without changes does not prove a membership, the user is named and must log in again', async (t) => {
   const { backup, logs, restore, areLoggedIn } = await changeGroups(t);
   downgradeAuditLog(join(logs, 'r1.audit'), join(logs, 'old'));
   const r3 = await restore(backup, [join(logs, 'old')]);

@@ -153,7 +153,7 @@ async function openDeployment(t: TestContext) {
     }
   };
   let offset = 0;
-  /** Returns logs of the events since the last call, as this release and as 0.4 writes them. */
+  /** Returns logs of the events since the last call, with and without their `change`. */
   const cutLogs = (): readonly string[] => {
     const [text, paths] = [readFileSync(join(logs, 'r1.audit'), 'utf8'), [join(logs, 'new'), join(logs, 'old')]];
     let last = { text: '', head: { sequence: 0, chain: '0'.repeat(64) } };
@@ -162,7 +162,7 @@ async function openDeployment(t: TestContext) {
       paths[0],
       [...lines].map(([, json]) => `${(last = chainLine(last.head, `${json}}`)).text}\n`).join(''),
     );
-    // The scenarios skip the login that follows a sign-on, which is all that 0.4 logs of it.
+    // The scenarios skip the login that follows a sign-on, which is all that a log without changes has of it.
     writeFileSync(paths[1], readFileSync(paths[0], 'utf8').replaceAll('"user.signed-on"', '"user.login"'));
     downgradeAuditLog(paths[1], paths[1]);
     offset = text.length;
@@ -171,7 +171,7 @@ async function openDeployment(t: TestContext) {
   return { run, cutLogs, takeBackup: () => r1.takeBackup() };
 }
 
-test('no user gains access through a restore, unless it has the log of release 0.4 and names them', async (t) => {
+test('no user gains access through a restore, unless it has a log without changes and names them', async (t) => {
   const { run, takeBackup, cutLogs } = await openDeployment(t);
   let id = 0;
   const property = fc.property(scenario, async ({ policy, groups, before, after }) => {

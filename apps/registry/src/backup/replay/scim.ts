@@ -90,7 +90,7 @@ function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
   store.put(deletedUserKey(event.subject), JSON.stringify({ names: [...names] }));
 }
 
-/** Returns whether the group may lack members, because an earlier release logged only their number. */
+/** Returns whether the group may lack members, because the event has only their number. */
 function replayGroup(store: RestoredStore, id: string, event: ScimEvent): boolean {
   const key = `${SCIM_GROUPS_PREFIX}${id}`;
   const saved = store.get(key, decodeScimGroup);

@@ -14,7 +14,6 @@ const PENDING = ['device-logins/', 'mfa-challenges/', 'pending-passkeys/'].map((
 export function invalidateSingleUseSecrets(store: RestoredStore): void {
   for (const token of store.list(TOKENS_PREFIX, decodeToken).values())
     if (isTokenUsable(token, store.nowMs)) store.withdrawn.add(`join token ${token.hash.slice(0, 8)}: removed`);
-  // OpenID codes and tokens are only in a backup that an older registry took.
   for (const prefix of [TOKENS_PREFIX, OPENID_TOKENS_PREFIX, OUTBOX_PREFIX, ...PENDING])
     for (const key of store.list(prefix, String).keys()) store.delete(key);
   for (const [key, { invitation, ...user }] of store.list(USERS_PREFIX, decodeUser)) {

@@ -92,7 +92,7 @@ function replayChanges(store: RestoredStore, saved: UserRecord, events: readonly
   const replay = new UserReplay(store, policy, saved);
   for (const event of events) {
     if (isChange(event)) replay.apply(event);
-    // Earlier releases did not log which login ended, so end all of the user's logins up to that time.
+    // If the event does not say which login ended, end all of the user's logins up to that time.
     else if (event.kind === 'user.logout' && !endLogin(store, event) && !store.includes(event))
       replay.endLogins(event.atMs);
   }

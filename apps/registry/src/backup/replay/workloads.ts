@@ -61,7 +61,7 @@ function compareRule(store: RestoredStore, event: WorkloadEvent): void {
   const command = xylem('workload-rules', 'add', name, '--replace', '...');
   if (rule === undefined) return void store.lost.push({ text: `workload rule ${name} was added`, command });
   const { createdAtMs: _createdAtMs, ...saved } = rule;
-  // Earlier releases did not log a rule's keys, CA and lifetime, so any such event after the backup counts as a change.
+  // An event without a `change` omits the rule's keys, CA and lifetime, so after the backup it counts as a change.
   if (event.change === undefined ? store.includes(event) : isDeepStrictEqual(event.change, saved)) return;
   store.delete(key);
   store.withdrawn.add(`workload rule ${name}: removed, because it was changed`);

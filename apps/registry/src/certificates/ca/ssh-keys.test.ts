@@ -90,8 +90,8 @@ for (const [steps, keys] of [
   ['+a1 backup -a1', 'AA'],
   ['+a1 backup -a1 -', 'AB'],
   ['+a1 backup >a1 -a1', 'AB'],
-  // Release 0.7 stored only the time of a removal.
-  ['0.7 +a1 backup -a1 +a1', 'AAA'],
+  // A removal of which only the time is stored.
+  ['bare-removal +a1 backup -a1 +a1', 'AAA'],
 ])
   test(`the SSH keys after ${steps}, a restore and +a1 are ${keys}`, async (t) => {
     const bench = await openRestoreBench(t, EMBEDDED);
@@ -100,7 +100,7 @@ for (const [steps, keys] of [
     for (const [index, each] of steps.split(' ').entries()) {
       const [at, name] = [index % 2 === 0 ? bench.r1 : bench.r2, each.slice(1)];
       if (each === 'backup') backup = await at.takeBackup();
-      else if (each === '0.7') {
+      else if (each === 'bare-removal') {
         const put = { type: 'put', key: removedSiteKey('berlin'), value: '1', lease: 0n };
         await at.registry.authority.store.commit({ compares: [], steps: [put] });
       } else if (each.startsWith('+')) seen.push(await join(t, at, name));

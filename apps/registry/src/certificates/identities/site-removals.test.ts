@@ -23,7 +23,7 @@ for (const [name, machines, expected] of [
   test(`${name} ${expected ? 'undoes' : 'does not undo'} the removal of a site`, () =>
     assert.equal(isReturn('a1', machines, REMOVAL), expected));
 
-test('a later removal by release 0.7 is final', () => {
+test('a later removal without a record is final', () => {
   assert.equal(findReversibleRemoval('200', REMOVAL), REMOVAL);
   assert.equal(findReversibleRemoval('300', REMOVAL), undefined);
 });

@@ -21,7 +21,7 @@ export interface SiteEnd {
 export const AWAITED_SITES_PREFIX = `${AUTHORITY_PREFIX}awaited-sites/`;
 
 const reversibleRemoval = z.object({
-  /** The value that this removal wrote to `removedSiteKey`. Release 0.7 changes that key without this record. */
+  /** The value that this removal wrote to `removedSiteKey`. If that key has another value, the removal is final. */
   removal: z.string(),
   /** The value that it replaced. */
   before: z.string().optional(),
@@ -71,7 +71,7 @@ export function isReturn(
   machines: readonly IdentityRecord[],
   { removal, before }: ReversibleRemoval,
 ): boolean {
-  // A newcomer that joined through a registry of release 0.7 has left the removal reversible.
+  // The record may still call the removal reversible although another machine has joined since.
   if (machines.some((each) => each.revoked === undefined || wasActiveSince(each, removal))) return false;
   const own = machines.find((each) => each.identity === identity);
   return own !== undefined && wasActiveSince(own, before);

@@ -136,7 +136,7 @@ export class RegistryMaintenance {
     ];
   }
 
-  /** Returns the warnings that have a field of their own, because older clients would count them as failures. */
+  /** Returns the warnings that have a field of their own. */
   namedWarnings(): Omit<access.Warnings, 'entries'> {
     const { audit, settings } = this.#deps;
     const lacksAuditFile = settings.audit.file === undefined || undefined;

@@ -44,7 +44,7 @@ export interface FleetJoinRequest {
   readonly name: string;
   /** The leaf cluster that the device is configured for, if any. */
   readonly leaf?: string | undefined;
-  /** Hashes of the device's hardware IDs. Absent for clients that predate fleet tokens. */
+  /** Hashes of the device's hardware IDs. Absent if the request came through `JOIN_PATH`. */
   readonly hardware?: readonly string[] | undefined;
   /** PKCS #10 PEM. */
   readonly request: string;
@@ -144,7 +144,7 @@ export class FleetJoinService {
       throw new RegistryRequestError('token-mismatch', 'the fleet token is not for the configured site', remedy);
     }
     const name = { leaf: expandSiteTemplate(token.leaf, agent, known.id), agent, isShared };
-    // An older client rejects a certificate for any agent name but the one that it asked for.
+    // A client of `JOIN_PATH` rejects a certificate for any agent name but the one that it asked for.
     if (hardware === undefined && isShared && !(await this.#deps.names.isFree(name)))
       throw new RegistryRequestError('name-taken', `the name ${agent} is in use or was revoked`, 'choose another');
     const { record: ownerId } = await store.read(fleetOwnerKey(name), String);

@@ -45,7 +45,7 @@ const renewBody = z.strictObject({
   signature,
 });
 
-/** Release 0.1 authenticated renewals by a TLS client certificate. */
+/** A renewal that relies on a TLS client certificate, and is refused with the upgrade step. */
 const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
 
 /** Joining with a token, and renewal. See "Enrolment" in docs/reference/protocol.md. */
@@ -56,7 +56,7 @@ export const JOIN_OPERATIONS: readonly Operation<Services>[] = [
       caller: 'anyone',
       viaRootProxy: 'never',
       handle: async ({ holder, ...body }, context) => {
-        // Older clients send fleet tokens here.
+        // An agent that has lost its name joins again here, with whatever token it has.
         if (isFleetSecret(body.secret)) return joinFleet(parseBody(fleetJoinBody, body), context);
         const { caService, address, origin, domain, settings } = context;
         const proof = holder && { ...holder, request: body.request };

@@ -36,7 +36,7 @@ test('the client address is trusted from a root proxy but not from an unknown re
   assert.equal(await join(registry, token, 'a1', relayed('10.1.2.3')), 'joined');
 });
 
-test("a 0.1 token also matches the root proxy's address", () => {
+test("a token of format 1 also matches the root proxy's address", () => {
   const sources = { ranges: ['10.0.0.0/8'], matchesRelay: true };
   const token = {
     hash: '',

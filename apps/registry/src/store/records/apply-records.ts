@@ -1,10 +1,9 @@
-/** The stored records of `xylem apply`. Older registries do not know these keys, and so never rewrite them. */
+/** The stored records of `xylem apply`. */
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import { jsonDecoder } from '../collection.ts';
 
 export const OWNERS_PREFIX = `${AUTHORITY_PREFIX}resource-owners/`;
-/** The owners of OpenID clients are apart, because release 0.7 refuses every run if it finds an owner of an unknown kind. */
 export const CLIENT_OWNERS_PREFIX = `${AUTHORITY_PREFIX}openid-client-owners/`;
 /** Holds the number of accepted runs. Every run increments it with a compare-and-swap, which serializes the runs. */
 export const APPLY_COUNT_KEY = `${AUTHORITY_PREFIX}apply/count`;

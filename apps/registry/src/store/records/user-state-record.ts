@@ -2,9 +2,8 @@
  * Who holds a user name, and which credentials of that name are valid.
  *
  * Certificates, tokens and older records identify a user by a name and a time. This record maps that pair to an
- * immutable ID. The record never expires. It is separate from the user record, because older registries drop unknown
- * fields when they rewrite a user. Those registries do not update the state record, so `resolveUserState` infers their
- * changes.
+ * immutable ID. The record never expires. A store may have changes of a user that the state record does not reflect, so
+ * `resolveUserState` infers them.
  */
 import { createHash } from 'node:crypto';
 import { escapeUserName } from '@xylem/base';
@@ -16,10 +15,7 @@ import { jsonDecoder } from '../collection.ts';
 
 export const USER_STATES_PREFIX = `${AUTHORITY_PREFIX}user-states/`;
 
-/**
- * The revocation reason that every release stores when it removes a user. It is the only evidence of a removal by a 0.2
- * registry.
- */
+/** The revocation reason that every release stores when it removes a user. It may be the only evidence of the removal. */
 export const REMOVAL_REASON = 'the user was removed';
 export const DISABLING_REASON = 'the user was disabled';
 
@@ -80,10 +76,7 @@ export function resolveUserState(records: UserRecords, nowMs: number): UserState
   };
 }
 
-/**
- * A 0.2 registry neither records nor preserves a user's creation time, so fall back to when the name's previous user
- * was removed.
- */
+/** If the record lacks the user's creation time, falls back to when the name's previous user was removed. */
 function findCreationTime(user: UserRecord, { state, revocation }: UserRecords): number {
   if (user.createdAtMs !== undefined) return user.createdAtMs;
   const removedAtMs = revocation?.reason === REMOVAL_REASON ? revocation.beforeMs : 0;

@@ -13,10 +13,7 @@ export const API_KEYS_PREFIX = `${AUTHORITY_PREFIX}api-keys/`;
  */
 export const USED_ID_TOKENS_PREFIX = `${AUTHORITY_PREFIX}used-id-tokens/`;
 
-/**
- * A service account is a user whose password is unusable and whose salt is this prefix and a random ID. Release 0.2
- * registries preserve the salt when they rewrite a user, and let nobody log in as such a user.
- */
+/** A service account is a user whose password is unusable and whose salt is this prefix and a random ID. */
 export const SERVICE_ACCOUNT_SALT = 'service-account:';
 
 /** The schema is strict, so that a rule with a restriction from a later release admits nobody here. */

@@ -137,7 +137,7 @@ export function planEarlyRetry(state: AcmeState, host: string, now: number): rea
     ({ name, retryAtMs }) => retryAtMs > now && (name === ORDER_FAILURE_NAME || missing.includes(name)),
   );
   const recent = ({ earlyMs = [] }: AcmeFailure): number[] => earlyMs.filter((at) => at > now - HOUR_MS);
-  // A record of an earlier release does not say whether a rate limit caused it.
+  // A failure without `isRateLimited` may have been caused by a rate limit.
   const allowed = waiting.filter(
     (each) => each.isRateLimited === false && (each.notBeforeMs ?? 0) <= now && recent(each).length < MAX_EARLY_RETRIES,
   );
