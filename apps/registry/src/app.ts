@@ -7,7 +7,7 @@
  */
 import { openAudit } from '@xylem/audit';
 import type { AuditLog, AuditSettings } from '@xylem/audit';
-import { errorMessage } from '@xylem/base';
+import { SUPPORT_WINDOW, errorMessage, listFirst } from '@xylem/base';
 import type { RegistryStatus } from '@xylem/discovery';
 import { withDeadline } from '@xylem/net';
 import { EVENT, OperatingError, auditHooks, serveOps, startTelemetry } from '@xylem/service';
@@ -23,6 +23,7 @@ import { withGapMarks } from './cluster/health/default-audit-log.ts';
 import { RegistryMaintenance } from './cluster/health/maintenance.ts';
 import { findNeededLogAge } from './cluster/health/restorable-log.ts';
 import { ReplicaObserver } from './cluster/membership/observer.ts';
+import { listUnsupportedAgents } from './machines/inventory/inventory.ts';
 import { scanClaimsAfterRestore } from './machines/inventory/unknown-agents.ts';
 import { openServices } from './open-services.ts';
 import type { Closer, Context, ServiceOverrides } from './open-services.ts';
@@ -55,6 +56,7 @@ const CLOSE_LIMIT_MS = 1_000;
 const LOAD_LIMIT_MS = 4_000;
 /** A longer replay of the audit log continues while the registry listens, and holds the store. */
 const REPLAY_LIMIT_MS = 20_000;
+const MAX_NAMED_AGENTS = 20;
 
 /** Starts one registry replica. The CA is loaded from the store, so this rejects if the store is down for a minute. */
 export async function start(settings: RegistrySettings, overrides: RegistryOverrides = {}): Promise<RunningRegistry> {
@@ -80,6 +82,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     const ports = await listen(services, servers, closers);
     await services.roster.join(ports.port);
     observer.attach(replica, store.mirror);
+    warnOfUnsupportedAgents(telemetry, listUnsupportedAgents(store.mirror));
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.backend.name });
     return {
       ...ports,
@@ -187,4 +190,10 @@ async function openAuditLog(
   } catch (error) {
     throw new OperatingError(`audit.file: ${errorMessage(error)}`, { cause: error });
   }
+}
+
+function warnOfUnsupportedAgents({ log }: Context['telemetry'], agents: readonly string[]): void {
+  if (agents.length === 0) return;
+  const detail = `these agents were older than ${SUPPORT_WINDOW.agents} when last seen, and serve no ordinary user: ${listFirst(agents, MAX_NAMED_AGENTS)}; for the remedy, run: xylem doctor --upgrade`;
+  log.warn(EVENT.agentsUnsupported, { count: agents.length, detail });
 }

@@ -70,7 +70,8 @@ export class AgentUpgrader {
     } = (trial ? { ...trial, phase: 'verifying', detail: '' } : state.outcome) ?? {};
     const platform = ownExecutablePlatform() ?? '';
     const obstacle = platform === '' ? `no executable is built for ${process.platform}-${process.arch}` : '';
-    this.#status = { obstacle, platform, nonce: createNonce(), orderNonce: nonce, phase, detail };
+    const { installedVersion } = state;
+    this.#status = { obstacle, platform, nonce: createNonce(), orderNonce: nonce, phase, detail, installedVersion };
     if (trial !== undefined) void this.#confirm(state, trial).catch((error: unknown) => this.#fail(error));
   }
 

@@ -7,6 +7,7 @@ import { StatusError } from '@xylem/grpc';
 import { descriptorProblems } from '@xylem/service';
 import { describeVulnerableRuntime } from '@xylem/service/runtime';
 import type { BucketStorage } from '@xylem/service/storage';
+import { VERSION } from '@xylem/service/version';
 import type { AuditLog } from '@xylem/audit';
 import type { AutoRenewingIdentity } from '@xylem/api';
 import { mergeNetworks } from '@xylem/policy';
@@ -110,6 +111,7 @@ export class DeploymentOverview {
       problems: this.#problems(),
       warnings: this.#warnings(),
       retention: this.#deps.retention,
+      version: VERSION,
       webCertificate: web && {
         notBeforeMs: BigInt(web.notBeforeMs),
         notAfterMs: BigInt(web.notAfterMs),

@@ -99,3 +99,16 @@ test("an agent's distance tells which outages would cut it off", () => {
     assert.equal(describeArrival(arrived).presence.distance, expected, address);
   }
 });
+
+test('the installed version is the running one, unless the agent accepts upgrades', () => {
+  for (const [upgrade, installedVersion, acceptsUpgrades] of [
+    [undefined, '0.9.0', false],
+    [{ obstacle: 'not opted in' }, '0.9.0', false],
+    [{ obstacle: '', installedVersion: '0.6.0' }, '0.6.0', true],
+    [{ obstacle: '' }, '', true],
+  ]) {
+    const hello = { software: '0.9.0', upgrade, capabilities: { names: ['app-rules'] } };
+    const { installation } = describeArrival({ hello, peer: { address: '127.0.0.1:1' }, connection: { socket: {} } });
+    assert.deepEqual(installation, { installedVersion, capabilities: ['app-rules'], acceptsUpgrades });
+  }
+});

@@ -20,7 +20,7 @@ export interface AgentInventoryDeps {
 
 interface PendingReport {
   readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'root' | 'isOfferDeferred'> &
-    Pick<access.KnownAgent, 'presence'>;
+    Pick<access.KnownAgent, 'presence' | 'version' | 'installation'>;
   /** When and why the agent disconnected, or undefined if this report is about a new connection. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
 }
@@ -62,8 +62,13 @@ export function describeArrival({ hello, peer, connection: { port = 0, socket } 
   const host = unmapped(extractHost(peer.address.replace(/ via .*/, '')));
   const isOwn = isLoopback(host) || host === unmapped(socket.localAddress);
   const distance = isOwn ? 0 : isPrivateAddress(formatHostPort({ host, port })) ? 1 : 2;
+  const acceptsUpgrades = hello.upgrade?.obstacle === '';
+  // Only an agent that accepts upgrades can run another executable than the installed one.
+  const installedVersion = acceptsUpgrades ? (hello.upgrade?.installedVersion ?? '') : hello.software;
   return {
     ...hello,
+    version: hello.software,
+    installation: { installedVersion, capabilities: hello.capabilities?.names ?? [], acceptsUpgrades },
     root: { configured: '', inUse: '', known: [], learns: false, ...hello.root, acceptedPort: port },
     presence: { distance, isMetered: hello.metered === true, wasStopped: false },
   };
@@ -206,7 +211,7 @@ export class AgentInventory {
   }
 
   #message({
-    hello: { leaf, agent, nodes, addresses, root, presence },
+    hello: { leaf, agent, nodes, addresses, root, presence, version, installation },
     left,
   }: PendingReport): access.KnownAgent | undefined {
     if (left !== undefined && this.#deps.isAttached(leaf, agent)) return undefined;
@@ -217,6 +222,7 @@ export class AgentInventory {
       ...(addresses && { addresses }),
       ...(root && { root }),
       ...(presence && { presence }),
+      ...(installation && { version, installation }),
       absentMs: left === undefined ? 0n : BigInt(Math.max(1, Math.round(now() - left.at))),
       lastProxy: '',
       detail: left?.why ?? '',

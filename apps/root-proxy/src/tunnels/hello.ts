@@ -194,7 +194,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
 /** Bounds and escapes an agent's upgrade status, because it is shown to administrators. */
 export function sanitizeUpgradeStatus(status: wire.UpgradeStatus): wire.UpgradeStatus {
   const token = (text: string): string => (TOKEN.test(text) ? text : '');
-  const { sessions } = status;
+  const { sessions, installedVersion } = status;
   const examples = (sessions?.examples ?? []).slice(0, MAX_SESSION_EXAMPLES).map((text) => toPrintableAscii(text, 100));
   return {
     obstacle: toPrintableAscii(status.obstacle, MAX_UPGRADE_DETAIL),
@@ -203,6 +203,7 @@ export function sanitizeUpgradeStatus(status: wire.UpgradeStatus): wire.UpgradeS
     orderNonce: token(status.orderNonce),
     phase: token(status.phase),
     detail: toPrintableAscii(status.detail, MAX_UPGRADE_DETAIL),
+    ...(installedVersion && { installedVersion: toPrintableAscii(installedVersion, MAX_TEXT) }),
     ...(sessions && { sessions: { count: sessions.count, deadlineMs: sessions.deadlineMs, examples } }),
   };
 }

@@ -27,7 +27,7 @@ export function MachineFacts({ response: { machine, reports, clockMs } }: Detail
   const facts = [
     ['Last seen', describeLastSeen(machine?.offline, Number(clockMs))],
     ['Operating system', latest === undefined ? 'Unknown' : (latest.host?.os ?? 'Not reported by this agent version')],
-    ['Agent version', latest?.software || 'Unknown'],
+    ['Agent version', latest?.software || machine?.version || 'Unknown'],
     ['Connects from', [...new Set(sources)].join('\n') || 'Unknown'],
     ['Idle traffic', describeIdleTraffic(current.flatMap(({ tunnels }) => tunnels)).join('\n')],
     ['Host name', latest?.host?.name],

@@ -32,7 +32,7 @@ export async function fetchUpgradeProgress(): Promise<UpgradeProgress> {
   const machines =
     sites.peek()?.flatMap((site) => site.machines) ?? (await call(AccessService.listMachines, {})).machines;
   const connected = machines.filter(({ offline }) => !offline);
-  return describeUpgrades(connected, (request) => call(UpgradeService.describeAgents, request));
+  return describeUpgrades(connected, (request) => call(UpgradeService.describeAgents, request), '');
 }
 
 const progress = new Query(fetchUpgradeProgress);

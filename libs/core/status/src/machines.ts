@@ -9,7 +9,7 @@ export function summarizeMachines({
 }: Pick<access.GetStatusResponse, 'proxies' | 'absent'>): access.ListMachinesResponse {
   const online = new Map<string, access.Machine>();
   for (const [index, { tunnels }] of proxies.entries()) {
-    for (const { leaf, agent, state, nodes, networks, openConnections, tunnelLimit } of tunnels) {
+    for (const { leaf, agent, state, nodes, networks, openConnections, tunnelLimit, software } of tunnels) {
       const key = `${leaf}/${agent}`;
       const machine: access.Machine = online.get(key) ?? {
         leaf,
@@ -23,25 +23,28 @@ export function summarizeMachines({
       // An agent offers the same nodes on every tunnel, but a root proxy omits them if its response is too large.
       if (machine.nodes.length === 0) machine.nodes = withoutMachineIds(nodes);
       if (tunnelLimit !== undefined) machine.tunnelLimit = tunnelLimit;
+      if (software !== undefined) machine.version = software;
       if (networks !== undefined) machine.networks = networks;
       if (state === 'claimed' || state === 'provisional') machine.claims.push(index);
       machine.openConnections += openConnections;
     }
   }
-  const offline = absent.map(({ leaf, agent, nodes, absentMs, lastProxy, detail }) => ({
+  const offline = absent.map(({ leaf, agent, nodes, absentMs, lastProxy, detail, version }) => ({
     leaf,
     agent,
     nodes: withoutMachineIds(nodes),
     claims: [],
     openConnections: 0,
     offline: { absentMs, lastProxy, detail },
+    ...(version !== undefined && { version }),
   }));
   return {
     machines: [...online.values(), ...offline],
-    proxies: proxies.map(({ proxy, answered }) => ({
+    proxies: proxies.map(({ proxy, answered, version }) => ({
       name: proxy?.id ?? '',
       answered,
       draining: proxy?.state === ProxyState.PROXY_STATE_DRAINING,
+      ...(version !== undefined && { version }),
     })),
     leftOut: 0,
   };

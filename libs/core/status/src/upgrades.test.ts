@@ -13,7 +13,7 @@ test('counts versions, newest first, and lists failed machines before the others
       { agent: 'e/e', version: '0.9.0', status: { phase: 'rolled-back', detail: 'did not connect' } },
     ],
   });
-  const { versions, machines } = summarizeUpgrades(agents);
+  const { versions, machines } = summarizeUpgrades(agents, '0.9.0');
   assert.equal(versions.join(' '), '0.10.0,1 0.10.0-rc.1,1 0.9.0,2 0.2.0,1');
   assert.deepEqual(
     machines.map(({ leaf, state }) => `${leaf} ${state}`),

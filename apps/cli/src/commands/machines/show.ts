@@ -43,15 +43,16 @@ function listTunnels({ live }: MachineDetails): readonly (access.MachineTunnel &
 }
 
 function detailsJson(details: MachineDetails): object {
-  const { identity, device, connected, live } = details;
+  const { known, identity, device, connected, live } = details;
   const report = latestReport(details);
   const { obstacle, lastUpgrade } = summarizeUpgrades(connected);
   return {
     ...machineJson(details),
     host: report?.host ?? null,
     source: report?.source ?? null,
+    installation: known.installation ?? null,
     upgrades: connected === undefined ? null : { obstacle, lastUpgrade },
-    identity: identityOf(details.known),
+    identity: identityOf(known),
     certificateNotAfter: identity === undefined ? null : new Date(Number(identity.notAfterMs)).toISOString(),
     unattendedReturn: identity?.unattendedReturn === true,
     device: device === undefined ? null : deviceJson(device),
@@ -80,12 +81,16 @@ function detailsText(details: MachineDetails): string {
   const { known, site, identity, device, connected, live } = details;
   const report = latestReport(details);
   const reason = connected === undefined && known.detail !== '' ? ` (${known.detail})` : '';
+  const version = connected?.version ?? known.version;
+  const { installation } = known;
+  const optIn = installation && (installation.acceptsUpgrades ? 'enabled' : 'not enabled');
   const facts = [
     ['machine', formatAgentName(known)],
     ['state', `${describeMachineState(details)}${reason}`],
     ['labels', formatLabels(site.labels).join(',')],
-    ['version', connected?.version],
-    ['remote upgrades', connected && describeUpgrades(summarizeUpgrades(connected))],
+    ['version', version],
+    ['installed version', installation?.installedVersion === version ? '' : installation?.installedVersion],
+    ['remote upgrades', connected ? describeUpgrades(summarizeUpgrades(connected)) : optIn],
     ['host', report?.host && [report.host.name, report.host.os, ...report.host.addresses].filter(Boolean).join(', ')],
     ['connects from', report?.source],
     [

@@ -4,7 +4,7 @@ import { createUnknownIdentity, encodeRecord, identityKey, inventoryKey } from '
 import { listJoinedSites } from './joined-agents.ts';
 import { StoreMirror } from '../../store/mirror.ts';
 import { readAgentPage, readUnpagedAgents, scanOfferedNodes } from './inventory-listing.ts';
-import { RegistryInventory } from './inventory.ts';
+import { RegistryInventory, describeKnownAgent, listUnsupportedAgents } from './inventory.ts';
 import { RECENT_RESTORE_KEY } from './unknown-agents.ts';
 
 const nameOf = (leaf, agent) => `leaf/${leaf}/agent/${agent}`;
@@ -79,4 +79,49 @@ test('in a fleet of more than 20,000, only invented agents and older root proxie
   await new RegistryInventory({ mirror, commit }).report('p1', reports);
   assert.deepEqual(written, [identity('new1', 'a').key, entry('j1', 'a').key, entry('new1', 'a').key]);
   assert.equal((await readUnpagedAgents(mirror)).length, 20_000);
+});
+
+const INSTALLATION = { installedVersion: '0.7.0', capabilities: ['app-rules'], acceptsUpgrades: true };
+const withFields = (kv, fields) => ({ ...kv, value: JSON.stringify({ ...JSON.parse(kv.value), ...fields }) });
+
+test("an agent's version is written only when it changes, and outlasts reports that lack it", async () => {
+  const software = { version: '0.8.0', ...INSTALLATION };
+  const mirror = await load([identity('a', 'a1'), withFields(entry('a', 'a1'), { software })]);
+  const lost = { absentMs: 1n, detail: 'lost' };
+  for (const [report, expected] of [
+    [{ version: '0.8.0', installation: INSTALLATION }, []],
+    [{}, []],
+    [{ version: '\u001b[2J', installation: INSTALLATION }, []],
+    [lost, [software]],
+    [{ version: '0.9.0', installation: INSTALLATION }, [{ ...software, version: '0.9.0' }]],
+    [
+      { version: '0.8.0', installation: { ...INSTALLATION, acceptsUpgrades: false } },
+      [{ ...software, acceptsUpgrades: false }],
+    ],
+  ]) {
+    const written = [];
+    const commit = async ({ steps }) => written.push(...steps.map(({ value }) => JSON.parse(value).software));
+    const agent = { leaf: 'a', agent: 'a1', nodes: [], absentMs: 0n, detail: '', ...report };
+    await new RegistryInventory({ mirror, commit }).report('p1', [agent]);
+    assert.deepEqual(written, expected);
+  }
+  const listed = describeKnownAgent(mirror, createUnknownIdentity(nameOf('a', 'a1'), 1));
+  assert.deepEqual([listed.version, listed.installation], ['0.8.0', INSTALLATION]);
+  const [shownToUsers] = readAgentPage(mirror, {}).agents;
+  assert.deepEqual([shownToUsers.version, shownToUsers.installation], ['0.8.0', undefined]);
+});
+
+test('agents below the support window are found, also in entries without a version', async () => {
+  const stored = {
+    old: { software: { version: '0.6.0', ...INSTALLATION } },
+    supported: { software: { version: '0.7.0', ...INSTALLATION } },
+    'old-unversioned': {},
+    'supported-unversioned': { addresses: { hosts: [], machineAddresses: [], enforcesAppRules: true } },
+  };
+  const kvs = Object.entries(stored).flatMap(([name, fields]) => [
+    identity('s', name),
+    withFields(entry('s', name), fields),
+  ]);
+  const mirror = await load([...kvs, identity('s', 'never-connected'), ...FLEET.slice(-2)]);
+  assert.deepEqual(listUnsupportedAgents(mirror), ['s/old', 's/old-unversioned']);
 });

@@ -1,6 +1,7 @@
 import { INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { isName, parseAddressLabel } from '@xylem/base';
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
@@ -9,6 +10,18 @@ import type { RegistryStore } from '../../store/registry-store.ts';
 import { addressReportSchema, rootReportSchema } from './address-reports.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, recordUnknownAgents } from './unknown-agents.ts';
 import { jsonDecoder } from '../../store/collection.ts';
+
+const versionText = z.string().regex(/^[\x20-\x7e]{0,128}$/);
+/** An invalid report counts as missing. */
+const softwareSchema = z
+  .object({
+    version: versionText,
+    installedVersion: versionText,
+    capabilities: z.array(z.string().refine(isName)).max(64),
+    acceptsUpgrades: z.boolean(),
+  })
+  .optional()
+  .catch(undefined);
 
 const record = z.object({
   leaf: z.string(),
@@ -27,6 +40,8 @@ const record = z.object({
   addresses: addressReportSchema,
   root: rootReportSchema,
   presence: z.object({ distance: z.int(), isMetered: z.boolean(), wasStopped: z.boolean() }).optional(),
+  /** Release 0.8 ignores it, and drops it when it rewrites the entry. */
+  software: softwareSchema,
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -111,11 +126,14 @@ export class RegistryInventory {
     // accepted it.
     if (root?.acceptedPort === 0) root.acceptedPort = known?.root?.acceptedPort ?? 0;
     const { presence } = reported;
-    const entry = { leaf, agent, nodes, addresses, root, presence, seenAtMs: Date.now() - absentMs, proxy, detail };
+    // A root proxy of 0.8 reports no version. Keeping the stored one also keeps its reports from causing writes.
+    const software = softwareSchema.parse({ version: reported.version, ...reported.installation }) ?? known?.software;
+    const seenAtMs = Date.now() - absentMs;
+    const entry = { leaf, agent, nodes, addresses, root, presence, software, seenAtMs, proxy, detail };
     const isSame =
       known !== undefined &&
-      JSON.stringify([known.nodes, known.addresses, known.root, known.presence]) ===
-        JSON.stringify([nodes, addresses, root, presence]);
+      JSON.stringify([known.nodes, known.addresses, known.root, known.presence, known.software]) ===
+        JSON.stringify([nodes, addresses, root, presence, software]);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;
     if (isSame && absentMs > 0 && known.detail !== '' && entry.seenAtMs < known.seenAtMs + SAME_DEPARTURE_MS) {
       return undefined;
@@ -147,12 +165,27 @@ export function listSshServers(mirror: RegistryStore['mirror']): readonly string
   return [...new Set(names)];
 }
 
+/** Returns the joined agents that were below the support window when they were last seen, as `site/agent`. */
+export function listUnsupportedAgents(mirror: RegistryStore['mirror']): readonly string[] {
+  return [...scanJoinedAgents(mirror)].flatMap(({ identity }) => {
+    // Every supported agent reports this, also in an entry that has no version. Decoding a whole fleet takes seconds.
+    const text = mirror.get(inventoryKey(identity));
+    const entry = text?.includes('"enforcesAppRules":true') === false ? decodeInventoryEntry(text) : undefined;
+    if (entry === undefined || (entry.software && !isUnsupportedAgent(entry.software.version))) return [];
+    return `${entry.leaf}/${entry.agent}`;
+  });
+}
+
 /** Describes an agent as root proxies last reported it. An agent with no reported disconnect counts as connected. */
 export function describeKnownAgent(mirror: RegistryStore['mirror'], identity: IdentityRecord): access.KnownAgent {
   const text = mirror.get(inventoryKey(identity.identity));
   const entry = text === undefined ? undefined : decodeInventoryEntry(text);
   if (entry === undefined) return neverAttached(identity);
   const known = { ...toKnownAgent(entry, identity.issuedAtMs), ...(entry.root && { root: entry.root }) };
+  if (entry.software !== undefined) {
+    const { version: _version, ...installation } = entry.software;
+    known.installation = installation;
+  }
   // A running agent renews its certificate. If the certificate has expired, the agent is offline, even if no root proxy
   // reported the disconnect.
   return entry.detail === '' && identity.notAfterMs > Date.now() ? { ...known, absentMs: 0n } : known;
@@ -188,10 +221,12 @@ function formatAgentIdentity({ leaf, agent }: { readonly leaf: string; readonly 
  * Converts an inventory entry to its API form. `issuedAtMs` is the time of the agent's last renewal, when the agent is
  * also known to have been online.
  */
-function toKnownAgent({ leaf, agent, nodes, seenAtMs, proxy, detail }: Entry, issuedAtMs: number): access.KnownAgent {
+function toKnownAgent(entry: Entry, issuedAtMs: number): access.KnownAgent {
+  const { leaf, agent, nodes, software, seenAtMs, proxy, detail } = entry;
   const absentMs = absence(Math.max(seenAtMs, issuedAtMs));
   const named = nodes.map((node) => ({ ...node, machine: '' }));
-  return { leaf, agent, nodes: named, absentMs, lastProxy: proxy, detail: issuedAtMs > seenAtMs ? '' : detail };
+  const absent = { absentMs, lastProxy: proxy, detail: issuedAtMs > seenAtMs ? '' : detail };
+  return { leaf, agent, nodes: named, ...absent, ...(software && { version: software.version }) };
 }
 
 function neverAttached({ identity, issuedAtMs, notAfterMs }: IdentityRecord): access.KnownAgent {

@@ -5,8 +5,6 @@ import { formatApproximateDuration } from '../format.ts';
 import { buildMatrix, describeNeededProxies } from '../matrix.ts';
 import type { StatusMatrix } from '../matrix.ts';
 import { NO_SITES_MESSAGE, explainUnclaimed } from '../render.ts';
-import { describeUpgrades } from '../upgrades.ts';
-import type { DescribeAgents } from '../upgrades.ts';
 import { checkClocks } from './clocks.ts';
 import { formatNames, found, passed } from './finding.ts';
 import type { Finding } from './finding.ts';
@@ -46,27 +44,6 @@ export function checkMesh(status: access.GetStatusResponse, aheadMs?: number): r
     ...checkLeaves(matrix),
     ...checkContestedNames(status),
   ];
-}
-
-export async function checkUpgrades(
-  { proxies }: access.GetStatusResponse,
-  describe: DescribeAgents,
-): Promise<readonly Finding[]> {
-  const connected = proxies.flatMap(({ tunnels }) => tunnels);
-  const { machines, versions } = await describeUpgrades(connected, describe);
-  const findings = machines
-    .filter(({ state }) => state === 'failed')
-    .map((machine) => {
-      const cause = `its upgrade ended in state ${machine.phase}: ${machine.detail}`;
-      const name = nameOf(machine);
-      const remedy = PROBLEMS['upgrade-failed'].remedy.replace('NAME', name);
-      return found('upgrade-failed', { what: `agent ${name}`, cause, remedy, subjects: [name] });
-    });
-  const subjects = machines.filter(({ state }) => state === 'behind' || state === 'manual').map(nameOf);
-  const cause = `older than ${versions[0]?.[0]}: ${formatNames(subjects)}`;
-  return subjects.length === 0
-    ? findings
-    : [...findings, found('version-outdated', { what: 'versions', cause, subjects })];
 }
 
 function nameOf({ leaf, agent }: Pick<access.KnownAgent, 'leaf' | 'agent'>): string {

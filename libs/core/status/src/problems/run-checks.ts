@@ -6,12 +6,13 @@ import { checkDurability } from './durability.ts';
 import { found } from './finding.ts';
 import type { Finding } from './finding.ts';
 import { checkRegistryHealth, checkRuntimes } from './health.ts';
-import { checkMesh, checkUpgrades } from './mesh.ts';
+import { checkMesh } from './mesh.ts';
 import { checkApprovers, checkRules } from './policy.ts';
 import { checkApprovals, checkAuthority, checkIdentities } from './registry.ts';
 import type { Sources } from './sources.ts';
 import { PROBLEMS } from './table.ts';
 import type { CheckName, Problem, Surface } from './table.ts';
+import { checkUpgrades } from './versions.ts';
 
 type Result = readonly Finding[] | undefined;
 

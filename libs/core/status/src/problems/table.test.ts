@@ -77,7 +77,7 @@ const DEPLOYMENTS = [
         },
         { proxy: { id: 'p3' } },
       ],
-      absent: [{ leaf: 'b', agent: 'a1' }],
+      absent: [{ leaf: 'b', agent: 'a1', version: '0.6.0' }],
     },
     {
       GetPolicy: () => ({ yaml: POLICY }),

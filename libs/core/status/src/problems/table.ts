@@ -282,6 +282,14 @@ const TABLE = {
     remedy: 'fix the cause, and run again: xylem machines upgrade NAME',
     link: '/administration/upgrades',
   },
+  'version-unsupported': {
+    check: 'upgrades',
+    severity: 'fail',
+    title: ['machine is too old to serve users', 'machines are too old to serve users'],
+    remedy:
+      'upgrade those that have opted in with xylem machines upgrade --all, and install the new executable on the others',
+    link: '/administration/upgrades',
+  },
   'version-outdated': {
     check: 'upgrades',
     severity: 'advice',

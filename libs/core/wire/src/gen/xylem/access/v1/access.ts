@@ -341,7 +341,25 @@ export interface KnownAgent {
    * The stored `addresses`, set only in a registry's answer to a root proxy, which shows them to no user. It is a field
    * of its own because root proxies up to 0.8 would pass `addresses` on.
    */
-  storedAddresses?: AddressReport | undefined;
+  storedAddresses?:
+    | AddressReport
+    | undefined;
+  /** The version that the agent last ran. Absent until it has connected to a server of 0.9 or later. */
+  version?:
+    | string
+    | undefined;
+  /** Set with `version`, but only in a root proxy's report to a registry, and in AdminService.ListAgents. */
+  installation?: AgentInstallation | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What an upgrade of an agent, or of its server, depends on. */
+export interface AgentInstallation {
+  /** The version of the installed executable, which a remote upgrade does not replace. Empty if the agent does not report it. */
+  installedVersion: string;
+  capabilities: string[];
+  /** Whether the agent has opted in to remote upgrades, and executables are built for its platform. */
+  acceptsUpgrades: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -457,7 +475,11 @@ export interface ProxyStatus {
     | Warnings
     | undefined;
   /** The start of the validity of this root proxy's certificate, in Unix milliseconds. */
-  notBeforeMs?: bigint | undefined;
+  notBeforeMs?:
+    | bigint
+    | undefined;
+  /** This root proxy's version. Release 0.8 omits it. */
+  version?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -558,6 +580,8 @@ export interface ProxySummary {
   /** False if this root proxy did not respond in time to the root proxy that built the response. */
   answered: boolean;
   draining: boolean;
+  /** As in ProxyStatus. */
+  version?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -580,7 +604,11 @@ export interface Machine {
     | SiteLabels
     | undefined;
   /** The offered subnets and DNS suffixes. Absent if there are none, or if the agent is offline. */
-  networks?: NetworkList | undefined;
+  networks?:
+    | NetworkList
+    | undefined;
+  /** The version that the agent runs, or last ran. Absent if it is unknown. */
+  version?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3565,6 +3593,8 @@ function createBaseKnownAgent(): KnownAgent {
     notAfterMs: undefined,
     presence: undefined,
     storedAddresses: undefined,
+    version: undefined,
+    installation: undefined,
     _unknownFields: {},
   };
 }
@@ -3615,6 +3645,12 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     }
     if (message.storedAddresses !== undefined) {
       AddressReport.encode(message.storedAddresses, writer.uint32(98).fork()).join();
+    }
+    if (message.version !== undefined) {
+      writer.uint32(106).string(message.version);
+    }
+    if (message.installation !== undefined) {
+      AgentInstallation.encode(message.installation, writer.uint32(114).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3736,6 +3772,22 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.storedAddresses = AddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.version = reader.string();
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.installation = AgentInstallation.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3785,6 +3837,105 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     message.storedAddresses = (object.storedAddresses !== undefined && object.storedAddresses !== null)
       ? AddressReport.fromPartial(object.storedAddresses)
       : undefined;
+    message.version = object.version ?? undefined;
+    message.installation = (object.installation !== undefined && object.installation !== null)
+      ? AgentInstallation.fromPartial(object.installation)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseAgentInstallation(): AgentInstallation {
+  return { installedVersion: "", capabilities: [], acceptsUpgrades: false, _unknownFields: {} };
+}
+
+export const AgentInstallation: MessageFns<AgentInstallation> = {
+  encode(message: AgentInstallation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.installedVersion !== "") {
+      writer.uint32(10).string(message.installedVersion);
+    }
+    for (const v of message.capabilities) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.acceptsUpgrades !== false) {
+      writer.uint32(24).bool(message.acceptsUpgrades);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgentInstallation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgentInstallation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.installedVersion = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.capabilities.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.acceptsUpgrades = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AgentInstallation>, I>>(base?: I): AgentInstallation {
+    return AgentInstallation.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AgentInstallation>, I>>(object: I): AgentInstallation {
+    const message = createBaseAgentInstallation();
+    message.installedVersion = object.installedVersion ?? "";
+    message.capabilities = object.capabilities?.map((e) => e) || [];
+    message.acceptsUpgrades = object.acceptsUpgrades ?? false;
     return message;
   },
 };
@@ -4520,6 +4671,7 @@ function createBaseProxyStatus(): ProxyStatus {
     retention: undefined,
     warnings: undefined,
     notBeforeMs: undefined,
+    version: undefined,
     _unknownFields: {},
   };
 }
@@ -4573,6 +4725,9 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
         throw new globalThis.Error("value provided for field message.notBeforeMs of type uint64 too large");
       }
       writer.uint32(104).uint64(message.notBeforeMs);
+    }
+    if (message.version !== undefined) {
+      writer.uint32(114).string(message.version);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4702,6 +4857,14 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
             message.notBeforeMs = reader.uint64() as bigint;
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.version = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4752,6 +4915,7 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     message.notBeforeMs = (object.notBeforeMs !== undefined && object.notBeforeMs !== null)
       ? BigInt(object.notBeforeMs)
       : undefined;
+    message.version = object.version ?? undefined;
     return message;
   },
 };
@@ -5466,7 +5630,7 @@ export const ListMachinesResponse: MessageFns<ListMachinesResponse> = {
 };
 
 function createBaseProxySummary(): ProxySummary {
-  return { name: "", answered: false, draining: false, _unknownFields: {} };
+  return { name: "", answered: false, draining: false, version: undefined, _unknownFields: {} };
 }
 
 export const ProxySummary: MessageFns<ProxySummary> = {
@@ -5479,6 +5643,9 @@ export const ProxySummary: MessageFns<ProxySummary> = {
     }
     if (message.draining !== false) {
       writer.uint32(24).bool(message.draining);
+    }
+    if (message.version !== undefined) {
+      writer.uint32(34).string(message.version);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5528,6 +5695,14 @@ export const ProxySummary: MessageFns<ProxySummary> = {
             message.draining = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.version = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5556,6 +5731,7 @@ export const ProxySummary: MessageFns<ProxySummary> = {
     message.name = object.name ?? "";
     message.answered = object.answered ?? false;
     message.draining = object.draining ?? false;
+    message.version = object.version ?? undefined;
     return message;
   },
 };
@@ -5571,6 +5747,7 @@ function createBaseMachine(): Machine {
     offline: undefined,
     labels: undefined,
     networks: undefined,
+    version: undefined,
     _unknownFields: {},
   };
 }
@@ -5607,6 +5784,9 @@ export const Machine: MessageFns<Machine> = {
     }
     if (message.networks !== undefined) {
       NetworkList.encode(message.networks, writer.uint32(90).fork()).join();
+    }
+    if (message.version !== undefined) {
+      writer.uint32(98).string(message.version);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5714,6 +5894,14 @@ export const Machine: MessageFns<Machine> = {
             message.networks = NetworkList.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.version = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5754,6 +5942,7 @@ export const Machine: MessageFns<Machine> = {
     message.networks = (object.networks !== undefined && object.networks !== null)
       ? NetworkList.fromPartial(object.networks)
       : undefined;
+    message.version = object.version ?? undefined;
     return message;
   },
 };

@@ -626,7 +626,11 @@ export interface UpgradeStatus {
   /** The progress of the download, or the cause of a failure. */
   detail: string;
   /** Absent if there are none, and before 0.5. */
-  sessions?: OpenSessions | undefined;
+  sessions?:
+    | OpenSessions
+    | undefined;
+  /** The version of the installed executable, which runs if the downloaded one is damaged. Set from 0.9 on, if the agent has opted in. */
+  installedVersion?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6118,6 +6122,7 @@ function createBaseUpgradeStatus(): UpgradeStatus {
     phase: "",
     detail: "",
     sessions: undefined,
+    installedVersion: undefined,
     _unknownFields: {},
   };
 }
@@ -6144,6 +6149,9 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
     }
     if (message.sessions !== undefined) {
       OpenSessions.encode(message.sessions, writer.uint32(58).fork()).join();
+    }
+    if (message.installedVersion !== undefined) {
+      writer.uint32(66).string(message.installedVersion);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6225,6 +6233,14 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
             message.sessions = OpenSessions.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.installedVersion = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6259,6 +6275,7 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
     message.sessions = (object.sessions !== undefined && object.sessions !== null)
       ? OpenSessions.fromPartial(object.sessions)
       : undefined;
+    message.installedVersion = object.installedVersion ?? undefined;
     return message;
   },
 };
