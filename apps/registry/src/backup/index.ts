@@ -2,6 +2,7 @@
 export { RestoreRefusedError } from '@xylem/store';
 export { BackupError, decodeBackup } from './archive.ts';
 export type { Backup } from './archive.ts';
+export { assertProtected, listDestinations } from './destinations.ts';
 export { isolateForDrill } from './drill.ts';
 export { decryptBackup, encryptBackup, isAgeIdentity, isEncrypted, needsPassphrase } from './encryption.ts';
 export type { Protection } from './encryption.ts';

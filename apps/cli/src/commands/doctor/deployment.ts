@@ -18,7 +18,7 @@ import { diagnoseAddresses } from './addresses.ts';
 import { resolveAccess } from '../../shared/admin/fleet-access.ts';
 import { mayAudit, presentToCaller, toPrintable } from '../../shared/findings/cluster.ts';
 
-const SEARCH_TIMEOUT_MS = 20_000;
+export const SEARCH_TIMEOUT_MS = 20_000;
 /** If an error prevents one of these checks from running, the command fails with that error's exit status. */
 const ESSENTIAL_CHECKS: ReadonlySet<string> = new Set(['health', 'authority', 'identities', 'approvals']);
 

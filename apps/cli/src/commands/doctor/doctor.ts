@@ -305,6 +305,8 @@ async function runChecks(
   features: readonly CliFeature[],
   found: (finding: Finding) => void,
 ): Promise<void> {
+  if (command.getOptionValue('upgrade') === true)
+    return (await import('./upgrade/upgrade.ts')).diagnoseUpgrade(command, found);
   const admin = adminFlags(command);
   if (command.getOptionValue('production') === true) return (await diagnoseProduction(admin)).forEach(found);
   if (admin.adminDir !== undefined) return diagnoseRegistry(admin, found);
@@ -357,7 +359,7 @@ function loadDoctorConfig(flags: ConnectionFlags): ClientConfig {
 const DOCTOR_HELP = `
 Without a login, checks the server, root proxy or agent that runs on this machine.
 With --admin-dir, checks only the registry: revocations, overdue renewals, pending approvals and CA rotation.
---production is for administrators and auditors; see docs/operate/production.md.`;
+--production and --upgrade are for administrators and auditors; see production.md and upgrade.md in docs/operate.`;
 
 export function addDoctorCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
@@ -367,6 +369,12 @@ export function addDoctorCommand(program: Command, terminal: Terminal, features:
         '--production',
         'check second factors, wildcard rules, retention, backups and redundancy; other problems are reported only as warnings',
       ).conflicts('dir'),
+    )
+    .addOption(
+      new Option(
+        '--upgrade',
+        'list what an upgrade to the release of this executable would cut off or change; run it before the upgrade',
+      ).conflicts('production'),
     )
     .option(...JSON_OPTION)
     .addHelpText('after', DOCTOR_HELP)
