@@ -87,7 +87,7 @@ export function machineJson(machine: Machine): object {
     site: known.leaf,
     agent: known.agent,
     ...presenceJson(machine),
-    version: connected?.version ?? null,
+    version: connected?.version ?? known.version ?? null,
     labels: site.labels,
     nodes: known.nodes.map(({ name, ports, restriction }) => ({
       name,
@@ -133,7 +133,7 @@ function formatList(machines: readonly Machine[], pending: readonly admin.Device
   const rows = machines.map((machine) => [
     formatAgentName(machine.known),
     describeMachineState(machine),
-    machine.connected?.version ?? '',
+    machine.connected?.version ?? machine.known.version ?? '',
     abbreviateNodes(machine.known),
     formatLabels(machine.site.labels).join(','),
   ]);
