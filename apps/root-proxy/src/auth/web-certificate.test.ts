@@ -29,7 +29,7 @@ test("a name gets its own self-signed certificate or the web UI's, and the inter
   const source = open();
   const main = source.forAddress(true);
   assert.equal(main?.cert, ui);
-  // An older registry sends nothing.
+  // An update without certificates changes nothing.
   source.update({});
   for (const name of ['root.test', 'ROOT.test.', 'alias.test']) assert.equal(source.for(name), main.context, name);
   assert.notEqual(source.for('wiki.test') ?? main.context, main.context);

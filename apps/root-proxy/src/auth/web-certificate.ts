@@ -84,7 +84,7 @@ export class WebCertificateSource {
     ownFiles.onChange((material) => (this.#fromFiles = load(material)));
   }
 
-  /** Installs the certificates from a registry. It keeps those that an older registry does not send. */
+  /** Installs the certificates from a registry. It keeps those that the update omits. */
   update(security: Pick<wire.Security, 'pageCertificate' | 'selfSigned' | 'browserKeys'>): void {
     const { pageCertificate: acme, selfSigned, browserKeys } = security;
     if ((this.#files === undefined || this.#onlyCoveredNames) && acme !== undefined && acme.chain !== this.#acme?.cert)

@@ -36,10 +36,8 @@ const MAX_REPORTED = 500;
  */
 const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
-/** Timeout of the registry query that explains failed dials, and the minimum time for which its result is cached. */
+/** Timeout of the registry query that explains failed dials, and the time for which its result is cached. */
 const LOOKUP_MS = 1_000;
-/** Additional cache time per known agent if the registry is of 0.6 or earlier, and so answers with all agents. */
-const REUSE_MS_PER_AGENT = 3;
 const NOT_RENEWED = 'it has not renewed its certificate since';
 
 /** The close causes that suggest that the agent is offline, with their descriptions. */
@@ -54,8 +52,8 @@ function keyOf({ leaf, agent }: { readonly leaf: string; readonly agent: string 
 }
 
 /**
- * Adds to a tunnel's hello where the tunnel came from, and the local port on which it arrived. For an agent of 0.5 or
- * earlier, that port is the only evidence of which address the agent uses.
+ * Adds to a tunnel's hello where the tunnel came from, and the local port on which it arrived. If the agent reports no
+ * addresses, that port is the only evidence of which one it uses.
  */
 export function describeArrival({ hello, peer, connection: { port = 0, socket } }: Tunnel): PendingReport['hello'] {
   const unmapped = (address = ''): string => address.replace(/^::ffff:/, '');
@@ -129,16 +127,14 @@ export class AgentInventory {
    * root proxy saw the agent disconnect.
    */
   async findOffline({ leaf, node, port }: Target): Promise<{ agent: string; hasLeft: boolean } | undefined> {
-    const { unfilteredCount } = this.#copy;
-    const scope = unfilteredCount === 0 ? leaf : '';
-    if (!this.#lookups.has(scope)) {
+    if (!this.#lookups.has(leaf)) {
       this.#lookups.set(
-        scope,
-        this.#copy.update(scope, LOOKUP_MS).catch(() => undefined),
+        leaf,
+        this.#copy.update(leaf, LOOKUP_MS).catch(() => undefined),
       );
-      setTimeout(() => this.#lookups.delete(scope), LOOKUP_MS + unfilteredCount * REUSE_MS_PER_AGENT).unref();
+      setTimeout(() => this.#lookups.delete(leaf), LOOKUP_MS).unref();
     }
-    await this.#lookups.get(scope);
+    await this.#lookups.get(leaf);
     const absent = this.#copy
       .list(leaf)
       .filter(({ agent }) => !this.#deps.isAttached(leaf, agent))

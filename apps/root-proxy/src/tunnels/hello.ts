@@ -98,7 +98,7 @@ export function checkAgentHello(
   }
   const problem = malformed(hello, self);
   if (problem !== undefined) return refuse(carry.Reason.REASON_PROTOCOL_ERROR, problem);
-  const nodes = parseOfferedNodes(hello.nodes, hello);
+  const nodes = parseOfferedNodes(hello.nodes);
   if (typeof nodes === 'string') return refuse(carry.Reason.REASON_PROTOCOL_ERROR, nodes);
   const networks = parseOfferedNetworks(hello.networks);
   if (typeof networks === 'string') return refuse(carry.Reason.REASON_PROTOCOL_ERROR, networks);
@@ -119,17 +119,11 @@ function malformed(hello: wire.AgentHello, self: string): string | undefined {
 }
 
 /** Returns the nodes that an agent offers, or a one-line error message if they are invalid. */
-export function parseOfferedNodes(
-  nodes: readonly wire.Node[],
-  { upgrade }: Pick<wire.AgentHello, 'upgrade'> = {},
-): readonly wire.Node[] | string {
-  // An older agent does not report whether its node `xylem-kubernetes` is a Kubernetes cluster. Infer that from the
-  // presence of the `upgrade` field, which was added in the same release that reserved the node name.
-  const isLegacyCluster = upgrade !== undefined;
+export function parseOfferedNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | string {
   try {
     return (
       malformedNodes(nodes) ??
-      nodes.map(({ name, ports, machine, sshPorts, databaseProtocol, isCluster = isLegacyCluster, ...rest }) => ({
+      nodes.map(({ name, ports, machine, sshPorts, databaseProtocol, isCluster = false, ...rest }) => ({
         name,
         ports,
         machine: TOKEN.test(machine) ? machine : '',

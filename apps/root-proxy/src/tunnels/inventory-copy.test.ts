@@ -11,7 +11,6 @@ const page = (names, revision, total, rest = {}) => ({
   agents: agentsOf(names),
   page: { revoked: [], nextPageToken: '', revision, total, ...rest },
 });
-const older = (names) => ({ agents: agentsOf(names) });
 
 // Each case starts with a1, a2 and b1 at revision 5. A request is written as leaf@changedAfter/pageToken.
 for (const [name, leaves, responses, requests, expected] of [
@@ -42,7 +41,6 @@ for (const [name, leaves, responses, requests, expected] of [
     'a@0 @4',
     'a1 a2 b1',
   ],
-  ["an older registry's list replaces everything", ['a', ''], [older('c1'), older('c1 d1')], 'a@0 @0', 'c1 d1'],
 ]) {
   test(name, async () => {
     const [queue, seen] = [[page('a1 a2 b1', 5n, 3), responses].flat(), []];

@@ -33,17 +33,11 @@ export class InventoryCopy {
   #sites: Sites = new Map();
   /** The store revision up to which the copy has the changes of all leaf clusters. */
   #revision = 0n;
-  #unfilteredCount = 0;
   /** The wall clock minus the monotonic clock at the last request. */
   #clockOffsetMs = 0;
 
   constructor(link: Pick<RegistryChannel, 'unary'>) {
     this.#link = link;
-  }
-
-  /** How many agents the registry sends for every request, because it is of 0.6 or earlier. Otherwise 0. */
-  get unfilteredCount(): number {
-    return this.#unfilteredCount;
   }
 
   /**
@@ -88,9 +82,8 @@ export class InventoryCopy {
     const changedAfter = leaf === '' ? this.#revision : 0n;
     const request = { leaf, changedAfter, pageSize: PAGE_SIZE };
     const first = await this.#link.unary(RegistryService.describe, request, deadlineMs);
-    this.#unfilteredCount = first.page === undefined ? first.agents.length : 0;
     // A complete list replaces its part of the copy only when all of it has arrived.
-    const isComplete = first.page === undefined || changedAfter === 0n;
+    const isComplete = changedAfter === 0n;
     const received: Sites = isComplete ? new Map() : this.#sites;
     let last = first;
     for (;;) {
@@ -100,7 +93,7 @@ export class InventoryCopy {
       last = await this.#link.unary(RegistryService.describe, { ...request, pageToken }, NEXT_PAGE_MS);
     }
     const { revision = 0n } = first.page ?? {};
-    if (leaf !== '' && first.page !== undefined) this.#replaceSite(leaf, received.get(leaf), revision);
+    if (leaf !== '') this.#replaceSite(leaf, received.get(leaf), revision);
     else if (isComplete) [this.#sites, this.#revision] = [received, revision];
     else {
       // Changes do not include deleted records. The copy has every addition, so it is too large if one was deleted.

@@ -273,7 +273,7 @@ export class Tunnel implements PingHost {
         if (!this.#hello.metered) this.measureRoundTrip(CLOCK_READING_MS);
         return;
       case 'offer': {
-        const nodes = parseOfferedNodes(message.value.nodes, this.#hello);
+        const nodes = parseOfferedNodes(message.value.nodes);
         if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);

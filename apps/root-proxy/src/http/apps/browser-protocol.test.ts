@@ -10,7 +10,7 @@ import {
 
 const [OFF, ON] = [{ deployment: 'http1' }, { deployment: 'http2' }];
 
-test('a host gets only its own setting, and an older registry means HTTP/1.1', () => {
+test('a host gets only its own setting, and no setting means HTTP/1.1', () => {
   for (const [setting, deployment, host] of [
     [undefined, 'http1', undefined],
     [{ isEnabled: true, hosts: [{ host: 'b', isEnabled: false }] }, 'http2', undefined],
