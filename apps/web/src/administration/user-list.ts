@@ -2,7 +2,7 @@
 import { formatGroupList } from '@xylem/base';
 import type { admin } from '@xylem/wire/admin';
 
-/** The text of a row. A value is empty if the registry is too old to report it. */
+/** The text of a row. */
 export interface UserRow {
   readonly user: admin.User;
   readonly name: string;

@@ -11,10 +11,7 @@ export class StatusError extends Error {
   readonly code: number;
   /** Human-readable message, which is sent to the peer. */
   readonly detail: string;
-  /**
-   * A code that refines the status, such as `revoked`. Undefined if the peer sent none; earlier releases never send
-   * one.
-   */
+  /** A code that refines the status, such as `revoked`. Undefined if the peer sent none. */
   readonly reason: string | undefined;
 
   constructor(code: number, detail: string, options?: ErrorOptions & { readonly reason?: string | undefined }) {

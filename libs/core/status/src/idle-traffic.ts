@@ -5,7 +5,7 @@ type IdleTunnel = Pick<access.MachineTunnel, 'idleBytesPerMonth' | 'keepaliveMs'
 /**
  * Describes the monthly traffic of a machine's idle tunnels in decimal megabytes, the unit of mobile data plans. A
  * tunnel without an estimate is assumed to use the average of the others. Returns no lines if the machine is offline or
- * its root proxies are too old.
+ * no tunnel has an estimate.
  */
 export function describeIdleTraffic(tunnels: readonly IdleTunnel[]): readonly string[] {
   if (tunnels.every(({ keepaliveMs }) => keepaliveMs === undefined)) return [];

@@ -34,7 +34,7 @@ export interface MatrixCell {
 
 export interface AgentRow {
   readonly agent: string;
-  /** The agent's version. Absent if the root proxies are too old to report it. */
+  /** The agent's version. */
   readonly version?: string;
   /** One cell per root proxy, in column order. */
   readonly cells: readonly MatrixCell[];

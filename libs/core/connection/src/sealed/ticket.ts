@@ -1,6 +1,6 @@
 /**
  * A ticket authorizes one TCP connection to join a sealed lane. The ticket is sent in the ClientHello as an ALPN name,
- * together with a server name that selects the issuing root proxy. Load balancers and older root proxies therefore
+ * together with a server name that selects the issuing root proxy. Load balancers therefore
  * route the connection like any other lane.
  */
 import { randomBytes } from 'node:crypto';

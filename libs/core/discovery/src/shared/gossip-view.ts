@@ -60,7 +60,7 @@ function isSameContent(a: MembershipSnapshot, b: MembershipSnapshot): boolean {
 
 /**
  * Returns an empty string if there is no placement. At the same revision, a snapshot with a placement therefore
- * supersedes a snapshot from an older registry that signs none.
+ * supersedes a snapshot without one.
  */
 export function serializePlacement({ placement }: MembershipSnapshot): string {
   return placement === undefined ? '' : `${placement.tunnels}:${placement.zones.join()}`;

@@ -15,10 +15,7 @@ export interface PlacementCandidate<Id extends string = ProxyId> {
 export interface MemberPlacement {
   /** The root proxy's failure zone. Defaults to the host of its peer address. */
   readonly zone?: string | undefined;
-  /**
-   * Copied from the registry that last registered the root proxy. Absent if that registry or the root proxy predates
-   * placement.
-   */
+  /** Copied from the registry that last registered the root proxy. */
   readonly tunnelsPerAgent?: number | undefined;
 }
 

@@ -10,7 +10,7 @@ const GRACE_MS = 30_000;
 export interface AuthenticatedUser {
   readonly kind: 'entered';
   readonly user: string;
-  /** The user's immutable ID, or undefined if the registry is too old to send it. */
+  /** The user's immutable ID, or undefined if the login has none. */
   readonly userId: string | undefined;
   /** When the user was created, in Unix milliseconds, or 0 if it is not known. */
   readonly userCreatedAtMs: number;

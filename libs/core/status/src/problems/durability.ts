@@ -26,14 +26,14 @@ function checkRetention({ proxy, retention, problems }: access.ProxyStatus): Fin
   if (retention === undefined)
     return found('unchecked', {
       what,
-      cause: 'this root proxy is too old to report its retention settings',
-      remedy: 'upgrade the root proxy',
+      cause: 'this root proxy does not report its retention settings',
+      remedy: 'run the check as an administrator',
     });
   if (!retention.hasAuditFile)
     return found('evidence-at-risk', {
       what,
       cause: 'it writes no audit log',
-      remedy: 'remove audit.enabled from root-proxy.yaml, or upgrade the root proxy',
+      remedy: 'remove audit.enabled from root-proxy.yaml',
     });
   if (!retention.hasBucket) {
     const bytes = Number(retention.recordingsMaxBytes);
