@@ -14,7 +14,7 @@ import type { Finding } from '@xylem/client/terminal/finding';
 import { formatPolicyProblem, readPolicy } from '@xylem/policy';
 import { describeConnected } from '@xylem/status/upgrades';
 import { AccessService } from '@xylem/wire/access';
-import { AdminService, ScimService, fetchAllPages } from '@xylem/wire/admin';
+import { AdminService, ScimService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { UpgradeService } from '@xylem/wire/upgrade';
 import type { Command } from 'commander';
@@ -103,10 +103,8 @@ async function fetchUsersWithoutScim(
   users: readonly admin.User[],
 ): Promise<readonly string[]> {
   const external = users.flatMap(({ name, issuer, disabled }) => (issuer === '' || disabled ? [] : name));
-  const pages = await fetchAllPages((page) => channel.unary(ScimService.listScimTokens, page, deadlineMs)).catch(
-    ignoreUnimplemented,
-  );
-  if (pages?.some(({ tokens }) => tokens.length > 0) !== true) return external;
+  const scim = await channel.unary(ScimService.listScimTokens, {}, deadlineMs).catch(ignoreUnimplemented);
+  if (scim === undefined || scim.tokens.length === 0) return external;
   return (await channel.unary(ScimService.getScimStatus, {}, deadlineMs)).unmatchedUsers;
 }
 
