@@ -20,4 +20,6 @@ lint:
     PACKAGE_VERSION_SUFFIX: [etcd]
     SERVICE_SUFFIX: [etcd]
 breaking:
-  use: [FILE]
+  use: [FILE, FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED]
+  # A field may go if its number is reserved. A message may go with the last field or method that uses it.
+  except: [FIELD_NO_DELETE, MESSAGE_NO_DELETE]

@@ -80,6 +80,19 @@ test('reports a field that was renamed since the release, although its encoding 
   assert.match(outcome.output, /changed name from "\w+" to "renamed"/);
 });
 
+test('accepts a deleted method only if the changelog lists it as removed', async (t) => {
+  const root = makeContracts(t);
+  commit(root, 'v1.0.0');
+  edit(root, 'proto/xylem/admin/v1/admin.proto', (text) => text.replace(/^ +rpc RemoveRegistry\(.*\n/m, ''));
+  for (const [name, kind] of [
+    ['Other', 'failed'],
+    ['RemoveRegistry', 'passed'],
+  ]) {
+    writeFileSync(join(root, 'CHANGELOG.md'), `### Removed\n\n- \`AdminService/${name}\`\n`);
+    assert.equal((await protoBreaking.run(root)).kind, kind);
+  }
+});
+
 test('fails when the last release is not in the clone', async (t) => {
   const root = makeContracts(t);
   commit(root);

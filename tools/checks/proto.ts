@@ -5,6 +5,7 @@ import { join } from 'node:path';
 
 import { readReleases, RELEASES_FILE } from '@xylem/testkit/releases';
 
+import { listAnnouncedRemovals } from '../compatibility/snapshot.ts';
 import { toCheckOutcome, type Check, type CheckOutcome, type Problem } from './check.ts';
 import { commandOutcome, runCheckCommand } from './command.ts';
 
@@ -48,7 +49,17 @@ async function checkBreaking(root: string): Promise<CheckOutcome> {
     '--against',
     `${archive}#subdir=${PROTO_DIRECTORY}`,
   ]);
-  return outcome.kind === 'passed' ? { ...outcome, note: `compared with ${release.name}` } : outcome;
+  const lines = outcome.kind === 'failed' ? outcome.output.trim().split('\n') : [];
+  const problems = lines.filter((line) => !isAnnouncedRemoval(line, root, release.name));
+  if (problems.length > 0) return { kind: 'failed', output: problems.join('\n') };
+  return { kind: 'passed', note: `compared with ${release.name}` };
+}
+
+/** Whether a line of buf reports a deleted method that the changelog lists under "Removed" as `Service/Method`. */
+function isAnnouncedRemoval(line: string, root: string, release: string): boolean {
+  const [, method, service] = /RPC "(\w+)" on service "(\w+)" was deleted/.exec(line) ?? [];
+  if (method === undefined) return false;
+  return listAnnouncedRemovals(readFileSync(join(root, 'CHANGELOG.md'), 'utf8'), release).has(`${service}/${method}`);
 }
 
 function git(root: string, args: readonly string[]): string | undefined {
