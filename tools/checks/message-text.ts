@@ -6,16 +6,12 @@ import { isProductCode } from './workspace.ts';
 
 /** The files that may match text, each with the author of that text: another program or an earlier release. */
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
-  ['libs/core/client/src/compat/legacy-reasons.ts', 'earlier releases'],
-  ['libs/core/client/src/compat/publish-request.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/migration/old-events.ts', 'earlier releases'],
-  ['libs/core/status/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/store/migration/text-reasons.ts', 'earlier releases'],
   ['apps/registry/src/store/records/user-state-record.ts', 'earlier releases'],
   ['apps/root-proxy/src/auth/revocation-checker.ts', 'earlier releases'],
   ['apps/root-proxy/src/rpc/agent-upgrades.ts', 'the loader of Linux, and earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],
-  ['libs/core/policy/src/rules/denial.ts', 'earlier releases'],
   ['libs/features/ssh/src/cli/sshd/config.ts', 'OpenSSH'],
   ['apps/registry/src/backup/encryption.ts', 'age'],
   ['apps/registry/src/certificates/web/acme/issuer.ts', "Let's Encrypt"],

@@ -108,7 +108,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
   })),
   {
     what: 'a listed file that no longer matches message text',
-    file: 'libs/core/client/src/compat/legacy-reasons.ts',
+    file: 'libs/core/store/src/etcd/requests.ts',
     content: 'export {};\n',
     reported: /no longer matches message text/,
   },
@@ -137,7 +137,7 @@ test('accepts reason codes, and matching of message text in tests and listed fil
   const root = makeFixture(t, {
     'libs/core/link/src/dial.ts': "export const matches = error.reason === 'server-closed' && error.detail !== '';\n",
     'libs/core/link/src/dial.test.ts': matching,
-    'libs/core/client/src/compat/legacy-reasons.ts': matching,
+    'libs/core/store/src/etcd/requests.ts': matching,
   });
   assert.deepEqual(await tidy.run(root), { kind: 'passed' });
 });

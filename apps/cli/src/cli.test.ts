@@ -427,8 +427,7 @@ describe('xylem', () => {
     const denied = await runCommand([...settings(), 'status']);
     assert.equal(denied.status, 77);
     assert.match(denied.err, /^xylem: the root proxy denied the request: .*; log in again: xylem login\n$/);
-    // Earlier releases send this refusal without a reason code.
-    proxy.refusal = new StatusError(7, 'only administrators can read the audit log');
+    proxy.refusal = new StatusError(7, 'only administrators can read the audit log', { reason: 'role' });
     assert.match((await runCommand([...settings(), 'status'])).err, /audit log; xylem whoami shows your login\n$/);
     proxy.refusal = new StatusError(12, 'no such method');
     const elsewhere = await runCommand([...settings(), 'doctor']);

@@ -193,7 +193,7 @@ describe('an agent with a malicious root proxy', () => {
     assert.equal(code, CONNECTED);
     assert.equal((await outcomeFor(request, asked)).code, DENIED);
     await promptly(agent.log.has({ event: 'dial.unproven', cause: 'replay' }), 'the first replay');
-    await promptly(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the 0.1 event');
+    await promptly(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the refusal');
     assert.deepEqual((await outcomeFor(wanted(), asked)).detail, 'replayed dial: its nonce was already used');
     lane?.fail('cancelled', 'by its user');
     await promptly(agent.log.has({ event: 'connection.closed' }), 'the end of the connection');

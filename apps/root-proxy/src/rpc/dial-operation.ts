@@ -1,6 +1,4 @@
 import { FrameStream } from '@xylem/connection';
-import { upgradeRequiredMessage } from '@xylem/base';
-import { isFormat1Open } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { DialRouter } from '../routing/router.ts';
 import { readOpenRequest, serveDial, identifyDialSigner } from './lane-server.ts';
@@ -21,18 +19,11 @@ export interface DialServices {
 /** Carries a connection in a gRPC stream, for clients that do not use lanes. */
 export const DIAL: Operation<DialServices> = duplexOperation(AccessService.dial, {
   caller: 'user',
-  handle: async (call, { dials, sessions, recorder, peer, caller: { user } }) => {
+  handle: async (call, { dials, sessions, peer, caller: { user } }) => {
     const metadata = (key: string): string => call.metadata.get(key)[0]?.toString() ?? '';
     const requester = new FrameStream(call);
-    const first = await requester.next(OPEN_TIMEOUT_MS);
-    const open = readOpenRequest(requester, first);
+    const open = readOpenRequest(requester, await requester.next(OPEN_TIMEOUT_MS));
     if (open === undefined) return requester.close();
-    if (first?.$case === 'open' && isFormat1Open(first.value)) {
-      const detail = upgradeRequiredMessage('client');
-      recorder.requestDenied({ actor: `user/${user}`, subject: AccessService.dial.path, source: peer.address, detail });
-      await serveDial(requester, open, { refused: 'denied', detail }, dials);
-      return requester.close();
-    }
     open.traceparent ||= metadata('traceparent');
     const token = open.userRequest === undefined ? /^Bearer (.+)$/i.exec(metadata('authorization'))?.[1] : undefined;
     const caller =

@@ -46,7 +46,7 @@ test('chooses the highest protocol version that both sides support', () => {
 
 const refused: readonly (readonly [string, Partial<wire.AgentHello>, carry.Reason, RegExp])[] = [
   ['only later versions', { minVersion: 3, maxVersion: 4 }, Reason.REASON_VERSION, /agent supports 3 to 4/],
-  ['0.1', { maxVersion: 1 }, Reason.REASON_VERSION, /0\.1.*install the current xylem release/],
+  ['an old protocol', { maxVersion: 1 }, Reason.REASON_VERSION, /no common protocol version/],
   ['no version', { minVersion: 0, maxVersion: 0 }, Reason.REASON_VERSION, /agent supports 0 to 0/],
   ['another leaf', { leaf: 'tokyo' }, Reason.REASON_DENIED, /agent berlin\/a1.*"tokyo"/],
   ['another agent', { agent: 'a2' }, Reason.REASON_DENIED, /"a2"/],

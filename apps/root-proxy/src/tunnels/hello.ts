@@ -1,13 +1,5 @@
 import { isIP } from 'node:net';
-import {
-  quote,
-  toPrintableAscii,
-  isName,
-  isPort,
-  MAX_NODES_PER_AGENT,
-  MAX_PORTS_PER_NODE,
-  upgradeRequiredMessage,
-} from '@xylem/base';
+import { quote, toPrintableAscii, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 import { LabelError, formatLabels, parseLabels, encodeReportedLabels, listReportedLabels } from '@xylem/policy/labels';
 import type { Identity } from '@xylem/pki';
@@ -83,7 +75,6 @@ export function checkAgentHello(
   identity: Extract<Identity, { kind: 'agent' }>,
   self: string,
 ): HelloCheck {
-  if (hello.maxVersion === 1) return refuse(carry.Reason.REASON_VERSION, upgradeRequiredMessage('agent'));
   const version = Math.min(hello.maxVersion, PROTOCOL.highest);
   if (version < hello.minVersion || version < PROTOCOL.lowest) {
     const detail = `no common protocol version: the agent supports ${hello.minVersion} to ${hello.maxVersion}, but this root proxy supports ${PROTOCOL.lowest} to ${PROTOCOL.highest}`;

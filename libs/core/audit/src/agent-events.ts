@@ -35,7 +35,7 @@ export interface ReportingAgent {
 }
 
 /** Details that only the root proxy sets. */
-const STAMPED_DETAILS: ReadonlySet<string> = new Set(['reportedBy', 'eventId', 'occurredAt', 'labels', 'aliasOf']);
+const STAMPED_DETAILS: ReadonlySet<string> = new Set(['reportedBy', 'eventId', 'occurredAt', 'labels']);
 const MAX_DETAILS_CHARACTERS = 65_536;
 const EVENT_ID = /^[\w-]{1,64}$/;
 const SUBJECT = /^(?:[\x21-\x7e]+@)?([^@]+)$/;

@@ -1,6 +1,5 @@
 import { rm, stat } from 'node:fs/promises';
 import { errorMessage, RateQuota } from '@xylem/base';
-import { withFormat1Kinds } from './compat/format-1.ts';
 import type { ChainHead } from './chain.ts';
 import { describeLowDisk, findReserveBytes, isDiskFault, measureDisk } from './disk.ts';
 import type { DiskSpace } from './disk.ts';
@@ -528,12 +527,12 @@ const NO_FILE: AuditLog = {
 /** Opens a service's audit log. Rejects like `openAuditLog`. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   const log = file === undefined ? NO_FILE : await openAuditLog({ path: file, ...settings });
-  if (file !== undefined && settings.isDefault !== true) return withFormat1Kinds(log);
+  if (file !== undefined && settings.isDefault !== true) return log;
   // Omit what only a restore needs, because a restore never reads the regular log.
   const write = ({ kind, actor, subject, outcome, details }: AuditEntry): void => {
     if (!ALREADY_LOGGED_KINDS.has(kind)) onEntry({ kind, actor, subject, outcome, ...(details && { details }) });
   };
-  return withFormat1Kinds({
+  return {
     get healthy() {
       return log.healthy;
     },
@@ -552,5 +551,5 @@ export async function openAudit({ file, onEntry, ...settings }: AuditSettings): 
       write(entry);
     },
     close: () => log.close(),
-  });
+  };
 }

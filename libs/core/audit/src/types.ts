@@ -19,7 +19,7 @@ export type AuditKind =
   | 'identity.renewed'
   /** Two machines hold keys for the same identity. */
   | 'identity.rivals'
-  /** This is the 0.1 name of `identity.rivals`, recorded as a copy of each such entry. */
+  /** Only in stored files: an earlier name of `identity.rivals`. */
   | 'identity.locked'
   /** An administrator revoked an identity. */
   | 'identity.revoked'
@@ -165,7 +165,7 @@ export type AuditKind =
   | 'request.denied'
   /** An agent rejected a dial from a root proxy because the dial carried no valid proof of a user's request. */
   | 'dial.unproven'
-  /** This is the 0.1 name of `dial.unproven`, recorded as a copy of each such entry. */
+  /** Only in stored files: an earlier name of `dial.unproven`. */
   | 'grant.refused'
   /** An agent rejected a member list that no registry had signed. */
   | 'gossip.refused'

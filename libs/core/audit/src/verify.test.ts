@@ -6,7 +6,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import type { ChainHead } from './chain.ts';
 import { listRotatedFiles } from './file.ts';
 import { formatAuditLines } from './line.ts';
-import { openAudit, openAuditLog } from './log.ts';
+import { openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
 import { searchAudit } from './search.ts';
 import type { AuditEntry } from './types.ts';
@@ -121,16 +121,6 @@ test('search finds lines in format 1, also in files named by a sequence number',
     enough: 10,
   });
   assert.deepEqual(lines, [current.split('\n')[1], FORMAT_1.split('\n')[1]]);
-});
-
-test('renamed events are also recorded under their 0.1 kinds', async () => {
-  const log = await openAudit({ file: path, ...WRITER, onEntry: () => undefined });
-  for (const kind of ['identity.rivals', 'dial.unproven', 'user.put'] as const) log.record({ ...entry('x'), kind });
-  await log.close();
-  assert.deepEqual(
-    [...readFileSync(path, 'utf8').matchAll(/"kind":"([^"]+)"/g)].map(([, kind]) => kind),
-    ['identity.rivals', 'identity.locked', 'dial.unproven', 'grant.refused', 'user.put'],
-  );
 });
 
 test('an emptied file fails verification, unless it is the new file after a rotation', async () => {

@@ -43,7 +43,6 @@ const STATUSES = {
   internal: [500, Status.INTERNAL],
   unavailable: [503, Status.UNAVAILABLE],
   'approval-pending': [503, Status.UNAVAILABLE],
-  'upgrade-required': [503, Status.UNAVAILABLE],
 } as const;
 
 export type RegistryErrorCode = keyof typeof STATUSES;

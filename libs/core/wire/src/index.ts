@@ -14,4 +14,3 @@ export { ProxyState, TunnelServiceService as TunnelService } from './gen/xylem/t
  * is enough for 20,000 tunnels with a few nodes each, or a few hundred tunnels with thousands of nodes.
  */
 export const MAX_ANSWER_BYTES = 4 * 1_024 * 1_024;
-export { format1TokenSources, isFormat1Open } from './compat/format-1.ts';

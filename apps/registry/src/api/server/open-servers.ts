@@ -1,5 +1,5 @@
 /** Connects the dispatcher to the registry's two ports: the private gRPC port, and the enrolment port. */
-import { errorMessage, upgradeRequiredMessage } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { GrpcServer } from '@xylem/grpc';
 import type { ServerFault } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/pki';
@@ -89,8 +89,6 @@ function createHooks({ log, metrics, tracing }: Telemetry): DispatcherHooks {
     onError: (where, error) => log.error(EVENT.internalError, { where, error }),
     onAnswer: (path, code, address) => {
       requests.add({ path, code });
-      if (code === 'upgrade-required')
-        log.warn(EVENT.upgradeRequired, { address, detail: upgradeRequiredMessage('service') });
       if (code !== 'ok') log.info(EVENT.enrolmentRefused, { path, code, address });
     },
   };

@@ -27,7 +27,7 @@ export async function openCaService(
   audit: AuditLog,
   telemetry: Telemetry,
 ): Promise<CaService> {
-  const duplicates = [METRIC.rivalIdentities, METRIC.clonedIdentities].map((name) => telemetry.metrics.counter(name));
+  const duplicates = telemetry.metrics.counter(METRIC.rivalIdentities);
   const onAwaited = (detail: string): void => logCaEvent(telemetry.log, duplicates, { kind: 'store-awaited', detail });
   const dataDir = getRegistryDataDir(settings);
   const authorityDir = settings.authority.dir ?? join(dataDir, 'authority');
@@ -53,7 +53,7 @@ export async function openCaService(
   return caService;
 }
 
-function logCaEvent(log: Log, duplicates: readonly Counter[], event: CaEvent): void {
+function logCaEvent(log: Log, duplicates: Counter, event: CaEvent): void {
   switch (event.kind) {
     case 'store-awaited':
       return log.error(EVENT.storeUnreachable, { detail: event.detail, remedy: storeRemedy(event.detail) });
@@ -62,8 +62,7 @@ function logCaEvent(log: Log, duplicates: readonly Counter[], event: CaEvent): v
     case 'trust-changed':
       return log.info(EVENT.authorityTrustChanged, { phase: event.phase, generation: event.generation });
     case 'rivals':
-      for (const counter of duplicates) counter.add();
-      log.error(EVENT.identityLocked, { ...event.duplicates, locked: false, remedy: DUPLICATE_IDENTITY_REMEDY });
+      duplicates.add();
       return log.error(EVENT.identityRivals, { ...event.duplicates, remedy: DUPLICATE_IDENTITY_REMEDY });
     case 'tending-failed':
       return log.warn(EVENT.authorityFailed, { detail: event.detail });

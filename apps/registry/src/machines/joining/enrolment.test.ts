@@ -89,10 +89,7 @@ it('refuses to renew a revoked identity, which can rejoin only with a token for 
   const admin = adminChannel(t, registry, dataDir);
   const { directory, stored } = await enrol(t, registry, await makeToken(registry));
   const { identity } = stored.facts;
-  const unlock = async (): Promise<boolean> => (await admin.unary(AdminService.unlock, { identity }, WAIT_MS)).unlocked;
-  assert.equal(await unlock(), false);
   await admin.unary(AdminService.revoke, { identity, reason: 'laptop lost' }, WAIT_MS);
-  assert.equal(await unlock(), true, 'the 0.1 method answers, and leaves the revocation in place');
   await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)), refusedWith('revoked'));
   await assert.rejects(enrol(t, registry, await makeToken(registry)), refusedWith('name-taken'));
   const again = await enrol(t, registry, await makeToken(registry, { name: 'a1' }));
@@ -167,4 +164,11 @@ it('returns 503 while the store is unreachable, and accepts the same join once i
   assert.match(refused.head, /^retry-after: 2\r?$/im);
   etcd.resume();
   assert.equal((await sendRaw(registry, post('/v1/join', body))).status, 200);
+});
+
+test('a token is refused if its sources are in the reserved field, instead of working from anywhere', async (t) => {
+  const dataDir = await createTempDir(t);
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
+  const request = AdminService.addToken.requestDeserialize(Buffer.from('\x2a\x0a10.0.0.0/8'));
+  await assert.rejects(adminChannel(t, registry, dataDir).unary(AdminService.addToken, request, WAIT_MS), /sources/);
 });

@@ -1,5 +1,4 @@
 import { CA_HANDOVERS_PATH, JOIN_PATH, RENEW_PATH, isFleetSecret } from '@xylem/api';
-import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
@@ -44,9 +43,6 @@ const renewBody = z.strictObject({
   request: certificateRequest,
   signature,
 });
-
-/** A renewal that relies on a TLS client certificate, and is refused with the upgrade step. */
-const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
 
 /** Joining with a token, and renewal. See "Enrolment" in docs/reference/protocol.md. */
 export const JOIN_OPERATIONS: readonly Operation<Services>[] = [
@@ -103,9 +99,6 @@ export const JOIN_OPERATIONS: readonly Operation<Services>[] = [
 async function renew(body: unknown, context: EnrolmentCall & Services): Promise<object> {
   const { caService, domain, address } = context;
   const { enrolments, keyring } = caService;
-  if (format1RenewBody.safeParse(body).success) {
-    throw new RegistryRequestError('upgrade-required', upgradeRequiredMessage('service'));
-  }
   const input = parseBody(renewBody, body);
   const intermediate = findTrustedIntermediate(input.certificate, keyring.issuer.ca);
   const verified = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain, true);

@@ -4,12 +4,14 @@ import type { Operation } from '@xylem/operations/operation';
 import { TOKENS_PREFIX, decodeToken } from '@xylem/pki';
 import type { JoinRole, TokenRecord } from '@xylem/pki';
 import { formatLabels } from '@xylem/policy/labels';
-import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import type { MachineServices } from '../services.ts';
 import { readPage } from '../../store/paging.ts';
 import { isTokenUsable } from './join-tokens.ts';
 import { fleetTokenToWire } from '../fleet/operations.ts';
+
+/** The tag of reserved field 5 of AddTokenRequest. Ignoring it would create a token that works from anywhere. */
+const RESERVED_SOURCES_TAG = 42;
 
 type Services = Pick<MachineServices, 'fleet' | 'joinTokens' | 'store'>;
 
@@ -30,7 +32,9 @@ export const TOKEN_OPERATIONS: readonly Operation<Services>[] = [
       viaRootProxy: 'never',
     },
     handle: async (request, { joinTokens, actor }) => {
-      const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
+      if (request._unknownFields?.[RESERVED_SOURCES_TAG] !== undefined)
+        throw new RegistryRequestError('invalid', 'the sources are in a form that is no longer read', 'upgrade xylem');
+      const sources = request.sourceRanges?.ranges ?? [];
       const { leaf, name, ttlSeconds, unattendedReturn } = request;
       const terms = {
         role: roleFromWire(request.role),

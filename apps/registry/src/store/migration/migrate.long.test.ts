@@ -16,7 +16,6 @@ import {
 } from '@xylem/pki';
 import { openCredentials, renewIdentity } from '@xylem/api';
 import { getEnrolmentAddresses, DOMAIN, enrol } from '../../testing/enrolment.ts';
-import { readErrorCode, post, sendRaw } from '../../testing/raw-enrolment.ts';
 import { readAllRecords, writeRawRecords } from '../../testing/records.ts';
 import { startRegistryWithCa, embedded, openTestEtcdStore, createTempDir, STORES } from '../../testing/world.ts';
 import type { TestRegistry } from '../../testing/world.ts';
@@ -208,12 +207,4 @@ test('a 0.1 certificate renews only with the key on record', async (t) => {
     renewIdentity(join(directory, 'a1'), getEnrolmentAddresses(await start())),
     /not the latest one/,
   );
-});
-
-test('a renewal by a 0.1 service reports the required upgrade to the service and the operator', async (t) => {
-  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
-  const answer = await sendRaw(registry, post('/v1/renew', JSON.stringify({ generation: 1, request: 'x' })));
-  assert.deepEqual([answer.status, readErrorCode(answer)], [503, 'upgrade-required']);
-  assert.match(answer.body, /install the current xylem release/);
-  assert.match(waitForLog(registry, 'peer.upgrade_required')[0]?.['detail'] ?? '', /install the current xylem release/);
 });

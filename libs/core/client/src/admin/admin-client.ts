@@ -9,7 +9,6 @@ import { localRegistryAddress, openAdminRoute } from './admin-route.ts';
 import type { AdminFlags, AdminRoute } from './admin-route.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { legacyDenialReason } from '../compat/legacy-reasons.ts';
 import { CommandChannel } from '../cluster/command-channel.ts';
 import { refusedLoginRemedy } from '../cluster/root-proxy-client.ts';
 import { fromGrpcError, isUnimplemented } from '../cluster/status-error.ts';
@@ -121,8 +120,9 @@ function connectRemedy({ stage, reason }: ConnectError, { adminDir, isThroughRoo
     : 'check that xylem server or the registry is running on this machine';
 }
 
-function denialRemedy({ reason, detail }: StatusError, { adminDir }: RouteKind): string {
+function denialRemedy({ reason }: StatusError, { adminDir }: RouteKind): string {
   if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
-  const code = reason ?? legacyDenialReason(detail);
-  return code === 'revoked' || code === 'deactivated' ? refusedLoginRemedy(code) : 'xylem whoami shows your login';
+  return reason === 'revoked' || reason === 'deactivated'
+    ? refusedLoginRemedy(reason)
+    : 'xylem whoami shows your login';
 }

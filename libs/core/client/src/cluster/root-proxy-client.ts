@@ -13,7 +13,6 @@ import { AccessService } from '@xylem/wire/access';
 import { readDelegation } from '@xylem/api';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
-import { legacyRootProxyReason } from '../compat/legacy-reasons.ts';
 import { CommandChannel } from './command-channel.ts';
 import { cacheNames, readCachedNames } from './name-cache.ts';
 import type { CachedNames } from './name-cache.ts';
@@ -173,12 +172,11 @@ export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
 }
 
 /** Returns a remedy for errors caused by a wrong port or certificate, and an empty string for other errors. */
-export function rootProxyRemedy({ code, reason, detail }: StatusError): string {
+export function rootProxyRemedy({ code, reason = 'revoked' }: StatusError): string {
   if (code === UNIMPLEMENTED)
     return `check that the address is a root proxy's public port (listen, default 7200), and that its release is ${SUPPORT_WINDOW.servers} or later`;
   if (code !== PERMISSION_DENIED) return '';
-  const cause = reason ?? legacyRootProxyReason(detail);
-  return cause === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(cause);
+  return reason === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(reason);
 }
 
 /** Reports whether a root proxy refuses the login within `waitMs`. Rejects with a CommandError if there is no usable login. */
@@ -197,7 +195,7 @@ export async function isLoginRefused(
     return false;
   } catch (error) {
     if (!(error instanceof StatusError)) throw error;
-    return error.code === PERMISSION_DENIED && (error.reason ?? legacyRootProxyReason(error.detail)) !== 'role';
+    return error.code === PERMISSION_DENIED && error.reason !== 'role';
   } finally {
     clearTimeout(timer);
     channel?.close();

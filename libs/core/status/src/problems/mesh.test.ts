@@ -14,11 +14,6 @@ test('an outage is attributed by the reason code, whatever the text', () => {
   assert.equal(blamed({ reason: 'unreachable', detail: 'store-unavailable.example:7100: refused' }), 'registry');
 });
 
-test('an outage that an older root proxy reports is attributed by its text', () => {
-  assert.equal(blamed({ detail: '10.0.0.1:7100: store-unavailable: no response' }), 'store');
-  assert.equal(blamed({ detail: '10.0.0.1:7100: connection refused' }), 'registry');
-});
-
 test('two machines with one name fail the check even if they use different root proxies', () => {
   const failures = (...machines: readonly string[]): readonly string[] => {
     const proxies = machines.map((machine) => ({

@@ -1,6 +1,5 @@
 /** The checks of live state, which root proxies report. */
 import type { access } from '@xylem/wire/access';
-import { legacyControlPlaneReason } from '../compat/legacy-reasons.ts';
 import { formatApproximateDuration } from '../format.ts';
 import { buildMatrix, describeNeededProxies } from '../matrix.ts';
 import type { StatusMatrix } from '../matrix.ts';
@@ -97,7 +96,7 @@ function checkControl(
   const why = control?.detail ?? '';
   const silent = `no registry has responded to ${proxy} for ${formatApproximateDuration(Number(control?.registrySilentMs ?? 0n))}`;
   const cause = why === '' ? silent : `${silent} (${why})`;
-  return (control?.reason || legacyControlPlaneReason(why)) === 'store-unavailable'
+  return control?.reason === 'store-unavailable'
     ? outage('store', cause, 'start etcd, unless the error from the registry suggests another remedy')
     : outage('registry', cause);
 }
