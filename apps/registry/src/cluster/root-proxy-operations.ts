@@ -6,7 +6,7 @@ import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import type { ClusterServices } from './services.ts';
 import { KIB, MAX_MESSAGE_BYTES, MIB } from '../config/request-sizes.ts';
-import { readAgentPage, readUnpagedAgents } from '../machines/inventory/inventory-listing.ts';
+import { readAgentPage } from '../machines/inventory/inventory-listing.ts';
 
 type Services = Pick<
   ClusterServices,
@@ -42,8 +42,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.reportAgents, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    // The limit is high because root proxies up to 0.4 report 500 agents per request, regardless of their number of
-    // nodes.
+    // Fits `MAX_REPORTED` agents with all their nodes.
     maxBodyBytes: 6 * MIB,
     maxValues: 250_000,
     handle: async ({ agents }, { inventory, callerName }) => {
@@ -62,10 +61,8 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.describe, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: async (request, { settings, store, webCertificate, ...services }) => ({
-      ...(request.pageSize === undefined
-        ? { agents: request.omitsAgents === true ? [] : await readUnpagedAgents(store.mirror) }
-        : readAgentPage(store.mirror, request)),
+    handle: (request, { settings, store, webCertificate, ...services }) => ({
+      ...(request.pageSize === undefined ? { agents: [] } : readAgentPage(store.mirror, request)),
       registry: settings.id,
       clockMs: BigInt(Date.now()),
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),

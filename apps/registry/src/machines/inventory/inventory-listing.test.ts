@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { createUnknownIdentity, encodeRecord, identityKey, inventoryKey } from '@xylem/pki';
 import { listJoinedSites } from './joined-agents.ts';
 import { StoreMirror } from '../../store/mirror.ts';
-import { readAgentPage, readUnpagedAgents, scanOfferedNodes } from './inventory-listing.ts';
+import { readAgentPage, scanOfferedNodes } from './inventory-listing.ts';
 import { RegistryInventory, describeKnownAgent, listUnsupportedAgents } from './inventory.ts';
 import { RECENT_RESTORE_KEY } from './unknown-agents.ts';
 
@@ -69,7 +69,7 @@ test('only agents that have joined and are not revoked count for sites and nodes
   );
 });
 
-test('in a fleet of more than 20,000, only invented agents and older root proxies meet a limit', async () => {
+test('in a fleet of more than 20,000, only invented agents meet a limit', async () => {
   const invented = Array.from({ length: 19_999 }, (_, index) => identity(`i${index}`, 'a', 1n, { issuedAtMs: 0 }));
   const joined = ['j1', 'j2', 'j3'].map((leaf) => identity(leaf, 'a'));
   const mirror = await load([...invented, ...joined, { key: RECENT_RESTORE_KEY, value: '' }]);
@@ -78,7 +78,6 @@ test('in a fleet of more than 20,000, only invented agents and older root proxie
   const reports = ['j1', 'new1', 'new2'].map((leaf) => ({ leaf, agent: 'a', nodes: [], absentMs: 0n, detail: '' }));
   await new RegistryInventory({ mirror, commit }).report('p1', reports);
   assert.deepEqual(written, [identity('new1', 'a').key, entry('j1', 'a').key, entry('new1', 'a').key]);
-  assert.equal((await readUnpagedAgents(mirror)).length, 20_000);
 });
 
 const INSTALLATION = { installedVersion: '0.7.0', capabilities: ['app-rules'], acceptsUpgrades: true };

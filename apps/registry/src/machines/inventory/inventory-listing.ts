@@ -5,7 +5,6 @@ import type { registry as wire } from '@xylem/wire/registry';
 import type { OfferedPorts } from '@xylem/policy';
 import { scanJoinedAgents } from './joined-agents.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
-import { createPacer } from '../../store/pacer.ts';
 import { decodeInventoryEntry, describeToRootProxy } from './inventory.ts';
 
 export interface OfferedNodes {
@@ -15,14 +14,8 @@ export interface OfferedNodes {
 
 const MAX_PAGE_SIZE = 1_000;
 const MAX_PAGE_CHARACTERS = 1024 * 1024;
-/** Limit on the agents that are sent to a root proxy of 0.6 or earlier, which reads them in one response. */
-const MAX_UNPAGED_AGENTS = 20_000;
-/** How long that response is reused. Any user can cause a request for it. */
-const UNPAGED_FRESH_MS = 2_000;
 
 type AgentPage = Pick<wire.DescribeResponse, 'agents'> & { readonly page: wire.InventoryPage };
-
-const unpaged = new WeakMap<StoreMirror, { readonly at: number; readonly agents: Promise<access.KnownAgent[]> }>();
 
 /** Returns one page of agents, in key order. See DescribeRequest. */
 export function readAgentPage(
@@ -58,24 +51,6 @@ export function readAgentPage(
   const nextPageToken = count < names.length ? (names[count - 1] ?? '').slice(scope.length) : '';
   const total = mirror.count(IDENTITIES_PREFIX + scope);
   return { agents, page: { revoked, total, revision: mirror.revision, nextPageToken } };
-}
-
-/** Returns the agents for a root proxy that does not ask for pages. */
-export function readUnpagedAgents(mirror: StoreMirror): Promise<access.KnownAgent[]> {
-  const known = unpaged.get(mirror);
-  if (known !== undefined && performance.now() - known.at < UNPAGED_FRESH_MS) return known.agents;
-  const read = async (): Promise<access.KnownAgent[]> => {
-    const [all, pace]: [access.KnownAgent[], () => Promise<void>] = [[], createPacer()];
-    for (let pageToken = ''; ; await pace()) {
-      const { agents, page } = readAgentPage(mirror, { pageToken });
-      all.push(...agents);
-      pageToken = page.nextPageToken;
-      if (pageToken === '' || all.length >= MAX_UNPAGED_AGENTS) return all;
-    }
-  };
-  const agents = read();
-  unpaged.set(mirror, { at: performance.now(), agents });
-  return agents;
 }
 
 /** Yields the nodes of each agent that is not revoked, in the leaf clusters that `isWanted` selects. */
