@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findReservation, readNewPolicy } from '@xylem/policy';
-import { findOldAppAgents, isOfferedByOlderAgent, listAgentOffers } from './listed-nodes.ts';
+import { findOldAppAgents, isOfferedByOlderAgent, listAgentOffers, listUnsupportedNodes } from './listed-nodes.ts';
 
 const mirrorOf = (texts) => ({
   range: (prefix) => (prefix.endsWith('/leaf/berlin/') ? texts.map((value) => ({ value })) : assert.fail(prefix)),
@@ -65,4 +65,19 @@ test("a site's inventory is read once to find the older agents of all its apps",
   const range = t.mock.fn(mirrorOf(entries).range);
   assert.deepEqual([...findOldAppAgents({ range, get: () => undefined }, policy).keys()], ['a.test', 'c.test']);
   assert.equal(range.mock.callCount(), 1);
+});
+
+test('a node is unsupported unless a supported agent offers it too', () => {
+  const entry = (agent: string, names: readonly string[], addresses?: object) =>
+    JSON.stringify({ leaf: 'berlin', agent, nodes: names.map((name) => ({ name })), addresses });
+  const report = { hosts: [], machineAddresses: [] };
+  const { range } = mirrorOf([
+    entry('silent', ['a']),
+    entry('old', ['b', 'shared'], report),
+    entry('new', ['c', 'shared'], { ...report, enforcesAppRules: true }),
+  ]);
+  assert.deepEqual(
+    listUnsupportedNodes({ range, get: () => undefined }, 'berlin').map(({ name }) => name),
+    ['a', 'b'],
+  );
 });

@@ -2,17 +2,10 @@
  * Looks up what agents have reported about a node: its ports, host and kind, and whether a name such as `10-1-0-5` is a
  * node or an address.
  */
-import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, formatTarget, listFirst } from '@xylem/base';
+import { matchesNetworkPattern, parseAddressLabel, isNetworkHost, listFirst, SUPPORT_WINDOW } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
-import {
-  HostIndex,
-  KUBERNETES_NODE,
-  slicePolicyForLeaf,
-  toAppHost,
-  listClosedUpstreams,
-  listRuleApps,
-} from '@xylem/policy';
+import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, toAppHost } from '@xylem/policy';
 import type { AgentOffer, Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
 import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-reports.ts';
@@ -72,38 +65,58 @@ export function findSiteFacts(mirror: Pick<StoreMirror, 'range'>, { leaf, node }
   };
 }
 
-/** Returns the agents that may serve a node or address, and that have not reported support for app rules. */
-function listAgentsWithoutAppRules(entries: ReturnType<typeof listEntries>, node: string): readonly string[] {
-  return entries
-    .filter(({ addresses }) => addresses?.enforcesAppRules !== true)
-    .filter(
-      ({ nodes, addresses }) =>
-        nodes.some(({ name }) => name === node) || (isNetworkHost(node) && addresses?.offersNetworks !== false),
-    )
-    .map(({ agent }) => agent);
+/** Returns the site's entries, without those of revoked agents. */
+function listJoinedEntries(mirror: StoreMirror, leaf: string): ReturnType<typeof listEntries> {
+  return listEntries(mirror, leaf).filter(
+    ({ agent }) => decodeIdentity(mirror.get(identityKey(`leaf/${leaf}/agent/${agent}`)) ?? '')?.revoked === undefined,
+  );
 }
 
-/** Returns a warning for each app whose rules an agent is too old to enforce, by host name. */
-export function findOldAppAgents(mirror: StoreMirror, { apps, rules }: Policy): ReadonlyMap<string, string> {
-  const closed = listClosedUpstreams(apps);
+/** Returns the agents that may serve a node or address, as `site/agent`, if all of them are below the support window. */
+function listOnlyOldAgents(entries: ReturnType<typeof listEntries>, node: string): readonly string[] {
+  const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
+  const serving =
+    listing.length > 0 || !isNetworkHost(node)
+      ? listing
+      : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
+  return serving.some(({ addresses }) => addresses?.enforcesAppRules === true)
+    ? []
+    : serving.map(({ leaf, agent }) => `${leaf}/${agent}`);
+}
+
+/** Returns a warning for each app whose upstream is offered only by agents below the support window, by host name. */
+export function findOldAppAgents(mirror: StoreMirror, { apps }: Policy): ReadonlyMap<string, string> {
   const warnings = new Map<string, string>();
-  const named = rules.flatMap(listRuleApps);
-  const sites = new Map([...new Set(named.map(({ leaf }) => leaf))].map((leaf) => [leaf, listEntries(mirror, leaf)]));
-  for (const [host, app] of new Map(named.map((each) => [each.host, each]))) {
-    const old = listAgentsWithoutAppRules(sites.get(app.leaf) ?? [], app.node)
-      .filter(
-        (name) =>
-          decodeIdentity(mirror.get(identityKey(`leaf/${app.leaf}/agent/${name}`)) ?? '')?.revoked === undefined,
-      )
-      .map((name) => `${app.leaf}/${name}`);
-    const who = closed.has(formatTarget(app)) ? 'nobody' : 'only users who may reach its port';
+  const sites = new Map<string, ReturnType<typeof listEntries>>();
+  for (const [host, { leaf, node }] of apps ?? []) {
+    const old = listOnlyOldAgents(
+      sites.getOrInsertComputed(leaf, () => listJoinedEntries(mirror, leaf)),
+      node,
+    );
     if (old.length > 0)
       warnings.set(
         host,
-        `the agent ${listFirst(old, 10)} or its root proxy is older than 0.7, so ${who} can open ${host} there; upgrade both`,
+        `the agent ${listFirst(old, 10)} is older than ${SUPPORT_WINDOW.agents}, so nobody can open ${host}; upgrade the agent`,
       );
   }
   return warnings;
+}
+
+/** Returns the nodes that are offered only by agents below the support window, in one leaf cluster or in all. */
+export function listUnsupportedNodes(
+  mirror: StoreMirror,
+  site?: string,
+): readonly Readonly<Record<'leaf' | 'name', string>>[] {
+  // Decoding a whole fleet takes seconds, so first find the sites that have such an agent.
+  const sites = mirror
+    .range(inventoryKey(site === undefined ? 'leaf/' : `leaf/${site}/`))
+    .filter(({ value }) => !value.includes('"enforcesAppRules":true'))
+    .flatMap(({ value }) => inventoryEntry.safeParse(JSON.parse(value)).data?.leaf ?? []);
+  return [...new Set(sites)].flatMap((leaf) => {
+    const entries = listJoinedEntries(mirror, leaf);
+    const names = new Set(entries.flatMap(({ nodes }) => nodes.map(({ name }) => name)));
+    return [...names].flatMap((name) => (listOnlyOldAgents(entries, name).length > 0 ? { leaf, name } : []));
+  });
 }
 
 /** Returns what the agents of a site have reported. Consecutive calls for an unchanged site share one result. */

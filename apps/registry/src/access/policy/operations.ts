@@ -1,4 +1,12 @@
-import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
+import {
+  isName,
+  isNetworkHost,
+  isPort,
+  isTargetHost,
+  normalizeGroupName,
+  normalizeUserName,
+  SUPPORT_WINDOW,
+} from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
@@ -12,6 +20,7 @@ import type { SetPolicyResult, StoredPolicy } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { StoreDownError } from '../../store/registry-store.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { listUnsupportedNodes } from './listed-nodes.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { MIB } from '../../config/request-sizes.ts';
@@ -157,12 +166,15 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
 }
 
 /**
- * Returns a suffix for a decision's reason if the node's owner has closed or locked it. The decision itself is
- * unchanged, because such restrictions are not part of the policy.
+ * Returns a suffix for a decision's reason if the node's agent is unsupported, or its owner has closed or locked it. The
+ * decision itself is unchanged, because such restrictions are not part of the policy.
  */
 function explainRestriction(mirror: RegistryStore['mirror'], { leaf, node }: admin.CheckPolicyRequest): string {
   const restriction = listRestrictedNodes(mirror, leaf).find((each) => each.name === node)?.restriction;
-  if (restriction === undefined) return '';
+  if (restriction === undefined)
+    return listUnsupportedNodes(mirror, leaf).some(({ name }) => name === node)
+      ? `; however, the agent of ${node}.${leaf} is older than ${SUPPORT_WINDOW.agents}, and serves no ordinary user until it is upgraded`
+      : '';
   const effect =
     restriction === 'locked' ? 'accepts only logins signed with a key that the owner lists' : 'refuses everyone';
   return `; however, ${node}.${leaf} is ${restriction} by its owner, and ${effect}`;

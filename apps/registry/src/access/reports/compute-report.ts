@@ -1,4 +1,4 @@
-import { listFirst } from '@xylem/base';
+import { listFirst, SUPPORT_WINDOW } from '@xylem/base';
 import { isAdmin, requiresMfaToLogIn } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import {
@@ -29,6 +29,8 @@ export interface ReportQuestion extends ReportFilter {
    * record these restrictions.
    */
   readonly restricted: readonly { readonly leaf: string; readonly name: string; readonly restriction: string }[];
+  /** The nodes whose agents are below the support window. Likewise empty for a report of the past. */
+  readonly unsupported: readonly { readonly leaf: string; readonly name: string }[];
 }
 
 export interface ReportNotice {
@@ -41,7 +43,8 @@ export interface ReportNotice {
     | 'external-ca'
     | 'unknown-addresses'
     | 'closed-nodes'
-    | 'locked-nodes';
+    | 'locked-nodes'
+    | 'unsupported-nodes';
   readonly message: string;
 }
 
@@ -55,8 +58,15 @@ export interface ComputedReport {
 const MAX_NAMED_RULES = 10;
 const MAX_NAMED_NODES = 50;
 const RESTRICTIONS = [
-  ['closed', 'admit nobody until they are opened'],
-  ['locked', 'admit the users below only if their login is signed with an SSH key that the owner lists'],
+  ['closed', 'are closed by their owners, and admit nobody until they are opened'],
+  [
+    'locked',
+    'are locked by their owners, and admit the users below only if their login is signed with an SSH key that the owner lists',
+  ],
+  [
+    'unsupported',
+    `have agents older than ${SUPPORT_WINDOW.agents}, and admit no ordinary user until those are upgraded`,
+  ],
 ] as const;
 
 /** Computes an access report from the log of fact changes. Yields often, so that the caller can free the event loop. */
@@ -164,11 +174,12 @@ function listNotices(
 }
 
 /**
- * Returns notices about closed and locked nodes. The report's rows still list these nodes, because an owner can lift a
- * restriction without involving the registry.
+ * Returns notices about closed, locked and unsupported nodes. The report's rows still list these nodes, because an
+ * owner can lift a restriction or upgrade an agent without involving the registry.
  */
 function describeRestrictions(sites: Timeline['sites'], question: ReportQuestion): readonly ReportNotice[] {
-  const bySite = Map.groupBy(question.restricted, ({ leaf }) => leaf);
+  const unsupported = question.unsupported.map((node) => ({ ...node, restriction: 'unsupported' }));
+  const bySite = Map.groupBy([...question.restricted, ...unsupported], ({ leaf }) => leaf);
   const selected = sites.flatMap(
     (site) => bySite.get(site.leaf)?.filter(({ name }) => selectsHost(question, site, name)) ?? [],
   );
@@ -176,7 +187,7 @@ function describeRestrictions(sites: Timeline['sites'], question: ReportQuestion
     const names = [
       ...new Set(selected.flatMap(({ leaf, name, restriction }) => (restriction === wanted ? `${name}.${leaf}` : []))),
     ];
-    const message = `these nodes are ${wanted} by their owners, and ${effect}: ${listFirst(names, MAX_NAMED_NODES)}`;
+    const message = `these nodes ${effect}: ${listFirst(names, MAX_NAMED_NODES)}`;
     return names.length === 0 ? [] : { code: `${wanted}-nodes` as const, message };
   });
 }

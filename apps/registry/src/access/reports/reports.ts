@@ -5,6 +5,7 @@ import { AccessReportTooLargeError } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
 import { accessHistoryKeys } from '../../config/access-history-settings.ts';
 import type { AccessHistorySettings } from '../../config/access-history-settings.ts';
+import { listUnsupportedNodes } from '../policy/listed-nodes.ts';
 import { listRestrictedNodes } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { computeReport } from './compute-report.ts';
@@ -136,8 +137,10 @@ export class AccessReports {
         ? readPresent(this.#recorder, atMs)
         : await readPast(store, this.#recorder, input.period ?? { fromMs: atMs, untilMs: atMs + 1 });
     const restricted = input.period === undefined ? listRestrictedNodes(store.mirror) : [];
+    const unsupported = input.period === undefined ? listUnsupportedNodes(store.mirror, input.leaf) : [];
     try {
-      const report = await runInSlices(computeReport(changes, { ...input, period, hasExternalCa, restricted }), signal);
+      const question = { ...input, period, hasExternalCa, restricted, unsupported };
+      const report = await runInSlices(computeReport(changes, question), signal);
       const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete };
       return { ...report, ...coverage, notices: [...notices, ...report.notices] };
     } catch (error) {

@@ -792,7 +792,7 @@ export interface App {
   certificateState: string;
   /** The cause and the remedy, if the state is `failed`. */
   certificateProblem: string;
-  /** Names the agents that are too old for the app's rules. Empty if there are none. */
+  /** Names the agents of the upstream if all are too old to serve it. Empty if there are none. */
   rulesProblem: string;
   /** Whether `upstream_problem` is a fault of the app itself, and not a site that is offline or closed by its owner. */
   isDown?:
@@ -1181,7 +1181,7 @@ export interface AccessReportSummary {
 export interface AccessReportNotice {
   /**
    * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca`, `app-upstream`,
-   * `unknown-addresses`, `closed-nodes` or `locked-nodes`.
+   * `unknown-addresses`, `closed-nodes`, `locked-nodes` or `unsupported-nodes`.
    */
   code: string;
   message: string;
