@@ -20,8 +20,9 @@ const NODES = ['web', 'www', 'git', 'db', 'one', 'two', 'unreported'];
 const HOSTS = ['10-9-0-5', '10-8-0-6', 'web.corp'];
 
 /** Returns the names for which alice, who may log in everywhere, gets only a ticket. `web` has `env=prod`. */
-function listTickets(rule: string, hasOnlyOlderAgents = false): string {
-  const read = readPolicy(`rules:
+function listTickets(rule: string, hasOnlyOlderAgents = false, admin = 'alice'): string {
+  const read = readPolicy(`admins: [${admin}]
+rules:
   - { name: ssh, allow: [alice], sites: [berlin], nodes: ['*'], networks: [10.0.0.0/8, '*.corp'], logins: [root] }
   - { name: restriction, sites: [berlin], ${rule} }`);
   assert.ok(read.ok);
@@ -40,6 +41,7 @@ test('under a record rule for a subnet, no reported address earns a node a certi
   assert.equal(listTickets('record: [bob], networks: [10.9.0.0/24]'), '');
   assert.equal(listTickets(rule, true), `${NODES.join(' ')} 10-9-0-5`);
   assert.equal(listTickets('record: [everyone], nodes: [web]', true), 'web');
+  assert.equal(listTickets('record: [everyone], nodes: [web]', true, 'bob'), [...NODES, ...HOSTS].join(' '));
 });
 
 test("a record rule for a node or its label covers the server's other nodes, and may cover any host", () => {

@@ -9,6 +9,7 @@ import type { HostIndex } from './hosts.ts';
 import { KUBERNETES_NODE } from './kubernetes.ts';
 import { matchesPattern } from './pattern.ts';
 import { includesPort, SSH_PORT } from './ports.ts';
+import { isAdmin } from './principals.ts';
 import { coversNodeWithRecording } from './recording.ts';
 import { listSshPorts } from './ssh-ports.ts';
 import type { ReportedPorts } from './ssh-ports.ts';
@@ -42,9 +43,9 @@ export function needsTicket(
   if (evaluateGrant(policy, request, query.nowMs).kind === 'denied' || coversNodeWithRecording(policy, query))
     return true;
   const rules = listUserRules(policy, query);
-  // On an older agent, a ticket prevents users from logging in with their own keys, or from logging in at all. So
-  // require a ticket only for listed nodes, which may be inside a network that a record rule covers.
-  if (site.hasOnlyOlderAgents)
+  // On an older agent, a ticket can keep out the administrator who must upgrade it. So require a ticket only for listed
+  // nodes, which may be inside a network that a record rule covers.
+  if (site.hasOnlyOlderAgents && isAdmin(policy, query.user, query.groups))
     return (
       query.isListedNode === true &&
       rules.some(({ effect, targets }) => effect === 'record' && targets.some(({ node }) => isNetworkPattern(node)))
