@@ -7,6 +7,7 @@ import { DialRouter } from '../routing/router.ts';
 import type { DialRouterDeps } from '../routing/deps.ts';
 import { findCutOff } from '../site-proxy/cut-off.ts';
 import { DialQuotas } from '../routing/quotas.ts';
+import { describeUnsupportedAgent } from '../routing/unsupported-agents.ts';
 import { MachineHistory } from '../tunnels/machine-history.ts';
 import { PeerPool } from '../peers/peers.ts';
 import { RegistryChannel } from '../registry/registry-channel.ts';
@@ -62,6 +63,10 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
   authorizer.overview.listAgentOffers = (leaf) => tunnelServer.inventory.listOffers(leaf);
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
+  tunnelServer.on('opened', ({ hello }) => {
+    const detail = describeUnsupportedAgent(hello);
+    if (detail !== undefined) recorder.agentUnsupported(detail);
+  });
   tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
   telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());

@@ -1,9 +1,14 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { publicationLoginId } from '@xylem/api';
+import { GrpcChannel } from '@xylem/grpc';
 import { APP_RULES, CAPABILITIES, RULE_REQUIREMENTS } from '@xylem/policy';
+import { EVENT } from '@xylem/service';
+import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
+import { AccessService } from '@xylem/wire/access';
 import { Administrator } from '../testing/administrator.ts';
+import { DOMAIN } from '../testing/credentials.ts';
 import { OPEN_POLICY } from '../testing/policies.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import { buildOpenMessage, dialForOutcome, laneTo, signed } from '../testing/user-channel.ts';
@@ -70,6 +75,28 @@ describe('a deployment with an unsupported agent', () => {
           const { denialReason, detail } = await dialForOutcome(await laneTo(t, proxy.ports.public, own), open);
           return `${denialReason}: ${detail}`;
         }, /^agent-too-old: agent berlin\/old is older than .*; an administrator must upgrade it over SSH/);
+  });
+
+  test('only administrators are shown its nodes, and the root proxy warns once', async (t) => {
+    (await attachOld(t, 'rome')).channel.close();
+    await eventually('the tunnel has closed', () => holder.status().root.tunnels.every(({ leaf }) => leaf !== 'rome'));
+    await attachOld(t, 'rome');
+    for (const [user, count] of [
+      ['ada', 1],
+      ['alice', 0],
+    ] as const) {
+      const tls = await world.credentials.source({ kind: 'user', user });
+      const channel = new GrpcChannel({ address: `127.0.0.1:${holder.ports.public}`, tls, serverName: DOMAIN });
+      t.after(() => channel.close());
+      const lists = [
+        (await channel.unary(AccessService.listNodes, { leaf: '' }, WAIT_MS)).leaves,
+        (await channel.unary(AccessService.listMachines, {}, WAIT_MS)).machines,
+        (await channel.unary(AccessService.getStatus, {}, WAIT_MS)).proxies.flatMap(({ tunnels }) => tunnels),
+      ];
+      for (const list of lists) assert.equal(list.filter(({ leaf }) => leaf === 'rome').length, count, user);
+    }
+    const warnings = holder.log.filter(({ event }) => event === EVENT.agentsUnsupported);
+    assert.equal(warnings.filter(({ detail }) => String(detail).includes('rome/old')).length, 1);
   });
 
   test('an ordinary user is served by the standby, although the unsupported agent holds the claim', async (t) => {

@@ -3,6 +3,7 @@ import { status as Status } from '@grpc/grpc-js';
 import { isName } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { summarizeMachines } from '@xylem/status';
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
 import type { tunnel as wire } from '@xylem/wire';
 import { access, selectPage } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -112,7 +113,7 @@ export class MachineDirectory {
     }
     const machine = await this.#find(caller, request);
     const allowed: access.MachineUser[] = [];
-    for (const user of users) {
+    for (const user of users.filter((each) => this.#isServedBy(each, machine))) {
       const nodes = this.#allowedNodes(user, machine);
       const { networks } = withVisibleNetworks(this.#deps.authorizer, user, machine);
       if (nodes.length > 0 || networks !== undefined) allowed.push({ user, nodes, ...(networks && { networks }) });
@@ -137,14 +138,20 @@ export class MachineDirectory {
 
   #allowedPart(user: string, machine: access.Machine): access.Machine | undefined {
     if (this.#deps.authorizer.isAdmin(user)) return machine;
-    const nodes = this.#allowedNodes(user, machine);
+    const isServed = this.#isServedBy(user, machine);
+    const nodes = isServed ? this.#allowedNodes(user, machine) : [];
     if (this.#deps.authorizer.mayAudit(user)) {
       const allowed = new Set(nodes.map(({ name }) => name));
       const marked = machine.nodes.map((node) => (allowed.has(node.name) ? node : { ...node, isInaccessible: true }));
       return { ...machine, nodes: marked };
     }
+    if (!isServed) return undefined;
     const visible = withVisibleNetworks(this.#deps.authorizer, user, { ...machine, nodes });
     return nodes.length === 0 && visible.networks === undefined ? undefined : visible;
+  }
+
+  #isServedBy(user: string, { version = '' }: access.Machine): boolean {
+    return !isUnsupportedAgent(version) || this.#deps.authorizer.isAdmin(user);
   }
 
   #allowedNodes(user: string, { leaf, nodes }: access.Machine): wire.Node[] {

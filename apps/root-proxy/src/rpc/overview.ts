@@ -11,6 +11,7 @@ import { VERSION } from '@xylem/service/version';
 import type { AuditLog } from '@xylem/audit';
 import type { AutoRenewingIdentity } from '@xylem/api';
 import { mergeNetworks } from '@xylem/policy';
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
 import { tunnel } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
@@ -223,20 +224,20 @@ export class DeploymentOverview {
    * Lists the reachable nodes by leaf cluster, and the nodes whose agents are offline.
    *
    * @param leaf The leaf cluster to list, or empty for all.
+   * @param omitsUnsupported Whether to leave out what the connected agents below the support window offer.
    * @throws StatusError RESOURCE_EXHAUSTED if the list does not fit in one response.
    */
-  async nodes(leaf: string): Promise<access.ListNodesResponse> {
+  async nodes(leaf: string, omitsUnsupported: boolean): Promise<access.ListNodesResponse> {
     const leaves = new Map<string, Map<string, wire.Node>>();
     const [all, { agents }] = await Promise.all([
       this.#all(leaf),
       this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS, leaf, OFFLINE_NODES_MS),
     ]);
-    for (const { tunnels } of all) {
-      for (const status of tunnels) {
-        if (leaf === '' || status.leaf === leaf) merge(leaves, status);
-      }
-    }
-    const offering = all.flatMap(({ tunnels }) => tunnels.filter(({ networks }) => networks !== undefined));
+    const serving = all
+      .flatMap(({ tunnels }) => tunnels)
+      .filter(({ software = '' }) => !omitsUnsupported || !isUnsupportedAgent(software));
+    for (const status of serving) if (leaf === '' || status.leaf === leaf) merge(leaves, status);
+    const offering = serving.filter(({ networks }) => networks !== undefined);
     const byLeaf = Map.groupBy(offering, (status) => status.leaf);
     const listed = sorted(leaves).map(([name, nodes]) => ({
       leaf: name,

@@ -34,7 +34,7 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
     caller: 'user',
     acceptsDelegation: true,
     handle: async ({ leaf, includeRequestable }, { overview, authorizer, apps, caller: { user, delegation } }) => {
-      const all = await overview.nodes(leaf);
+      const all = await overview.nodes(leaf, delegation !== undefined || !authorizer.mayAudit(user));
       const nodes = withListedLabels(new VisibleNodes(authorizer, user, delegation).list(all, leaf), authorizer.labels);
       // A delegated login cannot sign in to an app.
       const entries = delegation === undefined ? [...apps.of(user)] : [];

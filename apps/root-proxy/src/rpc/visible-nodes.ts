@@ -1,3 +1,4 @@
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { withVisibleNetworks } from './visible-networks.ts';
@@ -44,7 +45,7 @@ export class VisibleNodes {
       ...proxy,
       retention: undefined,
       warnings: undefined,
-      tunnels: this.#visible(proxy.tunnels),
+      tunnels: this.#visible(proxy.tunnels.filter(({ software = '' }) => !isUnsupportedAgent(software))),
     }));
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.
     const web = whole.control?.webCertificate;

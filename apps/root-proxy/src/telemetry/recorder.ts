@@ -1,4 +1,4 @@
-import { errorMessage, formatTarget, formatPort } from '@xylem/base';
+import { BoundedMap, errorMessage, formatTarget, formatPort } from '@xylem/base';
 import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/discovery';
 import { publicationLoginId } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
@@ -25,6 +25,7 @@ import { RecentOverloads } from './overloads.ts';
 /**
  * Marks the audit event for a tunnel that was denied, as when the hello names a different agent than the certificate.
  */
+const MAX_UNSUPPORTED_AGENTS = 10_000;
 const CROSS_TENANT = 'cross_tenant';
 
 const MAX_FAILURES = 100;
@@ -58,6 +59,8 @@ export class ProxyRecorder {
   readonly #claimRequests = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
   /** Registry session failures that were logged since this root proxy last connected to a registry. */
   readonly #failedSessions = new Set<string>();
+  /** The warnings about unsupported agents that have been logged. */
+  readonly #unsupported = new BoundedMap<string, true>(MAX_UNSUPPORTED_AGENTS);
 
   constructor(telemetry: Telemetry, audit: AuditLog) {
     this.#telemetry = telemetry;
@@ -95,6 +98,13 @@ export class ProxyRecorder {
     this.#attachSpans.set(tunnel.id, this.#tracing.startSpan(SPAN.attach, { kind: 'server', traceparent, attributes }));
     this.#telemetry.log.info(EVENT.tunnelAttached, { ...tunnelFields(tunnel), source, via, software });
     this.#counters.tunnelsOpened.add();
+  }
+
+  /** Warns once, however often the agent connects. `detail` names the agent. */
+  agentUnsupported(detail: string): void {
+    if (this.#unsupported.has(detail)) return;
+    this.#unsupported.set(detail, true);
+    this.#telemetry.log.warn(EVENT.agentsUnsupported, { count: 1, detail });
   }
 
   granted(tunnel: TunnelSummary): void {

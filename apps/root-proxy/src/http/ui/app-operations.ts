@@ -7,6 +7,7 @@ import { readJsonBody, sendJsonResponse } from '@xylem/proxy/http/respond';
 import { extractHost } from '@xylem/proxy/net/clients';
 import { webOperation } from '@xylem/proxy/operations/operation';
 import type { Operation, UserWebCall, WebCall } from '@xylem/proxy/operations/operation';
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
@@ -73,7 +74,8 @@ function deriveTitle(host: string): string {
   return label.charAt(0).toUpperCase() + label.slice(1);
 }
 
-function offers({ nodes }: Pick<access.TunnelStatus, 'nodes'>, { node, port }: Target): boolean {
+function offers({ nodes, software = '' }: access.TunnelStatus, { node, port }: Target): boolean {
+  if (isUnsupportedAgent(software)) return false;
   const listed = nodes.find(({ name }) => name === node);
   return listed === undefined ? isNetworkHost(node) : listed.ports.includes(port) && listed.restriction === undefined;
 }

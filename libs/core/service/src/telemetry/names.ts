@@ -447,7 +447,7 @@ export const EVENT = {
   upgradeProgress: 'upgrade.progress',
   /** A leaf agent refused an upgrade order or could not install the release file; `detail` gives the cause. */
   upgradeFailed: 'upgrade.failed',
-  /** A starting registry has `count` agents on record that are too old to serve ordinary users; `detail` names them. */
+  /** A starting registry or a root proxy has found `count` agents too old to serve ordinary users; `detail` names them. */
   agentsUnsupported: 'agents.unsupported',
   /** A leaf agent cannot watch the Kubernetes API server or Docker engine in `source`. It keeps retrying. */
   serviceDiscoveryFailed: 'service_discovery.failed',
