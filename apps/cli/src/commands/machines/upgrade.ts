@@ -5,7 +5,6 @@ import { MAX_DESCRIBED_AGENTS, UpgradeService, UpgradeSigningService } from '@xy
 import type { upgrade } from '@xylem/wire/upgrade';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
@@ -38,12 +37,6 @@ interface UpgradeFlags extends AgentSelectionFlags {
 const MAX_WAVE_SIZE = 100;
 const MAX_SOAK_MS = 86_400_000;
 
-function explainOldProxy(error: unknown): never {
-  if (!isUnimplemented(error)) throw error;
-  const problem = 'the root proxy is too old to manage agent upgrades';
-  throw new CommandError(STATUS.protocol, `${problem}; upgrade the root proxies first`, { cause: error });
-}
-
 /** Each call opens its own connection, so that a rollout outlives the restart of a root proxy or registry. */
 export function createRolloutClient({ admin, root }: FleetAccess): RolloutClient {
   return {
@@ -52,9 +45,7 @@ export function createRolloutClient({ admin, root }: FleetAccess): RolloutClient
         const found = new Map<string, upgrade.ConnectedAgent>();
         for (let at = 0; at < names.length; at += MAX_DESCRIBED_AGENTS) {
           const request = { agents: names.slice(at, at + MAX_DESCRIBED_AGENTS) };
-          const { agents } = await channel
-            .unary(UpgradeService.describeAgents, request, root.timeoutMs)
-            .catch(explainOldProxy);
+          const { agents } = await channel.unary(UpgradeService.describeAgents, request, root.timeoutMs);
           for (const entry of agents) found.set(entry.agent, entry);
         }
         return found;

@@ -151,7 +151,7 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
     .option('--yes', `accept a file with over ${DEFAULT_MAX_REMOVALS} rules and apps fewer than the active policy`)
     .action(async (file: string, options: { expect?: number; check?: boolean; yes?: boolean }, self: Command) => {
       const text = readInputFile(file);
-      // Registries before 0.7 would accept it.
+      // A registry below the support window would accept it.
       const blank = findBlankPolicyProblem(text);
       if (blank !== undefined) throw new CommandError(STATUS.usage, blank);
       const { expect: expected, check: checkOnly = false } = options;

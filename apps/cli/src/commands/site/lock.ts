@@ -34,7 +34,7 @@ export interface LockFlags extends SiteFlags {
 
 const CONSEQUENCES = `the following stop working on locked nodes, and their open connections are closed:
   terminals and files in the web UI, web apps, the SSH gateway, HTTP CONNECT, published ports and hosts
-  the xylem command, if no listed key has signed its login or its release is older than 0.5
+  the xylem command, if no listed key has signed its login
 only someone on this machine can undo it, with: xylem site unlock
 `;
 
@@ -59,7 +59,7 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     throw new CommandError(STATUS.usage, 'add --signers FILE, with the lines that xylem login --sign-with KEY prints');
   if (signers.keys.length === 0)
     throw new CommandError(STATUS.usage, 'the signers file lists no key; to admit nobody, run: xylem site close');
-  // Release 0.5 does not support `touchRequired`, so write that key only when it is true.
+  // An older agent refuses `touchRequired`, so write that key only when it is true.
   const touchRequired = (flags.touchRequired ?? config.lock?.touchRequired) === true ? true : undefined;
   const list = { signers: signers.keys, revoked: parseRevokedKeys(revoked), touchRequired };
   if (flags.force !== true) {

@@ -144,8 +144,8 @@ async function releaseClosure(config: AgentConfig): Promise<void> {
 }
 
 /**
- * Sets or removes `switchDir`. This key stops an agent older than 0.5 from starting, because such an agent would ignore
- * the switch file.
+ * Sets or removes `switchDir`. An agent that would ignore the switch file does not know this key, and so refuses to
+ * start.
  */
 function markConfig(directory: string, switchDir: string | undefined, terminal: Terminal): void {
   try {
@@ -154,6 +154,6 @@ function markConfig(directory: string, switchDir: string | undefined, terminal: 
     // Do not warn in a container, whose configuration is normally read-only.
     if (directory === findContainerAgent()) return;
     const effect = switchDir === undefined ? 'will not start while switchDir is set' : 'would ignore the switch';
-    terminal.note(`xylem: ${errorMessage(error)}; an agent older than 0.5 ${effect}\n`);
+    terminal.note(`xylem: ${errorMessage(error)}; an agent that predates xylem site ${effect}\n`);
   }
 }

@@ -37,7 +37,7 @@ async function update(agent: AgentLocation, edit: Edit, failure: string): Promis
   try {
     const { unsaved, challenge } = await readReport(agent);
     if (unsaved === undefined || challenge === undefined)
-      throw new Error('it runs release 0.5, which reads restrictions only from files');
+      throw new Error('it is too old, and reads restrictions only from files');
     await send(agent, (key) => deriveUpdateAuthorization(key, challenge), { ...unsaved, ...edit(unsaved) });
   } catch (cause) {
     const problem = `cannot update the agent at ${agent.ops.listen}: ${errorMessage(cause)}`;

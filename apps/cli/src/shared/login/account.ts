@@ -48,9 +48,7 @@ export function requestAccount(directory: string, request: AccountRequest): Prom
 }
 
 export function toAccountError(error: unknown, change?: AccountRequest['change']): unknown {
-  if (!(error instanceof EnrolmentError && error.code === 'unknown'))
-    return toRegistryRequestError(error, change && findAccountCheck(change.action));
-  return new CommandError(STATUS.unavailable, 'the registry is too old to manage accounts; upgrade the root cluster');
+  return toRegistryRequestError(error, change && findAccountCheck(change.action));
 }
 
 function findAccountCheck(action: string): string {
