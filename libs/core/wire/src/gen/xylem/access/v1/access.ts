@@ -37,11 +37,11 @@ export interface ListNodesResponse {
   absent: KnownAgent[];
   /** Public address (host:port) of every root proxy, so that clients can fail over. */
   rootProxies: string[];
-  /** The trusted labels of the listed leaf clusters and nodes. Absent if the root proxy or its registry predates labels. */
+  /** The trusted labels of the listed leaf clusters and nodes. */
   labels?:
     | SiteLabelsList
     | undefined;
-  /** Absent unless it was asked for. Older root proxies omit it. */
+  /** Absent unless it was asked for. */
   requestable?:
     | RequestableNodes
     | undefined;
@@ -65,7 +65,7 @@ export interface ListNodesResponse {
   isDrill?:
     | boolean
     | undefined;
-  /** Why the list may be incomplete. Absent if it is complete, and in the responses of release 0.7 and earlier. */
+  /** Why the list may be incomplete. Absent if it is complete. */
   omission?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -232,7 +232,7 @@ export interface GetStatusResponse {
     | undefined;
   /** Unix time in milliseconds at the responding root proxy. */
   clockMs: bigint;
-  /** `revision` under its 0.1 name, for clients that read JSON. */
+  /** `revision` under its former name, for clients that read JSON. */
   stamp?:
     | Stamp
     | undefined;
@@ -240,10 +240,7 @@ export interface GetStatusResponse {
   waitingRequests?:
     | number
     | undefined;
-  /**
-   * Only administrators and auditors receive it. Absent if no registry responds, or if the root proxy or its registry
-   * is of release 0.7 or earlier.
-   */
+  /** Only administrators and auditors receive it. Absent if no registry responds. */
   changes?:
     | MeshChanges
     | undefined;
@@ -333,7 +330,7 @@ export interface KnownAgent {
   notAfterMs?:
     | bigint
     | undefined;
-  /** Set only in a root proxy's report to a registry. Root proxies up to 0.6 omit it. */
+  /** Set only in a root proxy's report to a registry. */
   presence?:
     | AgentPresence
     | undefined;
@@ -395,10 +392,10 @@ export interface ControlPlane {
     | undefined;
   /**
    * The code for `detail`: `unreachable`, or a registry's refusal such as `store-unavailable`. Empty while a registry
-   * is connected, and in responses of earlier releases.
+   * is connected.
    */
   reason: string;
-  /** What the registry has noticed about root proxies. Release 0.5 would count these as failures in `problems`. */
+  /** What the registry has noticed about root proxies. Unlike `problems`, this is no failure. */
   warnings?:
     | Warnings
     | undefined;
@@ -466,7 +463,7 @@ export interface ProxyStatus {
   webCertificate?:
     | WebCertificateStatus
     | undefined;
-  /** Only administrators and auditors receive it. Release 0.4 omits it. */
+  /** Only administrators and auditors receive it. */
   retention?:
     | Retention
     | undefined;
@@ -485,13 +482,13 @@ export interface ProxyStatus {
 
 export interface Warnings {
   entries: HealthProblem[];
-  /** A warning about the space for the audit log. Release 0.6 would count it as a failure in `entries`. */
+  /** A warning about the space for the audit log. Unlike `entries`, this is no failure. */
   audit?:
     | string
     | undefined;
   /**
-   * A warning that the service's Node.js has known vulnerabilities. Only administrators and auditors receive it.
-   * Release 0.7 would count it as a failure in `entries`.
+   * A warning that the service's Node.js has known vulnerabilities. Only administrators and auditors receive it. Unlike
+   * `entries`, this is no failure.
    */
   runtime?:
     | string
@@ -535,7 +532,7 @@ export interface TunnelStatus {
   networks?:
     | NetworkList
     | undefined;
-  /** The agent's version. Older root proxies omit it. */
+  /** The agent's version. */
   software?:
     | string
     | undefined;
@@ -570,7 +567,7 @@ export interface ListMachinesResponse {
   proxies: ProxySummary[];
   /** Number of machines omitted because of the response size limit. */
   leftOut: number;
-  /** Empty on the last page. Absent if the request has no page size, and in the responses of older root proxies. */
+  /** Empty on the last page. Absent if the request has no page size. */
   nextPageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -732,11 +729,11 @@ export interface ListConnectionsResponse {
   connections: LiveConnection[];
   /** Number of older connections omitted because of the response size limit. */
   leftOut: number;
-  /** Empty on the last page. Absent if the request has no page size, and in the responses of older root proxies. */
+  /** Empty on the last page. Absent if the request has no page size. */
   nextPageToken?:
     | string
     | undefined;
-  /** Names the root proxies whose connections are missing. Absent if all responded, and in release 0.7 and earlier. */
+  /** Names the root proxies whose connections are missing. Absent if all responded. */
   omission?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -791,14 +788,11 @@ export interface SearchAuditRequest {
   beforeMs: bigint;
   /** The search may stop once it has found this many lines. 0 means 100. */
   enough: number;
-  /** Returns only lines from this Unix time in milliseconds on. Release 0.2 ignores this field, so clients filter again. */
+  /** Returns only lines from this Unix time in milliseconds on. */
   afterMs: bigint;
-  /** Returns only lines by or about this user. Empty means all users. Release 0.2 ignores this field too. */
+  /** Returns only lines by or about this user. Empty means all users. */
   user: string;
-  /**
-   * Returns only lines about nodes whose labels matched this selector at the time, such as `env=prod,region=eu-*`. Releases
-   * before 0.4 ignore this field and the following ones.
-   */
+  /** Returns only lines about nodes whose labels matched this selector at the time, such as `env=prod,region=eu-*`. */
   labels?:
     | string
     | undefined;
@@ -820,12 +814,12 @@ export interface SearchAuditRequest {
     | undefined;
   /**
    * Returns only events that an agent delivered late, and that occurred from this Unix time in milliseconds until
-   * `after_ms`. The bucket is not searched. Releases before 0.7 ignore this field.
+   * `after_ms`. The bucket is not searched.
    */
   occurredAfterMs?:
     | bigint
     | undefined;
-  /** Returns only changes to users, machines, credentials, the policy and the deployment. Releases before 0.8 ignore it. */
+  /** Returns only changes to users, machines, credentials, the policy and the deployment. */
   changesOnly?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -840,10 +834,7 @@ export interface SearchAuditResponse {
   sinceMs: bigint;
   /** The reasons why lines may be missing, such as a service that has no audit file or did not respond. */
   silent: string[];
-  /**
-   * True if `since_ms` is 0 and `silent` is empty. Only then does an empty page mean that nothing more matches. Releases
-   * before 0.7 omit it.
-   */
+  /** True if `since_ms` is 0 and `silent` is empty. Only then does an empty page mean that nothing more matches. */
   isComplete?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -80,24 +80,21 @@ export interface AddTokenRequest {
   name: string;
   /** Defaults to ten minutes. The maximum is 24 hours. */
   ttlSeconds: number;
-  /**
-   * If absent, the token works from any address. Older registries ignore this field, so check that the
-   * response repeats it.
-   */
+  /** If absent, the token works from any address. */
   sourceRanges?:
     | SourceRanges
     | undefined;
-  /** Trusted labels for the agent's leaf cluster. Older registries ignore this field, so check that the response repeats it. */
+  /** Trusted labels for the agent's leaf cluster. */
   labels?:
     | LabelList
     | undefined;
-  /** See UpdateMachineRequest. Older registries ignore this field, so check that the response repeats it. */
+  /** See UpdateMachineRequest. */
   unattendedReturn?:
     | boolean
     | undefined;
   /**
    * The identity of the agent that gets a new name with this token, such as leaf/berlin/agent/a1. Once the old name is
-   * removed, a machine that joins under it does not count as returning. Older registries ignore this field.
+   * removed, a machine that joins under it does not count as returning.
    */
   renamedFrom?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -179,7 +176,7 @@ export interface AddFleetTokenRequest {
   requireApproval: boolean;
   /** A device is removed after it has been offline for this long. 0 keeps devices. */
   ephemeralSeconds: number;
-  /** See UpdateMachineRequest. Older registries ignore this field, so check that the response repeats it. */
+  /** See UpdateMachineRequest. */
   unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -262,7 +259,7 @@ export interface ListDevicesRequest {
   pageToken: string;
   /** Lists only the devices that wait for a decision. */
   pendingOnly: boolean;
-  /** Lists only the devices of this leaf cluster. Registries up to 0.6 ignore it. */
+  /** Lists only the devices of this leaf cluster. */
   leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -328,11 +325,11 @@ export interface PutUserRequest {
   sshKeys?:
     | SshKeys
     | undefined;
-  /** If absent, the current logins are kept. Older registries ignore this field, so check the one in the response. */
+  /** If absent, the current logins are kept. */
   logins?:
     | UserLogins
     | undefined;
-  /** If true, `replace` leaves the user enabled or disabled. Older registries ignore this field and apply `disabled`. */
+  /** If true, `replace` leaves the user enabled or disabled. */
   keepDisabled?:
     | boolean
     | undefined;
@@ -340,7 +337,7 @@ export interface PutUserRequest {
   keepPublications?:
     | boolean
     | undefined;
-  /** The address that web apps receive. Empty removes it, and absent keeps it. Release 0.6 ignores this field. */
+  /** The address that web apps receive. Empty removes it, and absent keeps it. */
   email?:
     | string
     | undefined;
@@ -366,7 +363,7 @@ export interface UpdateUserRequest {
   removeSshKeys: string[];
   /** Empty keeps the current password. */
   password: string;
-  /** Disables or enables the user. If absent, that is unchanged. Older registries ignore this field. */
+  /** Disables or enables the user. If absent, that is unchanged. */
   disabled?:
     | boolean
     | undefined;
@@ -374,7 +371,7 @@ export interface UpdateUserRequest {
   keepPublications?:
     | boolean
     | undefined;
-  /** The address that web apps receive. Empty removes it, and absent keeps it. Release 0.6 ignores this field. */
+  /** The address that web apps receive. Empty removes it, and absent keeps it. */
   email?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -421,14 +418,14 @@ export interface ResetUserRequest {
   name: string;
   /** Defaults to one day. The maximum is 30 days. */
   ttlSeconds: number;
-  /** Keeps the user's publications and their keys, which the reset otherwise removes. Older registries ignore this field. */
+  /** Keeps the user's publications and their keys, which the reset otherwise removes. */
   keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ResetUserMfaRequest {
   name: string;
-  /** Keeps the user's publications and their keys, which the reset otherwise removes. Older registries ignore this field. */
+  /** Keeps the user's publications and their keys, which the reset otherwise removes. */
   keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -515,7 +512,6 @@ export interface User {
   issuer: string;
   /** The user's public keys, in `authorized_keys` format. */
   sshKeys: string[];
-  /** Absent in the responses of older registries. */
   details?: UserDetails | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -539,19 +535,16 @@ export interface UserDetails {
   recoveryCodes: number;
   /** The policy's `requireMfa` covers the user. */
   isMfaRequired: boolean;
-  /** The user's immutable ID. A later user of the same name has another. Absent in the responses of older registries. */
+  /** The user's immutable ID. A later user of the same name has another. */
   id?:
     | string
     | undefined;
-  /** The user is enabled and no administrator, and the policy lists them under `auditors`. Absent in the responses of older registries. */
+  /** The user is enabled and no administrator, and the policy lists them under `auditors`. */
   isAuditor?:
     | boolean
     | undefined;
   /** The address that an administrator has set, or else the one that single sign-on has verified. */
-  email?:
-    | string
-    | undefined;
-  /** Empty in the responses of older registries. */
+  email?: string | undefined;
   publications: UserPublication[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -887,15 +880,12 @@ export interface GetAppResponse {
   root: string;
   /** Up to 100 of the existing users who may connect to the upstream's port directly. */
   portUsers: string[];
-  /** The number of all of them. Absent in the responses of release 0.6. */
-  portUserCount?:
-    | number
-    | undefined;
-  /** Absent in the responses of release 0.6. */
+  /** The number of all of them. */
+  portUserCount?: number | undefined;
   http2?:
     | Http2Setting
     | undefined;
-  /** The users and groups in the rules that PutApp has added, such as `user:alice`. Empty in the responses of release 0.6. */
+  /** The users and groups in the rules that PutApp has added, such as `user:alice`. */
   subjects: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -989,7 +979,7 @@ export interface PutAppRequest {
   disallow: string[];
   /** If true, the app must exist. Otherwise it must not. */
   isUpdate: boolean;
-  /** Users and groups for whom a rule of the app's own allows this app and nothing else. Release 0.6 ignores it. */
+  /** Users and groups for whom a rule of the app's own allows this app and nothing else. */
   openTo: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1069,11 +1059,11 @@ export interface CheckPolicyRequest {
   isDefaultPort?:
     | boolean
     | undefined;
-  /** An SSH account that must be allowed too. Release 0.4 ignores it. */
+  /** An SSH account that must be allowed too. */
   login?:
     | string
     | undefined;
-  /** The host name of an app to check instead of the node. Release 0.6 ignores it. */
+  /** The host name of an app to check instead of the node. */
   app?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1091,7 +1081,7 @@ export interface CheckPolicyResponse {
   mfaMaxAgeSeconds?:
     | number
     | undefined;
-  /** The trusted labels of the node, including those of its leaf cluster. Absent in the responses of older registries. */
+  /** The trusted labels of the node, including those of its leaf cluster. */
   labels?:
     | LabelList
     | undefined;
@@ -1099,7 +1089,7 @@ export interface CheckPolicyResponse {
   expiresAt?:
     | string
     | undefined;
-  /** When each of `logins` ends, in RFC 3339 and in the same order. An empty entry is permanent. Older registries send none. */
+  /** When each of `logins` ends, in RFC 3339 and in the same order. An empty entry is permanent. */
   loginExpiries: string[];
   /** Present if the node is a database. */
   database?:
@@ -1382,7 +1372,7 @@ export interface ListIdentitiesRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
-  /** Lists only the agents of this leaf cluster. Registries up to 0.6 ignore it. */
+  /** Lists only the agents of this leaf cluster. */
   leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1438,7 +1428,7 @@ export interface ListAgentsRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
-  /** Lists only the agents of this leaf cluster. Registries up to 0.6 ignore it. */
+  /** Lists only the agents of this leaf cluster. */
   leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1507,7 +1497,7 @@ export interface ListLabelsRequest {
   pageSize: number;
   /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
-  /** Lists only the labels of this leaf cluster. Registries up to 0.6 ignore it. */
+  /** Lists only the labels of this leaf cluster. */
   leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1637,7 +1627,7 @@ export interface RotateAuthorityResponse {
   newSshKeys?:
     | SshKeyReplacement
     | undefined;
-  /** Whether the SSH keys are unchanged. Registries up to 0.6 omit it, and replace the keys in the last step. */
+  /** Whether the SSH keys are unchanged. */
   keepsSshKeys?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -17892,10 +17882,7 @@ export const AdminServiceService = {
       Buffer.from(RemoveRegistryResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveRegistryResponse => RemoveRegistryResponse.decode(value),
   },
-  /**
-   * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
-   * names it.
-   */
+  /** Has no effect. To let a revoked identity join again, create a token that names it. */
   unlock: {
     path: "/xylem.admin.v1.AdminService/Unlock" as const,
     requestStream: false as const,
@@ -18202,10 +18189,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * revokes nothing, and a registry that is running adds itself again.
    */
   removeRegistry: handleUnaryCall<RemoveRegistryRequest, RemoveRegistryResponse>;
-  /**
-   * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
-   * names it.
-   */
+  /** Has no effect. To let a revoked identity join again, create a token that names it. */
   unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
   /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: handleUnaryCall<ListIdentitiesRequest, ListIdentitiesResponse>;

@@ -24,7 +24,7 @@ export interface ResourceFile {
 export interface ExportResourcesRequest {
   /** If not empty, only the resources of this owner are exported. */
   owner: string;
-  /** Adds a file that names this deployment and declares the files complete. Release 0.4 ignores this field. */
+  /** Adds a file that names this deployment and declares the files complete. */
   declareDeployment?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

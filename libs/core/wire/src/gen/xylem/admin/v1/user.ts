@@ -550,13 +550,13 @@ export interface PublishRequest {
   /** As in Publication. Empty selects a free port. */
   at: string;
   to: string;
-  /** Instead of `to`: the target that gets a host name's TLS connections undecrypted. Release 0.5 refuses such a request. */
+  /** Instead of `to`: the target that gets a host name's TLS connections undecrypted. */
   passthroughTo?:
     | string
     | undefined;
   /** Admits only these addresses or networks (CIDR). Empty keeps the current limit, and `any` removes it. */
   sources: string[];
-  /** Replaces `to` and `passthrough_to` if `sources` is set, so that release 0.6 refuses the request. */
+  /** Replaces `to` and `passthrough_to` if `sources` is set. */
   limitedTo?:
     | string
     | undefined;
@@ -595,7 +595,7 @@ export interface CreatePublicationKeyRequest {
   name: string;
   /** The lifetime, at most 366 days. 0 selects 90 days. */
   ttlSeconds: number;
-  /** Limits the key to this path and those below it. `to` must be empty, so that release 0.5 refuses the request. */
+  /** Limits the key to this path and those below it. `to` must be empty. */
   pathPrefix?:
     | string
     | undefined;
@@ -616,7 +616,7 @@ export interface CreatePublicationKeyRequest {
   isPublic?:
     | boolean
     | undefined;
-  /** Replaces `name` if `sources`, `public_key_hash` or `is_public` is set, so that release 0.6 refuses the request. */
+  /** Replaces `name` if `sources`, `public_key_hash` or `is_public` is set. */
   limitedName?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -151,7 +151,7 @@ export interface Frame {
     /** Controls a sealed lane. Sent on the lane that requested it, after an outcome with `sealed`. */
     { $case: "sealedControl"; value: SealedControl }
     | //
-    /** Sent at most once, between `open` and its outcome. Older components ignore it. */
+    /** Sent at most once, between `open` and its outcome. Older agents ignore it. */
     { $case: "earlyData"; value: EarlyData }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -245,7 +245,7 @@ export interface Confirmed {
 }
 
 export interface Alive {
-  /** Asks for an immediate `alive` with `pong`. Older components ignore it. */
+  /** Asks for an immediate `alive` with `pong`. Older agents ignore it. */
   ping?:
     | boolean
     | undefined;
@@ -334,13 +334,13 @@ export interface Open {
   publishedClient?:
     | PublishedClient
     | undefined;
-  /** Asks for a sealed lane to the target instead of a connection. Older components drop this field and connect. */
+  /** Asks for a sealed lane to the target instead of a connection. Older agents drop this field and connect. */
   seal?:
     | Seal
     | undefined;
   /**
    * Asks for a grant without a connection to the node. The lane then carries no payload, and is reset when the grant
-   * ends. Set by root proxies only; ignored from users. Older components drop this field and connect.
+   * ends. Set by root proxies only; ignored from users. Older agents drop this field and connect.
    */
   grantOnly?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -390,8 +390,8 @@ export interface UserRequest {
     | boolean
     | undefined;
   /**
-   * The SSH login that the client will attempt. The agent reports or creates a missing account on its own machine. Older
-   * components drop this field, which leaves the decision to the SSH server alone.
+   * The SSH login that the client will attempt. The agent reports or creates a missing account on its own machine.
+   * Older agents drop this field, which leaves the decision to the SSH server alone.
    */
   sshLogin?:
     | SshLogin
@@ -505,11 +505,11 @@ export interface Outcome {
   sealed?:
     | boolean
     | undefined;
-  /** Why the agent allowed the dial. Older components omit it. */
+  /** Why the agent allowed the dial. Older agents omit it. */
   grant?:
     | Grant
     | undefined;
-  /** With OUTCOME_CODE_DENIED, a code that programs can branch on (docs/reference/protocol.md). Older components omit it. */
+  /** With OUTCOME_CODE_DENIED, a code that programs can branch on (docs/reference/protocol.md). Older agents omit it. */
   denialReason?:
     | string
     | undefined;
@@ -530,8 +530,8 @@ export interface Outcome {
     | boolean
     | undefined;
   /**
-   * With `sealed`, the site key's signature of the agent's TLS certificate (docs/reference/protocol.md,
-   * "SSH signatures"). Absent if the site has no key. Root proxies before 0.7 drop it.
+   * With `sealed`, the site key's signature of the agent's TLS certificate (docs/reference/protocol.md, "SSH
+   * signatures"). Absent if the site has no key.
    */
   siteProof?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;

@@ -49,7 +49,7 @@ export interface LocateResponse {
 }
 
 export interface DescribeRequest {
-  /** Lists only this site's tunnels. Older root proxies ignore it. */
+  /** Lists only this site's tunnels. */
   leaf?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -167,7 +167,6 @@ export interface ProxyHello {
    * shows that the store was restored from an older backup.
    */
   newestRevision: bigint;
-  /** Older root proxies omit it. */
   capabilities?:
     | Capabilities
     | undefined;
@@ -449,11 +448,11 @@ export interface Security {
     | undefined;
   /** The requests that wait for a decision, so that root proxies can tell approvers. No decision depends on it. */
   pendingRequests: PendingRequest[];
-  /** Registries of release 0.6 and earlier send none, which means off. */
+  /** Absent means off. */
   http2?:
     | Http2Setting
     | undefined;
-  /** For the names that have no trusted certificate. Registries of release 0.6 and earlier send none. */
+  /** For the names that have no trusted certificate. */
   selfSigned?:
     | SelfSignedCertificates
     | undefined;
@@ -744,7 +743,7 @@ export interface GetSessionResponse {
   mfaProof?:
     | string
     | undefined;
-  /** The immutable ID of the token's user. Absent for a publication, and in the responses of older registries. */
+  /** The immutable ID of the token's user. Absent for a publication. */
   userId?:
     | string
     | undefined;
@@ -768,13 +767,13 @@ export interface ReportAgentsResponse {
 }
 
 export interface DescribeRequest {
-  /** Leaves `agents` empty. Registries up to 0.5 ignore it. */
+  /** Leaves `agents` empty. */
   omitsAgents?:
     | boolean
     | undefined;
   /**
-   * Maximum number of agents; a page may be shorter. Without it, the following fields are ignored, and the response lists
-   * about 20,000 agents at most. Registries up to 0.6 ignore all four fields, and list every agent.
+   * Maximum number of agents; a page may be shorter. Without it, the following fields are ignored, and the response
+   * lists about 20,000 agents at most.
    */
   pageSize?:
     | number
@@ -820,7 +819,7 @@ export interface ListServicesRequest {
 }
 
 export interface ListServicesResponse {
-  /** The registries that share the store with the one that answers. Those of releases up to 0.7 are not known. */
+  /** The registries that share the store with the one that answers. */
   otherRegistries: KnownRegistry[];
   /** The root proxies that are members, or whose membership ended without a shutdown. */
   runningProxies: string[];

@@ -520,7 +520,7 @@ export interface Goodbye {
 export interface PoolReport {
   entries: PoolEntry[];
   dialsTotal: bigint;
-  /** Dials that reached an already connected root proxy or were for one that had left. JSON keeps the 0.1 name. */
+  /** Dials that reached an already connected root proxy or were for one that had left. JSON keeps the former name. */
   wastedDials?:
     | bigint
     | undefined;
@@ -625,7 +625,7 @@ export interface UpgradeStatus {
   phase: string;
   /** The progress of the download, or the cause of a failure. */
   detail: string;
-  /** Absent if there are none, and before 0.5. */
+  /** Absent if there are none. Older agents omit it. */
   sessions?:
     | OpenSessions
     | undefined;
