@@ -176,7 +176,7 @@ export class MachineDirectory {
   }
 
   /**
-   * Fetches a root proxy's report. A root proxy that is unreachable or too old for this call is marked unresponsive.
+   * Fetches a root proxy's report. A root proxy that is unreachable is marked unresponsive.
    */
   async #fetchReport(proxy: string, request: access.GetMachineRequest): Promise<access.MachineReport> {
     const report = await this.#deps.peers

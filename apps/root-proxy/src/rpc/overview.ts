@@ -168,7 +168,7 @@ export class DeploymentOverview {
     return this.#deps.everyProxy.describeSiteProxies(DESCRIBE_MS);
   }
 
-  /** Resolves to undefined if the registry does not respond, or is too old to keep the changes. */
+  /** Resolves to undefined if the registry does not respond. */
   async changes(): Promise<access.MeshChanges | undefined> {
     const { link } = this.#deps;
     if (link.status().state !== 'connected') return undefined;
@@ -390,7 +390,7 @@ function merge(leaves: Map<string, Map<string, wire.Node>>, { leaf, nodes }: acc
   const known = leaves.getOrInsertComputed(leaf, () => new Map<string, wire.Node>());
   for (const node of nodes) {
     const earlier = known.get(node.name);
-    // Keep the protocol from any report that has it, because older root proxies omit it.
+    // Keep the protocol from any report that has it, because only some of the node's agents may serve it as a database.
     const databaseProtocol = earlier?.databaseProtocol ?? node.databaseProtocol;
     const restriction = earlier?.restriction ?? node.restriction;
     known.set(node.name, {

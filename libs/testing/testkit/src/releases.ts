@@ -7,7 +7,7 @@ import { findDownload } from './downloads.ts';
 import { runFetch } from './run-fetch.ts';
 
 export interface Release {
-  /** The version, such as `0.2`. */
+  /** The version, such as `0.8`. */
   readonly name: string;
   /** A commit or a tag. */
   readonly ref: string;
@@ -49,7 +49,7 @@ export async function releaseCommand(release: Release): Promise<readonly [string
 }
 
 /**
- * Like `releaseCommand`, but returns the release's executable, which starts several times faster. Release 0.1 had none.
+ * Like `releaseCommand`, but returns the release's executable, which starts several times faster. The first had none.
  * Building it pays off for a test that runs many commands.
  */
 export async function shippedReleaseCommand(release: Release): Promise<readonly [string, ...string[]]> {
