@@ -102,7 +102,7 @@ test('events wait for a root proxy that accepts them, also across a restart', as
   assert.equal(first.local.length, 2);
 
   const received: string[] = [];
-  startReporter(t, file, [older, fakeTunnel('p2', (events) => received.push(...events.map(({ kind }) => kind)))]);
+  startReporter(t, file, [failing, fakeTunnel('p2', (events) => received.push(...events.map(({ kind }) => kind)))]);
   await eventually(() => !existsSync(file));
   assert.deepEqual(received, ['account.created']);
 });
