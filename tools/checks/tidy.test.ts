@@ -35,6 +35,12 @@ const VIOLATIONS: readonly ViolationCase[] = [
     reported: /POST \/v1\/join is no longer served/,
   },
   {
+    what: 'a release below the support window',
+    file: 'libs/core/link/src/dial.ts',
+    content: '// Release 0.3 omits it.\n',
+    reported: /release 0\.3 is below the support window/,
+  },
+  {
     what: 'a vague file name',
     file: 'libs/core/link/src/dial-utils.ts',
     content: 'export {};\n',

@@ -6,6 +6,7 @@ import { findHttpClientProblems } from './http-clients.ts';
 import { findImageNameProblems } from './image-names.ts';
 import { OPERATION_TABLE, findJsonRouteProblems } from './json-routes.ts';
 import { findMessageTextProblems } from './message-text.ts';
+import { findOldReleaseProblems } from './old-releases.ts';
 import { findPrivateInterfaceProblems } from './private-interfaces.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
 
@@ -26,7 +27,7 @@ const EXEMPT_FILES = new Set(['.oxlintrc.json', 'tools/checks/tidy.ts', 'tools/c
 export const tidy: Check = {
   name: 'tidy',
   purpose:
-    'no unfinished-work markers, vague file names, local paths, scattered test deadlines, stray private interfaces, second HTTP clients, image names that a stranger can publish, new hand-written routes or branching on message text, and one index.ts per library',
+    'no unfinished-work markers, vague file names, local paths, scattered test deadlines, stray private interfaces, second HTTP clients, image names that a stranger can publish, new hand-written routes, branching on message text or releases below the support window, and one index.ts per library',
   run: async (root) => toCheckOutcome(await tidyProblems(root)),
 };
 
@@ -72,6 +73,7 @@ function fileProblems(root: string, file: string): readonly Problem[] {
     ...findHttpClientProblems(file, content),
     ...findImageNameProblems(file, content),
     ...findMessageTextProblems(file, content),
+    ...findOldReleaseProblems(file, content),
     ...findPrivateInterfaceProblems(file, content),
   ];
 }
