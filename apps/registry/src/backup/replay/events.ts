@@ -8,8 +8,8 @@ import { findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
 import { hasWritesUntil, listUnloggedRegistries } from '../../store/records/unlogged-record.ts';
 import type { Backup } from '../archive.ts';
-import { toLoggedChange } from './logged-change.ts';
 import type { LoggedChange, PlacedLine } from './logged-change.ts';
+import { toLoggedChange } from './migration/old-events.ts';
 import { EventOrder, isEarlier } from './order.ts';
 
 /**

@@ -6,9 +6,8 @@
  * logged only as text becomes a `TextList`, so that it cannot be used as a string by mistake.
  */
 import { isTruncatedText } from '@xylem/audit';
-import { convertEvent } from './migration/old-events.ts';
+import type { LocatedAuditLine } from '@xylem/audit';
 import type { TextMemberships } from './migration/text-memberships.ts';
-import type { PlacedLine } from './order.ts';
 import { readTextList } from './text-list.ts';
 import type { TextList } from './text-list.ts';
 
@@ -122,8 +121,8 @@ export function isKept(kept: KeptNames, name: string): boolean {
   return 'only' in kept ? kept.only.includes(name) : !kept.except.includes(name);
 }
 
-export function toLoggedChange(placed: PlacedLine): LoggedChange {
-  const { details, ...line } = placed;
+/** Reads what the events of all releases have in common. The replay calls `toLoggedChange`, which adds the rest. */
+export function readDetails({ details, ...line }: PlacedLine): LoggedChange {
   const select = (keys: readonly string[], accepts: (value: unknown) => boolean): [string, unknown][] =>
     keys.filter((key) => accepts(details[key])).map((key) => [key, details[key]]);
   const isText = (value: unknown): boolean => typeof value === 'string';
@@ -144,6 +143,5 @@ export function toLoggedChange(placed: PlacedLine): LoggedChange {
     formerLabels: readTextList(details['before']),
     reason: String(details['reason'] ?? ''),
     isCut: isCut(line.subject) || select(IDENTIFIERS, isCut).some(([key]) => isNeeded(key)),
-    ...convertEvent(placed, values),
   };
 }

@@ -4,7 +4,7 @@ import { userKey } from '@xylem/pki';
 import { fleetDeviceKey, fleetTokenKey } from '../../machines/fleet/records.ts';
 import { WORKLOAD_RULE } from '../../testing/replay-records.ts';
 import { WORKLOAD_RULES_PREFIX } from '../../store/records/workload-records.ts';
-import { toLoggedChange } from './logged-change.ts';
+import { toLoggedChange } from './migration/old-events.ts';
 import { findMisuses } from './misuse.ts';
 import { RestoredStore } from './restored-store.ts';
 

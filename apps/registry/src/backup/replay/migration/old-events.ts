@@ -5,8 +5,8 @@
  */
 import { keyChange } from '../../../accounts/users/publication-keys.ts';
 import { userChange } from '../../../accounts/users/user-change.ts';
-import type { EventValues, KeptNames, LoggedChange } from '../logged-change.ts';
-import type { PlacedLine } from '../order.ts';
+import { readDetails } from '../logged-change.ts';
+import type { EventValues, KeptNames, LoggedChange, PlacedLine } from '../logged-change.ts';
 import { readTextList } from '../text-list.ts';
 import { readTextMemberships } from './text-memberships.ts';
 
@@ -15,8 +15,11 @@ type Conversion = Partial<LoggedChange>;
 /** Stands for all keys of a host in `change.revokedKeys`. */
 export const EVERY_KEY = '*';
 
-export function convertEvent(line: PlacedLine, values: EventValues): Conversion {
+export function toLoggedChange(line: PlacedLine): LoggedChange {
+  const event = readDetails(line);
+  const { values } = event;
   return {
+    ...event,
     mayEndLogins: values.endsLogins ?? impliesEndOfLogins(line, values),
     // Before `isSiteRemoved`, this reason was the only sign that a site's nodes also lost their labels.
     ...(line.details['reason'] === 'the site was removed' && { values: { ...values, isSiteRemoved: true } }),

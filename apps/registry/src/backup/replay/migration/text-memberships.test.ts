@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toLoggedChange } from '../logged-change.ts';
+import { toLoggedChange } from './old-events.ts';
 import { proveMembership } from './text-memberships.ts';
 
 const CUT = `ops,${'x'.repeat(196)}`;

@@ -2,7 +2,7 @@
  * Reads a user's groups and logins in the events of releases 0.2 to 0.4, which have no `change`. These lists are
  * comma-separated, but a group name may itself contain commas. What such a list proves depends on the events before it.
  */
-import type { PlacedLine } from '../order.ts';
+import type { LocatedAuditLine } from '@xylem/audit';
 import { isListed, mayBeListed, readTextList } from '../text-list.ts';
 import type { TextList } from '../text-list.ts';
 
@@ -19,7 +19,7 @@ export interface TextMembership extends TextList {
 
 export type TextMemberships = Readonly<Record<'groups' | 'logins', TextMembership | undefined>>;
 
-export function readTextMemberships({ details, hash }: PlacedLine): TextMemberships {
+export function readTextMemberships({ details, hash }: LocatedAuditLine): TextMemberships {
   const read = (key: string, removedKey: string, allowsCommas: boolean): TextMembership | undefined => {
     const list = readTextList(details[key], ',', MAX_CHARACTERS);
     const removed = details['endsLogins'] === undefined ? UNKNOWN : readTextList(details[removedKey]);
