@@ -7,7 +7,7 @@ import { isProductCode } from './workspace.ts';
 /** The files that may match text, each with the author of that text: another program or an earlier release. */
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['apps/registry/src/backup/replay/migration/old-events.ts', 'earlier releases'],
-  ['apps/registry/src/store/migration/text-reasons.ts', 'earlier releases'],
+  ['apps/registry/src/cluster/migration/text-reasons.ts', 'earlier releases'],
   ['apps/registry/src/store/records/user-state-record.ts', 'earlier releases'],
   ['apps/root-proxy/src/auth/revocation-checker.ts', 'earlier releases'],
   ['apps/root-proxy/src/rpc/agent-upgrades.ts', 'the loader of Linux, and earlier releases'],

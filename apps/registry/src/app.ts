@@ -23,6 +23,7 @@ import { withGapMarks } from './cluster/health/default-audit-log.ts';
 import { RegistryMaintenance } from './cluster/health/maintenance.ts';
 import { findNeededLogAge } from './cluster/health/restorable-log.ts';
 import { ReplicaObserver } from './cluster/membership/observer.ts';
+import { RecordMigration } from './cluster/migration/record-migration.ts';
 import { listUnsupportedAgents } from './machines/inventory/inventory.ts';
 import { scanClaimsAfterRestore } from './machines/inventory/unknown-agents.ts';
 import { openServices } from './open-services.ts';
@@ -70,6 +71,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
     services.revoked.attach(servers);
+    await startMigration(services, closers);
     await services.resources.finishInterruptedRun();
     store.mirror.start();
     storeInitialPolicy();
@@ -109,6 +111,16 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     await closeAll(closers);
     throw error;
   }
+}
+
+function startMigration({ store, settings, telemetry }: RegistryServices, closers: Closer[]): Promise<void> {
+  const migration = new RecordMigration({
+    store,
+    hasExternalCa: settings.tls !== undefined,
+    onError: (error) => telemetry.log.warn(EVENT.authorityFailed, { detail: errorMessage(error) }),
+  });
+  closers.push(() => migration.close());
+  return migration.start();
 }
 
 async function openContext({

@@ -13,7 +13,6 @@ import { OwnIdentity } from './own-identity.ts';
 import { chooseSweepTime, pruneExpiredIdentities } from '../identities/prune-identities.ts';
 import { ReturnQueue } from '../identities/returns.ts';
 import { RevocationKeeper } from '../identities/revocation-keeper.ts';
-import { RecordMigration } from '../../store/migration/record-migration.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 
 export interface CaServiceOptions {
@@ -53,7 +52,6 @@ export class CaService {
   readonly returns: ReturnQueue;
   readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
-  readonly #migration: RecordMigration;
   readonly #revocations: RevocationKeeper | undefined;
   readonly #listeners = new Set<() => void>();
   #enrolPort = 0;
@@ -69,10 +67,8 @@ export class CaService {
     this.store = store;
     this.keyring = keyring;
     this.#own = own;
-    const hasExternalCa = options.hasExternalCa === true;
     const onError = (error: unknown): void => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) });
-    this.#migration = new RecordMigration({ store, hasExternalCa, onError });
-    this.#revocations = hasExternalCa ? new RevocationKeeper({ store, onError }) : undefined;
+    this.#revocations = options.hasExternalCa === true ? new RevocationKeeper({ store, onError }) : undefined;
     const now = (): number => Date.now();
     this.returns = new ReturnQueue({ store, audit, now, absenceMs });
     this.enrolments = new EnrolmentService({
@@ -97,9 +93,7 @@ export class CaService {
     const trust = await awaitTrust(store, domain, traces, (detail) => onEvent({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
     const own = await OwnIdentity.open({ ...options, keyring, now: () => Date.now() });
-    const service = new CaService(options, keyring, own);
-    await service.#migration.start();
-    return service;
+    return new CaService(options, keyring, own);
   }
 
   /** The replica's own TLS credentials, which are renewed automatically. */
@@ -135,8 +129,6 @@ export class CaService {
     await this.#own.start(enrolPort);
     this.#stopWatchingClock = onClockJump((forwardMs) => {
       this.#sweepAt -= Math.max(0, forwardMs);
-      // A clock that was ahead may have let revocations expire early.
-      if (forwardMs < 0) this.#migration.repeat();
       this.#scheduleMaintenance(false);
     });
     this.#scheduleMaintenance(false);
@@ -154,7 +146,6 @@ export class CaService {
     this.#closed = true;
     this.#stopWatchingClock?.();
     clearTimeout(this.#timer);
-    this.#migration.close();
     this.#revocations?.close();
     // Close the store first, so that maintenance in progress does not wait for an unreachable store.
     this.store.close();

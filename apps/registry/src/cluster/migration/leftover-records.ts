@@ -1,8 +1,8 @@
 import { INVENTORY_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
 import { RETURNS_PREFIX } from '../../certificates/identities/return-records.ts';
-import { createPacer } from '../pacer.ts';
-import type { RegistryStore } from '../registry-store.ts';
+import { createPacer } from '../../store/pacer.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
 
 /** Deletes the records that describe a machine whose identity is gone or revoked. The fleet's sweeper deletes devices. */
 export async function planLeftoverDeletions(store: RegistryStore): Promise<readonly TransactionPlan[]> {

@@ -17,9 +17,9 @@ import {
 } from '@xylem/pki';
 import type { RevocationRecord, TransactionPlan } from '@xylem/pki';
 import { putPermanentRevocation } from '../../certificates/identities/revocation-keeper.ts';
-import { decodeUser } from '../records/user-record.ts';
-import { DISABLING_REASON, REMOVAL_REASON } from '../records/user-state-record.ts';
-import type { RegistryStore } from '../registry-store.ts';
+import { decodeUser } from '../../store/records/user-record.ts';
+import { DISABLING_REASON, REMOVAL_REASON } from '../../store/records/user-state-record.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
 
 /** A revocation to store. `compares` ensures that the records from which it follows are unchanged. */
 interface NeededRevocation {

@@ -4,9 +4,10 @@
  * conditional, and has a form that all supported registries read, so they may run on the store at the same time.
  */
 import type { TransactionPlan } from '@xylem/pki';
-import { ROLLBACK_KEY } from '../checkpoints.ts';
-import type { RegistryStore } from '../registry-store.ts';
-import { mergeTransactions, retryOnConflict } from '../transaction.ts';
+import { onClockJump } from '@xylem/platform';
+import { ROLLBACK_KEY } from '../../store/checkpoints.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
 import { planLeftoverDeletions } from './leftover-records.ts';
 import { planRevocations } from './short-revocations.ts';
 import { planReasonCodes } from './text-reasons.ts';
@@ -29,6 +30,7 @@ const NOT_HELD: TransactionPlan = { compares: [{ key: ROLLBACK_KEY, modRevision:
 /** Runs in the background when the mirror has loaded, and again after the acceptance of a rollback. */
 export class RecordMigration {
   readonly #deps: RecordMigrationDeps;
+  readonly #stopWatchingClock: () => void;
   #pending: Step[] = [...STEPS];
   #retry: NodeJS.Timeout | undefined;
   #isRunning = false;
@@ -38,6 +40,12 @@ export class RecordMigration {
   constructor(deps: RecordMigrationDeps) {
     this.#deps = deps;
     deps.store.mirror.onChange(() => void this.#run());
+    this.#stopWatchingClock = onClockJump((forwardMs) => {
+      if (forwardMs >= 0) return;
+      // A clock that was ahead may have let revocations expire early.
+      this.#pending = [...STEPS];
+      void this.#run();
+    });
   }
 
   /**
@@ -53,13 +61,9 @@ export class RecordMigration {
     }
   }
 
-  repeat(): void {
-    this.#pending = [...STEPS];
-    void this.#run();
-  }
-
   close(): void {
     this.#isClosed = true;
+    this.#stopWatchingClock();
     clearTimeout(this.#retry);
   }
 

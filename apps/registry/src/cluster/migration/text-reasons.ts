@@ -5,8 +5,8 @@ import { ACME_KEYS, decodeAcmeFailures } from '../../certificates/web/acme/recor
 import type { AcmeFailure } from '../../certificates/web/acme/records.ts';
 import { EPHEMERAL_REMOVAL_CODE } from '../../machines/fleet/sweeper.ts';
 import { decodeInventoryEntry } from '../../machines/inventory/inventory.ts';
-import type { RegistryStore } from '../registry-store.ts';
-import { planWrite } from '../transaction.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { planWrite } from '../../store/transaction.ts';
 
 const EPHEMERAL_REMOVAL = 'the ephemeral device was offline';
 const AGENT_STOP = 'the agent was stopped';
