@@ -30,13 +30,14 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/site-proxy\.md: .*xylem join/, 'a second machine; site-proxy.long.test.ts runs that page'],
   [/high-availability\.md/, 'six machines'],
   [/databases\.md|delegate\.md/, 'a database server'],
-  [/aws s3|audit verify audit|etcdutl|restore --config/, 'a bucket or an etcd cluster'],
-  [/web-apps\.md|websocket\.md|connectivity\.md|https:\/\/xylem\.example\.com/, 'a certificate from a public CA'],
+  [/aws s3|audit verify audit|restore --config/, 'a bucket or an etcd cluster'],
+  [/web-apps\.md|connectivity\.md|https:\/\/xylem\.example\.com/, 'a certificate from a public CA'],
   [/upgrade(?:-agents)?\.md|install xylem-linux|restart xylem-server/, 'a later release'],
-  [/xylem-leaf-agent|With systemd/, 'the units and accounts of a package'],
+  [/xylem-leaf-agent/, 'the units and accounts of a package'],
   [/self-hosting\.md|README\.md: xylem apps|production\.md: .*--acme|--passthrough/, 'public DNS and an ACME CA'],
   [/xylem backup --recipient/, 'age on a second machine; backup.long.test.ts runs that option'],
   [/names\.md/, 'a resolver of its own'],
+  [/earlier-releases\.md/, 'a release below the support window'],
 ];
 
 const PLACEHOLDERS: readonly (readonly [RegExp, string])[] = [
@@ -64,7 +65,6 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   // Prompts are answered with files.
   [/: xylem login(?! .*--api-key-file)/, { add: '--password-file /run/password' }],
   [/: xylem notifications add/, { before: 'echo http://127.0.0.1:1/topic > /run/url', add: '< /run/url' }],
-  [/: xylem users add (?!.*--replace --)/, { add: '--password-file /run/password' }],
   [/: xylem (?:backup|restore) /, { before: 'mkdir -p /srv/backups', add: '--passphrase-file /run/password' }],
   [/: xylem login (?:\.\.\.|.*--user root)/, { before: 'cp /var/lib/xylem/server/first-password /run/password' }],
 
@@ -83,7 +83,6 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/\| (?:sudo )?xylem join --node/, { keepsRunning: true, output: /the agent is ready/ }],
   [/: xylem join/, { before: 'remove_agent; token --name web > /run/token', add: '--yes < /run/token' }],
   [/subnets\.md: xylem ls/, { before: 'retry is_offered 10.1.0.0/16; accept_key', output: /10-1-0-1\.berlin/ }],
-  [/: xylem leaf-agent --config/, { before: 'use_old_agent_key', keepsRunning: true, output: /root\.reached/ }],
   [/: xylem restore /, { before: 'cp $audit_log /run/audit; audit_log=/run/audit; remove_server' }],
   // A restore without an audit log ends every login.
   [/: xylem server --yes/, { add: '&& retry log_in --user alice && retry is_offered web.berlin' }],
@@ -95,20 +94,8 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/rm berlin(?: --agent |\/)a1/, { before: 'start_server' }],
   [/(?:devices|machines) (?:approve|deny)/, { before: 'add_pending_device' }],
 
-  // The services of 0.1, after the upgrade step that docs/reference/compatibility.md gives for an open etcd.
-  [/: xylem registry /, { startsDeployment: true, before: 'start_open_etcd', add: 'xylem ready 127.0.0.1:9100' }],
-  [
-    /: for p in 1 2/,
-    {
-      before: 'unset XYLEM_STORE_ANY_ETCD_CLIENT_BECOMES_ADMINISTRATOR',
-      add: '&& xylem ready 127.0.0.1:9101 && xylem ready 127.0.0.2:9101',
-    },
-  ],
-  [/: ssh -o ProxyCommand|: ssh .*root\.example/, { before: 'accept_key; retry is_offered web.berlin' }],
-
   // Users and their requests.
   [/production\.md.*: xylem diff/, { before: 'cd /opt/xylem/deploy/production', status: 1, output: /\+ User bob/ }],
-  [/OPERATIONS\.md.*: xylem users add alice --group/, { before: 'xylem users rm alice --yes', add: '--inherit' }],
   [
     /users invite erin/,
     {
@@ -117,11 +104,8 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
       output: /inherit: auditors/,
     },
   ],
-  [/OPERATIONS\.md.*: xylem login .*--user/, { before: 'restore_alice' }],
-  [/xylem\.internal:7280/, { before: 'log_in; open_front_door' }],
   [/reset-mfa carol|access report --user bob/, { before: 'add_user carol; add_user bob' }],
   [/id_ed25519|alice\.pub/, { before: 'make_keys' }],
-  [/: xylem access request/, { before: 'add_user carol', add: '--no-wait' }],
   [/access (?:show|approve|deny)|audit --request/, { before: 'add_request' }],
   [/access (?:revoke|extend)/, { before: 'add_request; xylem access approve $request' }],
   [/access extend/, { add: '--no-wait --identity-dir /run/bob' }],
@@ -131,7 +115,6 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
 
   // Connections.
   [/http:\/\/web\.berlin\/$|\{port\}\/'$/, { output: /Hello from berlin/ }],
-  [/web\.berlin:22\/$/, { output: /the server does not speak HTTP/ }],
   [/ssh web\.berlin hostname/, { output: /^web$/m }],
   [/: xylem proxy &/, { add: 'retry nc -z 127.0.0.1 7280' }],
   [/: xylem forward [\w.:]+$/, { keepsRunning: true, output: /127.0.0.1:[0-9]+/ }],

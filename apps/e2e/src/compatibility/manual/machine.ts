@@ -40,15 +40,6 @@ start_agent() {
     --node db:5432=127.0.0.1:8080 "$@"
 }
 remove_agent() { systemctl disable --now xylem-leaf-agent{.socket,}; rm -rf /var/lib/{,private/}xylem/leaf-agent; }
-use_old_agent_key() { systemctl stop xylem-leaf-agent{.socket,}; cd /var/lib/xylem/leaf-agent; echo 'steering: sni' >> leaf-agent.yaml; }
-start_open_etcd() {
-  etcd --data-dir /run/etcd &>/dev/null &
-  export XYLEM_STORE_ANY_ETCD_CLIENT_BECOMES_ADMINISTRATOR=true
-}
-open_front_door() {
-  echo 'frontDoor: { listen: "127.0.0.1:7280" }' >> /var/lib/xylem/server/root-proxy.yaml
-  systemctl restart xylem-server && retry is_offered web.berlin
-}
 let_everyone_renew() {
   [ -n "$old_root" ] || { start_server; start_agent; old_root=$(xylem ca status --json | jq -r '.roots[0].fingerprint'); }
   retry eval 'xylem ca status --json | jq -e ".behind == []"'
@@ -58,7 +49,6 @@ add_pending_device() {
   retry eval 'device=$(xylem machines ls --pending | grep -m 1 -oE "^[0-9a-f]{12}")'
 }
 add_user() { xylem users add $1 --password-file /run/password; }
-restore_alice() { xylem users enable alice; xylem users add alice --replace --password-file /run/password; sleep 1; }
 add_request() {
   [ -e /run/bob ] || { add_user bob; log_in --user bob --identity-dir /run/bob; }
   [ -z "$request" ] || xylem access revoke $request

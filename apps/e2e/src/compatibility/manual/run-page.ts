@@ -12,7 +12,7 @@ import { readManualPages, type ManualPage } from './pages.ts';
 
 const PAGE_DEADLINE_S = 240;
 /** The number of `part-*.extended.test.ts` files. All pages together take longer than one test file may. */
-const PARTS = 5;
+const PARTS = 2;
 
 /** Declares the tests of one part of the manual. `part` starts at 1. */
 export function testManualPart(part: number): void {

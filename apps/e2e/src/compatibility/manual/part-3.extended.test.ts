@@ -1,3 +1,0 @@
-import { testManualPart } from './run-page.ts';
-
-testManualPart(3);
