@@ -1,25 +1,22 @@
-/** Runs the upgrade guide's commands for upgrading and rolling back, under systemd, with the released executables. */
+/** Runs the upgrade guide's commands for upgrading and rolling back, under systemd, with the released executable. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { TestContext } from 'node:test';
 import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 import { REPOSITORY } from '@xylem/harness';
 import { findRelease, shippedReleaseCommand } from '@xylem/testkit';
 
-const GUIDE = ['docs/operate/upgrade.md', 'docs/reference/earlier-releases.md']
-  .map((page) => readFileSync(join(REPOSITORY, page), 'utf8'))
-  .join('');
+const GUIDE = readFileSync(join(REPOSITORY, 'docs/operate/upgrade.md'), 'utf8');
+const RELEASE = findRelease('0.8');
 const UPGRADE = readCommands('Upgrade a deployment');
-const ROLL_BACK = readCommands('Roll back to 0.7');
-const UNKNOWN_TO_07 = listKeys(readSection('Roll back to 0.7'));
-const UNKNOWN_TO_06 = [...UNKNOWN_TO_07, ...listKeys(readSection('Roll back to 0.6'))];
+const ROLL_BACK = readCommands(`Roll back to ${RELEASE.name}`);
+const UNKNOWN_KEYS = listKeys(readSection(`Roll back to ${RELEASE.name}`));
 const UNDER_SYSTEMD = { skip: systemdSkipReason() };
 
-const FUNCTIONS = `
+const SCRIPT = `
 sudo() { "$@"; }
 retry() { for _ in $(seq 60); do "$@" && return; sleep 1; done; return 1; }
 exits() { local status=0; "\${@:2}" || status=$?; test $status = $1; }
@@ -52,9 +49,7 @@ check() {
 }
 cd /out
 cp /usr/local/bin/xylem /usr/local/bin/current
-`;
 
-const FROM_AND_TO_PREVIOUS = `
 report() {
   for unit in xylem-server xylem-leaf-agent; do
     cmp -s /proc/$(main_pid $unit)/exe released && echo "result: $unit released" || echo "result: $unit current"
@@ -63,6 +58,7 @@ report() {
 upgrade() {
   install /usr/local/bin/current xylem-linux-x64
   ${UPGRADE}
+  xylem server
   systemctl restart xylem-leaf-agent
   retry current ssh web.berlin true
 }
@@ -99,29 +95,27 @@ apps:
   wiki.example.com:
     upstream: web.berlin:3000
     exclusive: true
-    embedOrigins: [https://home.example.com]
-    cookieDomain: example.com
-    title: Wiki
-    signInTtl: 7d
+    plainIdentityHeaders: true
 END
 xylem apply access
 cp -r access unedited
-prevents_start /var/lib/xylem/server/registry.yaml audit.maxBytes 1073741824
-prevents_start /var/lib/xylem/server/root-proxy.yaml http.redirect '"127.0.0.1:8080"'
-prevents_start /var/lib/xylem/leaf-agent/leaf-agent.yaml upgrade.signersFile '"/etc/signers"'
+prevents_start /var/lib/xylem/server/registry.yaml backup.enabled true
+prevents_start /var/lib/xylem/server/root-proxy.yaml audit.enabled true
 
-sed -i -E '/ apps:|^ *(exclusive|embedOrigins|cookieDomain|title|signInTtl|email):/d' $(find access -name '*.yaml')
+sed -i /plainIdentityHeaders/d access/policy.yaml
 xylem apply access
 for file in server/registry server/root-proxy leaf-agent/leaf-agent; do
-  configure /var/lib/xylem/$file.yaml ${UNKNOWN_TO_06.join(',')}
+  configure /var/lib/xylem/$file.yaml ${UNKNOWN_KEYS.join(',')}
 done
+# Release 0.8 refuses an empty section, and continues the daily backups only in a named directory.
+configure /var/lib/xylem/server/registry.yaml backup.dir '"/var/lib/xylem/server/backups"'
 install released xylem-linux-x64
 ${ROLL_BACK}
 systemctl restart xylem-leaf-agent
 check
 report
 exits 2 xylem apply unedited 2> refusal
-for words in '"apps"' '"exclusive", "embedOrigins", "cookieDomain" and 2 more' email; do grep "$words" refusal; done
+grep plainIdentityHeaders refusal
 xylem join --dir /run/tokyo --node web=127.0.0.1:22 --no-start < token
 
 upgrade
@@ -129,69 +123,24 @@ check
 report
 `;
 
-const BACK_TO_04 = `
-report() { echo "result: $(ps -o user:40= $(main_pid xylem-server))"; }
-set_up
-add_data
-xylem export --out access
-cat > access/policy.yaml <<END
-admins: [root]
-rules:
-  - { name: all, allow: [everyone], sites: ['*'], nodes: ['*'], logins: [root], delegate: false }
-  - { name: db, allow: [root], sites: ['*'], nodes: [db], databaseRoles: [owner], databaseSessionRole: owner }
-END
-xylem apply access
-cp -r access unedited
-
-sed -i -E 's/, (delegate|databaseSessionRole): [a-z]+//' access/policy.yaml
-xylem apply access
-rm access/deployment.yaml
-install released xylem-linux-x64
-${ROLL_BACK.replace('systemctl restart xylem-server', 'xylem server')}
-check
-report
-exits 2 xylem apply unedited 2> refusal
-for word in Deployment delegate databaseSessionRole; do grep $word refusal; done
-current join --dir /run/tokyo --node web=127.0.0.1:22 --no-start < token
-
-install /usr/local/bin/current /usr/local/bin/xylem
-xylem server
-check
-report
-`;
-
-for (const [release, listed] of Object.entries({ '0.7': UNKNOWN_TO_07, '0.6': UNKNOWN_TO_06 }))
-  test(`the rollback steps list exactly the configuration keys that ${release} lacks`, () => {
-    const page = 'docs/reference/configuration.md';
-    const released = execFileSync('git', ['show', `${findRelease(release).ref}:${page}`], { cwd: REPOSITORY });
-    const known = new Set(listKeys(released.toString()));
-    const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
-    assert.deepEqual(new Set(listed), current.difference(known));
-  });
-
-test('a deployment of 0.6 is upgraded, rolled back and upgraded again', UNDER_SYSTEMD, async (t) => {
-  const phases = ['released', 'current', 'released', 'current'];
-  const results = phases.flatMap((phase) => [`xylem-server ${phase}`, `xylem-leaf-agent ${phase}`]);
-  await assertResults(t, '0.6', FROM_AND_TO_PREVIOUS, results);
+test(`the rollback steps list exactly the configuration keys that ${RELEASE.name} lacks`, () => {
+  const page = 'docs/reference/configuration.md';
+  const released = execFileSync('git', ['show', `${RELEASE.ref}:${page}`], { cwd: REPOSITORY });
+  const known = new Set(listKeys(released.toString()));
+  const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
+  assert.deepEqual(new Set(UNKNOWN_KEYS), current.difference(known));
 });
 
-test('a server goes back to 0.4 and forward again', UNDER_SYSTEMD, async (t) => {
-  await assertResults(t, '0.4', BACK_TO_04, ['xylem-server', 'xylem-server-proxy']);
-});
-
-async function assertResults(
-  t: TestContext,
-  release: string,
-  script: string,
-  results: readonly string[],
-): Promise<void> {
+test(`a deployment of ${RELEASE.name} is upgraded, rolled back and upgraded again`, UNDER_SYSTEMD, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-rollback-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
-  const [released] = await shippedReleaseCommand(findRelease(release));
+  const [released] = await shippedReleaseCommand(RELEASE);
   copyFileSync(released, join(directory, 'released'));
-  const log = await runUnderSystemd(directory, FUNCTIONS + script);
+  const log = await runUnderSystemd(directory, SCRIPT);
+  const phases = ['released', 'current', 'released', 'current'];
+  const results = phases.flatMap((phase) => [`xylem-server ${phase}`, `xylem-leaf-agent ${phase}`]);
   assert.deepEqual(log.match(/(?<=^result: ).*/gm), results, log.slice(-8_000));
-}
+});
 
 function readSection(heading: string): string {
   return GUIDE.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? assert.fail(`no section "${heading}"`);
