@@ -36,11 +36,13 @@ export class CompatibilityDeployment {
   readonly format: number;
   /** The version that runs services and commands from now on. */
   program: Command;
+  readonly #creator: Command;
   readonly #services: Service[] = [];
   readonly #echo = createServer({ allowHalfOpen: true }, (socket) => socket.on('error', () => undefined).pipe(socket));
 
   private constructor(program: Command, format: number, addresses: Addresses) {
     this.program = program;
+    this.#creator = program;
     this.format = format;
     this.addresses = addresses;
   }
@@ -117,17 +119,17 @@ export class CompatibilityDeployment {
     return this.xylem([...args, ...this.adminFlags]);
   }
 
-  /** The command that joins an agent, as this deployment's format spells it. */
+  /** The command that joins an agent, as the running release spells it. */
   joinAgent(name: string): readonly string[] {
     const root = ['--root', this.addresses.public];
-    return this.format === 1
+    return this.#runsFormat1
       ? ['agent', 'join', '--token-file', '-', ...root, '--agent', name, '--identity-dir', this.path(name)]
       : ['join', ...root, '--name', name, '--dir', this.path(name), '--node', 'x=127.0.0.1:9', '--no-start'];
   }
 
-  /** The command that logs a user in, as this deployment's format spells it. */
+  /** The command that logs a user in, as the running release spells it. */
   login(user: string, pin: string): readonly string[] {
-    const access = this.format === 1 ? ['--access', this.addresses.access] : [];
+    const access = this.#runsFormat1 ? ['--access', this.addresses.access] : [];
     const who = ['--user', user, '--pin', pin, '--password-file', this.path('password')];
     return ['login', '--root', this.addresses.public, ...access, ...who];
   }
@@ -136,6 +138,10 @@ export class CompatibilityDeployment {
     await this.stop();
     this.#echo.close();
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  get #runsFormat1(): boolean {
+    return this.format === 1 && this.program === this.#creator;
   }
 
   #env(): NodeJS.ProcessEnv {

@@ -1,4 +1,4 @@
 import { readReleases } from '@xylem/testkit';
-import { testStoredData } from './stored-data.ts';
+import { isOpenedInCi, testStoredData } from './stored-data.ts';
 
-for (const release of readReleases()) testStoredData(release, 'etcd');
+for (const release of readReleases()) if (!isOpenedInCi(release)) testStoredData(release, 'the embedded store');

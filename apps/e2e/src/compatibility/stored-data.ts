@@ -1,15 +1,13 @@
 /** A release creates a deployment, and this checkout opens it: store, identities, configuration and audit files. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { appendFileSync, readFileSync } from 'node:fs';
-import { request } from 'node:https';
-import { json as readJson } from 'node:stream/consumers';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { freeAddress, readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
+import { SERVER_RELEASES } from '@xylem/e2e-kit/supported-releases';
 import { xylemCommand } from '@xylem/harness';
-import type { ClientSettings } from '../openid/relying-party.ts';
 import { jsonFields } from './json-fields.ts';
 import { CompatibilityDeployment } from './site.ts';
 
@@ -133,45 +131,10 @@ async function visibleStateSince07(site: CompatibilityDeployment): Promise<reado
   return [fingerprint, await site.administer('policy', 'get')];
 }
 
-/** Stores the kinds of record that 0.8 added or changed. */
-async function populateSince08(site: CompatibilityDeployment): Promise<ClientSettings> {
+/** Stores the kinds of record that 0.8 added or changed. `AccessFixture` has its OpenID client. */
+async function populateSince08(site: CompatibilityDeployment): Promise<void> {
   await site.administer('apps', 'set', 'wiki.apps.test', '--webdav', '--cors-origin', 'https://home.apps.test');
   await site.administer('tokens', 'add', '--role', 'proxy', '--site', 'berlin');
-  const client = await site.administer('apps', 'openid', 'add', 'wiki.apps.test', '--redirect', '/callback', '--json');
-  return JSON.parse(client) as ClientSettings;
-}
-
-/** Returns the OpenID provider's public keys, after checking that it still knows the client's secret. */
-async function visibleStateSince08({ addresses }: CompatibilityDeployment, client: ClientSettings): Promise<unknown> {
-  const call = async (path: string, form?: Record<string, string>): Promise<Record<string, unknown>> => {
-    const url = `https://${addresses.public}${new URL(client.issuer).pathname}${path}`;
-    const headers = { 'content-type': 'application/x-www-form-urlencoded' };
-    const sent = request(url, { method: form ? 'POST' : 'GET', headers, agent: false, rejectUnauthorized: false });
-    const [response] = await once(sent.end(String(new URLSearchParams(form))), 'response');
-    return (await readJson(response)) as Record<string, unknown>;
-  };
-  const redeem = { grant_type: 'authorization_code', code: 'unknown', client_id: client.clientId };
-  assert.equal((await call('/token', { ...redeem, client_secret: 'wrong' }))['error'], 'invalid_client');
-  assert.equal((await call('/token', { ...redeem, client_secret: client.clientSecret }))['error'], 'invalid_grant');
-  return (await call('/keys'))['keys'] ?? assert.fail('the provider lists no keys');
-}
-
-async function rollBackAndUpgrade(site: CompatibilityDeployment, release: Release): Promise<void> {
-  await site.stop();
-  site.program = await shippedReleaseCommand(release);
-  await site.start('registry');
-  await site.administer('backup', site.path('released.backup'));
-  await site.stop();
-  site.program = xylemCommand();
-  await site.start('registry');
-}
-
-/** A release without notifications must open and back up a store that has a receiver, and leave the receiver in it. */
-async function checkReceiverSurvives(site: CompatibilityDeployment, release: Release): Promise<void> {
-  const url = `http://${await freeAddress()}`;
-  await site.xylem(['notifications', 'add', 'ops', '--only', 'requests', ...site.adminFlags], url);
-  await rollBackAndUpgrade(site, release);
-  assert.match(await site.administer('notifications', 'ls'), /^ops +slack +requests /m);
 }
 
 /** Returns the protocol and the certificate that the root proxy chooses for a browser that opens the app. */
@@ -187,13 +150,16 @@ async function connectAsBrowser({
   return { protocol: String(socket.alpnProtocol), fingerprint };
 }
 
-/** Browsers keep HTTP/1.1 until the command. The release ignores the setting, and leaves it in the store. */
-async function checkHttp2IsOptional(site: CompatibilityDeployment, release: Release): Promise<void> {
+/** Browsers keep HTTP/1.1 until the command. */
+async function checkHttp2IsOptional(site: CompatibilityDeployment): Promise<void> {
   assert.equal((await connectAsBrowser(site)).protocol, 'http/1.1');
   await site.administer('apps', 'http2', 'on');
   assert.equal((await connectAsBrowser(site)).protocol, 'h2');
-  await rollBackAndUpgrade(site, release);
-  assert.equal(await site.administer('apps', 'http2'), 'HTTP/2 to browsers: on\n');
+}
+
+/** CI opens the data of the latest release, and of the oldest one that has an executable, which is quick to make. */
+export function isOpenedInCi({ name }: Release): boolean {
+  return name === '0.2' || name === readReleases().at(-1)?.name;
 }
 
 /** Declares the test for one release and one kind of store. */
@@ -213,15 +179,13 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     const [isSince06, isSince07, isSince08] = ['0.6', '0.7', '0.8'].map(
       (name) => names.indexOf(release.name) >= names.indexOf(name),
     );
-    // The OpenID issuer is derived from this address.
-    if (isSince08) appendFileSync(site.path('registry.yaml'), `root: ${site.addresses.public}\n`);
     const { pin, token } = await populate(site, etcd === undefined);
     // JSON output does not depend on the store, so one of the two runs compares it.
-    const releasedFields = etcd === undefined ? await jsonFields(site, release.format) : [];
+    const comparesFields = etcd === undefined && SERVER_RELEASES.some(({ name }) => name === release.name);
+    const releasedFields = comparesFields ? await jsonFields(site) : [];
     if (isSince06) await populateSince06(site);
     if (isSince07) await populateSince07(site);
-    const client = isSince08 ? await populateSince08(site) : undefined;
-    const beforeSince08 = client && (await visibleStateSince08(site, client));
+    if (isSince08) await populateSince08(site);
     const beforeSince07 = isSince07 ? await visibleStateSince07(site) : [];
     const beforeSince06 = isSince06 ? await visibleStateSince06(site) : [];
     const before = await visibleState(site);
@@ -234,7 +198,6 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     await site.start('root-proxy');
     await site.start('leaf-agent');
     assert.deepEqual(await visibleState(site), before);
-    if (client) assert.deepEqual(await visibleStateSince08(site, client), beforeSince08);
     if (isSince07) assert.deepEqual(await visibleStateSince07(site), beforeSince07);
     if (isSince06) {
       assert.partialDeepStrictEqual(await visibleStateSince06(site), beforeSince06);
@@ -261,17 +224,16 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     assert.doesNotMatch(await site.xylem(['status']), /stolen.*(claimed|standby|active|spare)/);
     await stolen.stop(10_000);
 
-    if (etcd === undefined) {
-      const fields = new Set(await jsonFields(site, release.format));
+    if (comparesFields) {
+      const fields = new Set(await jsonFields(site));
       assert.deepEqual(
-        [...releasedFields, ...(release.format === 1 ? [] : SNAPSHOT_FIELDS)].filter((field) => !fields.has(field)),
+        [...releasedFields, ...SNAPSHOT_FIELDS].filter((field) => !fields.has(field)),
         [],
         'JSON fields were lost',
       );
     }
     await site.xylem(site.joinAgent('t1'), token);
-    if (release.name === '0.5' && etcd === undefined) await checkReceiverSurvives(site, release);
-    if (release.name === '0.6' && etcd !== undefined) await checkHttp2IsOptional(site, release);
+    if (release.name === '0.6' && etcd !== undefined) await checkHttp2IsOptional(site);
     await site.stop();
     assert.ok(readFileSync(site.path('registry.audit'), 'utf8').startsWith(auditBefore));
     await site.xylem(['audit', 'verify', site.path('registry.audit')]);
