@@ -57,6 +57,10 @@ export class AdminClient {
     await this.#channel.unary(AdminService.putUser, { ...request, ...secrets }, WAIT_MS);
   }
 
+  checkPolicy(request: Omit<admin.CheckPolicyRequest, 'groups'>): Promise<admin.CheckPolicyResponse> {
+    return this.#channel.unary(AdminService.checkPolicy, { ...request, groups: [] }, WAIT_MS);
+  }
+
   close(): void {
     this.#channel.close();
     this.#tls.close();
