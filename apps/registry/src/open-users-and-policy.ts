@@ -11,7 +11,6 @@ import type { RegistrySettings } from './config.ts';
 import { ActivePolicy } from './access/policy/active-policy.ts';
 import { checkNoInheritance } from './access/policy/name-reuse.ts';
 import { FactorStore } from './accounts/mfa/factors.ts';
-import { guardPasswords } from './accounts/mfa/password-guard.ts';
 import { InvitationService } from './accounts/users/invitations.ts';
 import { OwnCredentials } from './accounts/users/own-credentials.ts';
 import { PasswordHasher } from './accounts/users/passwords.ts';
@@ -113,7 +112,6 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
     outbox: receivers.outbox,
   });
   const factors = new FactorStore({ store: records, users, audit, now });
-  const stopGuard = guardPasswords({ mirror: records.mirror, users, factors, activePolicy });
   const services = {
     users,
     directory,
@@ -139,7 +137,6 @@ export function openUsersAndPolicy(options: UsersAndPolicyOptions): OpenedUsersA
     },
     close() {
       closed.abort();
-      stopGuard();
       directory.close();
       requests.close();
       receivers.close();

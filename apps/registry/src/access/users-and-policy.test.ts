@@ -338,17 +338,13 @@ describe('a deny rule for an SSO group', () => {
   });
 });
 
-test('a user record with new kinds of names stays valid for a 0.2 registry', async (t) => {
-  const { users, store } = await openBench(t, { name: 'embedded store', open: embedded });
-  const [name, groups] = ["o'brien@example.com", ['CN=Ops,OU=G', 'R&D', 'contractors', 'ü'.repeat(46)]];
+test('a user can have any valid group, except one that spells the encoding of another', async (t) => {
+  const { users } = await openBench(t, { name: 'embedded store', open: embedded });
+  const [name, groups] = ["o'brien@example.com", ['CN=Ops,OU=G', 'R&D', 'contractors', 'ü'.repeat(512)]];
   await users.put({ ...ALICE, name, groups }, ADMIN);
   const { record } = await users.find(name);
   assert.deepEqual([record?.name, record?.groups], [name, groups]);
-  const stored = await store.read(userKey(name), (text) => JSON.parse(text) as { name: string; groups: string[] });
-  assert.match(stored.record?.name ?? '', /^[a-z0-9._@-]{1,128}$/);
-  for (const group of stored.record?.groups ?? ['']) assert.match(group, /^[A-Za-z0-9._@/+: -]{1,128}$/);
-  const long = users.put({ ...ALICE, groups: ['ü'.repeat(47)] }, ADMIN);
-  await assert.rejects(long, isAccess('invalid', /list the user under groups in the policy/));
+  await assert.rejects(users.put({ ...ALICE, groups: ['b64:UiZE'] }, ADMIN), isAccess('invalid', /is reserved/));
 });
 
 test('A50: users cannot publish at the host name of the web UI or of an app', async (t) => {

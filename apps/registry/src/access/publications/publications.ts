@@ -383,7 +383,7 @@ export function parsePublishedTarget(to: string): Target {
   if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
   const { leaf, node, port } = parsed.target;
   if (port === 0) throw new RegistryRequestError('invalid', `a port is required, for example ${node}.${leaf}:80`);
-  // Reject DNS names, because 0.2 registries cannot read a user record whose published node name contains a dot.
+  // Reject DNS names, because a registry of 0.8 cannot read a user record whose published node name contains a dot.
   if (node.includes('.'))
     throw new RegistryRequestError('invalid', `cannot publish the DNS name ${node}; list it as a node of the agent`);
   return parsed.target;

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeUser, encodeUser } from '../../store/records/user-record.ts';
 import { encodePublications } from './wire.ts';
 
 const key = (name, sinceMs, more = {}) => ({ name, hash: 'a'.repeat(64), sinceMs, expiresAtMs: 9, ...more });
@@ -15,25 +14,23 @@ const published = [
   { at: 'home.example', sources, keys: [key('link', 1)] },
   { at: 'safe.example', sources, passthrough: true },
 ].map((one) => ({ ...one, leaf: 'berlin', node: 'web', port: 80, sinceMs: 1 }));
-const user = { name: 'ann', groups: [], published, disabled: false, changedBy: '', changedAtMs: 0 };
 
-test('the fields that releases 0.5 and 0.6 read hold nothing whose restriction they would ignore', () => {
-  for (const encoded of [JSON.parse(encodeUser(user)), encodePublications(published)]) {
-    assert.deepEqual(
-      encoded.published.map(({ at }) => at),
-      ['53/udp'],
-    );
-    assert.deepEqual(
-      encoded.keyedHosts.flatMap(({ keys }) => keys.map(({ name }) => name)),
-      ['guest'],
-    );
-    assert.deepEqual(
-      [...encoded.keyedHosts, ...encoded.appKeys].flatMap(({ keys, pathKeys = [] }) =>
-        [...keys, ...pathKeys].map(({ name }) => name),
-      ),
-      ['guest', 'hook', 'link'],
-    );
-    assert.equal(encoded.passthroughHosts.length, 1);
-  }
-  assert.deepEqual(decodeUser(encodeUser(user)).published, published);
+test('a root proxy gets each restricted publication and key in the list for its restriction', () => {
+  const encoded = encodePublications(published);
+  assert.deepEqual(
+    encoded.published.map(({ at }) => at),
+    ['53/udp'],
+  );
+  assert.deepEqual(
+    encoded.keyedHosts.flatMap(({ keys }) => keys.map(({ name }) => name)),
+    ['guest'],
+  );
+  assert.deepEqual(
+    [...encoded.keyedHosts, ...encoded.appKeys].flatMap(({ keys, pathKeys = [] }) =>
+      [...keys, ...pathKeys].map(({ name }) => name),
+    ),
+    ['guest', 'hook', 'link'],
+  );
+  assert.equal(encoded.passthroughHosts.length, 1);
+  assert.equal(encoded.limitedPublications.length, 3);
 });

@@ -1,10 +1,33 @@
+import { findSharedAppHost } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { UserPublication } from '../policy/active-policy.ts';
-import { splitByRestriction } from '../../store/records/user-record.ts';
 
-export function encodePublications(
+type PublicationList = 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications';
+type SeparateKeys = Partial<Record<'pathKeys' | 'limitedKeys', UserPublication['keys']>>;
+
+/**
+ * Splits publications into one list per kind of restriction, because a root proxy serves everything in
+ * `published` to anyone. One that does not know a list ignores its publications or keys.
+ */
+function splitByRestriction(
   all: readonly UserPublication[],
-): Pick<wire.Security, 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications'> {
+): Partial<Record<PublicationList, (UserPublication & SeparateKeys)[]>> {
+  const split = all.map((one) => {
+    if (one.keys === undefined || one.sources !== undefined) return one;
+    const lists = Object.groupBy(one.keys, (key) => {
+      if ((key.sources ?? key.isCertificate ?? key.isPublic) !== undefined) return 'limitedKeys';
+      return key.pathPrefix === undefined ? 'keys' : 'pathKeys';
+    });
+    return { ...one, ...lists, keys: lists.keys ?? [] };
+  });
+  return Object.groupBy(split, ({ at, keys, passthrough, sources: networks }): PublicationList => {
+    if (networks !== undefined) return 'limitedPublications';
+    if (keys === undefined) return passthrough === true ? 'passthroughHosts' : 'published';
+    return findSharedAppHost(at) === undefined ? 'keyedHosts' : 'appKeys';
+  });
+}
+
+export function encodePublications(all: readonly UserPublication[]): Pick<wire.Security, PublicationList> {
   const {
     published = [],
     keyedHosts = [],

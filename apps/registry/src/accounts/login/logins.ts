@@ -398,10 +398,10 @@ export class LoginService {
     await this.#waitUntilUsable(user);
     const { enrolments, users } = this.#deps;
     const enrolled = await enrolments.issueUser(read, request, address).catch(async (error: unknown) => {
-      // `guardPasswords` may have rewritten the user record concurrently. Read it again instead of failing the login,
-      // because the user's one-time code has already been consumed.
+      // A registry of 0.8 rewrites a user's record, with the same content, when it finds that the user needs a second
+      // factor. Read it again instead of failing the login, because the user's one-time code has already been consumed.
       const again = await users.find(user).catch(() => undefined);
-      if (again?.record === undefined || !differsOnlyInMfaMark(record, again.record)) throw error;
+      if (again === undefined || !isRewrite(read, again)) throw error;
       return enrolments.issueUser(again, request, address);
     });
     return { user, enrolled, accessToken: this.#accessToken(user, enrolled.certificate.issuedAtMs) };
@@ -498,8 +498,8 @@ export function openLogins(options: LoginOptions): LoginService {
   return new LoginService({ ...deps, oidc: relyingParty });
 }
 
-function differsOnlyInMfaMark(before: UserRecord, after: UserRecord): boolean {
-  const unmarked = (record: UserRecord): object => ({ ...record, password: { ...record.password, needsMfa: false } });
-  const isMarked = ({ password }: UserRecord): boolean => password?.needsMfa === true;
-  return isMarked(before) !== isMarked(after) && isDeepStrictEqual(unmarked(before), unmarked(after));
+/** Whether the record was written again without a change. The order of publications depends on the writer. */
+function isRewrite(before: VersionedRecord<UserRecord>, after: VersionedRecord<UserRecord>): boolean {
+  const content = ({ record }: typeof before): unknown => record && { ...record, published: new Set(record.published) };
+  return before.modRevision !== after.modRevision && isDeepStrictEqual(content(before), content(after));
 }

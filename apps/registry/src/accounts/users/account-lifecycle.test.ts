@@ -48,7 +48,6 @@ async function openRegistry(t: TestContext, store: RecordStore) {
   const enrol = async (user: string) => {
     const { ticket, enrolment } = (await startLogin(user)).mfa;
     const loggedIn = await send(MFA_PATH, { ticket, code: new TOTP({ secret: enrolment.secret }).generate() });
-    // `guardPasswords` rewrites the user record at about this time. The login must still succeed.
     assert.equal(loggedIn.error, undefined);
     return loggedIn;
   };

@@ -1,4 +1,4 @@
-import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isBasicGroupName, isGroupName } from '@xylem/base';
+import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isGroupName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
@@ -18,7 +18,8 @@ import type { UserRevocation, UserTransaction, UserView } from './user-transacti
 import { describeWithdrawals } from './user-withdrawals.ts';
 import { DISABLING_REASON, REMOVAL_REASON } from '../../store/records/user-state-record.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
-import { MAX_ENCODED_GROUP_BYTES, RESERVED_NAMES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
+import { decodeGroup } from '../../store/records/migration/user-encodings.ts';
+import { RESERVED_NAMES, decodeUser, extractSshKey } from '../../store/records/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../../store/records/user-record.ts';
 import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
@@ -424,11 +425,12 @@ function checkGroups(groups: readonly string[]): void {
 
 export function checkAssignableGroups(groups: readonly string[]): void {
   checkGroups(groups);
-  const long = groups.find((group) => !isBasicGroupName(group) && Buffer.byteLength(group) > MAX_ENCODED_GROUP_BYTES);
-  if (long === undefined) return;
+  const ambiguous = groups.find((group) => decodeGroup(group) !== group);
+  if (ambiguous === undefined) return;
   throw new RegistryRequestError(
     'invalid',
-    `group name ${JSON.stringify(long)} is too long for a user record (${MAX_ENCODED_GROUP_BYTES} bytes); list the user under groups in the policy instead`,
+    `group name ${JSON.stringify(ambiguous)} is reserved, because a user record encodes another name that way`,
+    'choose a name that does not start with "b64:"',
   );
 }
 

@@ -1,28 +1,14 @@
-import {
-  escapeUserName,
-  isBasicGroupName,
-  isGroupName,
-  isName,
-  isPort,
-  isUserName,
-  unescapeUserName,
-} from '@xylem/base';
+import { isGroupName, isName, isPort, isUserName } from '@xylem/base';
 import * as z from 'zod';
-import { findSharedAppHost } from '@xylem/policy';
 import { jsonDecoder } from '../collection.ts';
+import { toPlainUser } from './migration/user-encodings.ts';
 import type { PolicyUser } from '@xylem/policy';
 
-const ENCODED_GROUP = 'b64:';
-/** The longest group name whose encoded form is a valid 0.2 group name. */
-export const MAX_ENCODED_GROUP_BYTES = 93;
 /** Every release treats a user record with more publications as invalid. */
 export const MAX_PUBLISHED = 32;
 
 /** Placeholder for the password hash until the user has chosen a password. No password matches it. */
 export const UNUSABLE_HASH = '!';
-
-/** Prefix added to a stored password hash while the user needs a second factor. See `guardPasswords`. */
-const NEEDS_MFA = 'mfa:';
 
 const text = z.string();
 const instant = z.int().nonnegative();
@@ -36,10 +22,6 @@ const passwordHash = z.object({
   r: z.int().min(1).max(32),
   p: z.int().min(1).max(16),
 });
-
-const storedPassword = passwordHash.transform((stored): PasswordHash =>
-  stored.hash.startsWith(NEEDS_MFA) ? { ...stored, hash: stored.hash.slice(NEEDS_MFA.length), needsMfa: true } : stored,
-);
 
 const external = z.object({
   /** The OpenID provider, and the user's stable identifier at that provider. */
@@ -115,9 +97,9 @@ const invitation = z.object({
 });
 
 const userRecord = z.object({
-  name: text.transform(unescapeUserName).refine(isUserName),
-  groups: z.array(text.transform(decodeGroup).refine(isGroupName)).max(256),
-  password: storedPassword.optional(),
+  name: text.refine(isUserName),
+  groups: z.array(text.refine(isGroupName)).max(256),
+  password: passwordHash.optional(),
   external: external.optional(),
   /** Public keys in `authorized_keys` format, for logins with a standard SSH client. */
   sshKeys: z.array(text.max(2_048)).max(32).default([]),
@@ -137,33 +119,8 @@ const userRecord = z.object({
   changedAtMs: instant,
 });
 
-const keyedHosts = z.array(
-  published
-    .extend({
-      keys: z.array(publicationKey),
-      pathKeys: z.array(publicationKey).default([]),
-      limitedKeys: z.array(publicationKey).default([]),
-    })
-    .transform(({ keys, pathKeys, limitedKeys, ...host }) => ({
-      ...host,
-      keys: [...keys, ...pathKeys, ...limitedKeys].sort((a, b) => a.sinceMs - b.sinceMs),
-    })),
-);
-
-const storedUser = userRecord
-  .extend({
-    keyedHosts: keyedHosts.default([]),
-    appKeys: keyedHosts.default([]),
-    passthroughHosts: z.array(published).default([]),
-    limitedPublications: z.array(published).default([]),
-  })
-  .transform(({ keyedHosts: keyed, appKeys, passthroughHosts, limitedPublications, ...user }) => ({
-    ...user,
-    published: [...user.published, ...keyed, ...appKeys, ...passthroughHosts, ...limitedPublications],
-  }));
-
 /** A stored scrypt hash and its parameters. It is never sent to clients. */
-export type PasswordHash = z.output<typeof passwordHash> & { readonly needsMfa?: boolean };
+export type PasswordHash = z.output<typeof passwordHash>;
 
 /** A WebAuthn credential for signing in to the web UI without a password. */
 export type Passkey = z.output<typeof passkey>;
@@ -177,62 +134,12 @@ export type Invitation = z.output<typeof invitation>;
 /** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;
 
-type PublicationList = 'published' | 'keyedHosts' | 'appKeys' | 'passthroughHosts' | 'limitedPublications';
-type SeparateKeys = Partial<Record<'pathKeys' | 'limitedKeys', PublicationRecord['keys']>>;
-
-/**
- * Splits publications into one list per kind of restriction, for the store and for root proxies. A release that does
- * not support a restriction then ignores the publication or key, instead of serving it unrestricted.
- */
-export function splitByRestriction<Publication extends PublicationRecord>(
-  all: readonly Publication[],
-): Partial<Record<PublicationList, (Publication & SeparateKeys)[]>> {
-  const split = all.map((one) => {
-    if (one.keys === undefined || one.sources !== undefined) return one;
-    const lists = Object.groupBy(one.keys, (key) => {
-      if ((key.sources ?? key.isCertificate ?? key.isPublic) !== undefined) return 'limitedKeys';
-      return key.pathPrefix === undefined ? 'keys' : 'pathKeys';
-    });
-    return { ...one, ...lists, keys: lists.keys ?? [] };
-  });
-  return Object.groupBy(split, ({ at, keys, passthrough, sources: networks }): PublicationList => {
-    if (networks !== undefined) return 'limitedPublications';
-    if (keys === undefined) return passthrough === true ? 'passthroughHosts' : 'published';
-    return findSharedAppHost(at) === undefined ? 'keyedHosts' : 'appKeys';
-  });
-}
-
-/** Encodes a user, escaping names so that a 0.2 registry on the same store preserves the record and its groups. */
 export function encodeUser(record: UserRecord): string {
-  const password = record.password && encodePassword(record.password);
-  return JSON.stringify({
-    ...record,
-    name: escapeUserName(record.name),
-    groups: record.groups.map(encodeGroup),
-    password,
-    published: [],
-    ...splitByRestriction(record.published),
-  });
-}
-
-function encodePassword({ needsMfa, ...password }: PasswordHash): PasswordHash {
-  return needsMfa === true ? { ...password, hash: `${NEEDS_MFA}${password.hash}` } : password;
-}
-
-function encodeGroup(group: string): string {
-  return isBasicGroupName(group)
-    ? group
-    : `${ENCODED_GROUP}${Buffer.from(group).toString('base64').replaceAll('=', '')}`;
-}
-
-function decodeGroup(stored: string): string {
-  if (!stored.startsWith(ENCODED_GROUP)) return stored;
-  const group = Buffer.from(stored.slice(ENCODED_GROUP.length), 'base64').toString();
-  return isGroupName(group) && encodeGroup(group) === stored ? group : stored;
+  return JSON.stringify(record);
 }
 
 /** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
-export const decodeUser = jsonDecoder<UserRecord>(storedUser);
+export const decodeUser = jsonDecoder<UserRecord>(toPlainUser.pipe(userRecord));
 
 /** Returns the SSO groups that have expired or were withdrawn. */
 export function listLapsedGroups({ external: signOn }: UserRecord, nowMs: number): readonly string[] {
