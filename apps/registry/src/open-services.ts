@@ -339,7 +339,6 @@ function openUpdates(
       isOnHold: store.mirror.get(HOLD_KEY) !== undefined || undefined,
     }),
     labels: () => activePolicy.rules.policy.siteLabels,
-    rules: () => activePolicy.rules.policy.rules,
     isDeactivated: (identity) => callers.isDeactivated(identity),
     browserKeys,
     flushPolicy: () => activePolicy.flush(),
@@ -426,23 +425,16 @@ function startAcme(
   return certificates;
 }
 
-/**
- * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
- * has been set the text is empty, which denies everything.
- */
+/** Encodes the active policy for root proxies. */
 function encodePolicy(activePolicy: ActivePolicy, { appPins, http2 }: AppStores): SecurityPolicyFields {
-  const { version, distributed, userLogins, canonical, temporaryRules, labelRules, appsWithOptions, groups } =
-    activePolicy.rules;
+  const { version, distributed, userLogins, appsWithOptions, groups } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),
     isRolledBack: activePolicy.isHeld || undefined,
-    policy: version === 0 ? '' : canonical,
     rules: distributed,
     userLoginsDigest: createHash('sha256')
       .update(JSON.stringify([...userLogins]))
       .digest('base64'),
-    temporaryRules,
-    labelRules,
     appsWithOptions,
     appPins: appPins.list(),
     http2: http2.current,

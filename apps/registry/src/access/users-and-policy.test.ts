@@ -3,7 +3,7 @@ import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { REVOCATIONS_PREFIX, decodeRevocation, userKey } from '@xylem/pki';
-import { evaluatePolicy, readCanonicalPolicy } from '@xylem/policy';
+import { decodeDistributedPolicy, evaluatePolicy } from '@xylem/policy';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { openRegistryStore } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -318,8 +318,8 @@ describe('a deny rule for an SSO group', () => {
     await bench.policies.set(policy(group), 0, ADMIN);
     await bench.until(({ version }) => version === 1);
     // Evaluate the policy as a root proxy does.
-    const { canonical, groups } = bench.activePolicy.rules;
-    const distributed = readCanonicalPolicy(canonical);
+    const { distributed: text, groups } = bench.activePolicy.rules;
+    const distributed = decodeDistributedPolicy(text);
     assert.ok(distributed);
     const question = { user: 'ben', groups: groups.get('ben') ?? [], leaf: 'berlin', port: 22 };
     return ['db', 'web', 'wiki'].filter((node) => evaluatePolicy(distributed, { ...question, node }).allowed);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { canonicalPolicy, readPolicy } from '@xylem/policy';
+import { encodeDistributedPolicy, readPolicy } from '@xylem/policy';
 import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import type { registry as wire } from '@xylem/wire/registry';
 import { OPEN_POLICY } from '../testing/policies.ts';
@@ -10,11 +10,10 @@ import { StatementCache } from './statement-cache.ts';
 function told(yaml: string, revision = 1n): wire.Security {
   const outcome = readPolicy(yaml);
   assert.ok(outcome.ok);
-  const policy = canonicalPolicy(outcome.policy);
   return {
     revision,
     policyVersion: revision,
-    policy,
+    rules: encodeDistributedPolicy(outcome.policy),
     groups: [],
     published: [],
     appsWithOptions: '',
@@ -45,10 +44,10 @@ describe('DialAuthorizer', () => {
     const problems: string[] = [];
     const authorizer = new DialAuthorizer((detail) => problems.push(detail));
     authorizer.update(told(OPEN_POLICY));
-    authorizer.update({ ...told(OPEN_POLICY, 2n), policy: '{"rules": []} ' });
+    authorizer.update({ ...told(OPEN_POLICY, 2n), rules: '{"rules": []}' });
     assert.match(authorizer.denial(DIAL) ?? '', /cannot read the policy/);
     assert.equal(problems.length, 1);
-    authorizer.update({ ...told(OPEN_POLICY, 3n), policy: '', policyVersion: 0n });
+    authorizer.update({ ...told(OPEN_POLICY, 3n), rules: undefined, policyVersion: 0n });
     assert.match(authorizer.denial(DIAL) ?? '', /no rule of the policy allows/);
   });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy, readPolicy } from '@xylem/policy';
+import { encodeDistributedPolicy, readPolicy } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { LabelUpdateAssembler } from './label-updates.ts';
 import { LeafPolicyTracker } from './leaf-policy-changes.ts';
@@ -47,8 +47,7 @@ test('a label change affects only the leaf clusters whose rules it changes', () 
   tracker.record(1, {
     revision: 1n,
     policyVersion: 1n,
-    policy: '',
-    labelRules: canonicalPolicy(read.policy),
+    rules: encodeDistributedPolicy(read.policy),
     groups: [],
   });
   assert.deepEqual(affected(update(2, { tokyo: 'env=test' })), []);

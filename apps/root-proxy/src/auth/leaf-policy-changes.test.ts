@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { eventually } from '@xylem/testkit/eventually';
 import * as fc from 'fast-check';
-import { canonicalPolicy, encodeMfaRules, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
+import { encodeDistributedPolicy, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { findAffectedLeaves, LeafPolicyTracker } from './leaf-policy-changes.ts';
 import type { LeafPolicyInputs } from './leaf-policy-changes.ts';
@@ -61,9 +61,9 @@ test('every leaf cluster is affected by a global setting, a skipped version or a
 
 test('updates are compared within a registry session, and only if both are readable', () => {
   const tracker = new LeafPolicyTracker();
-  const affected = (session: number, mfaMs: number, temporaryRules = ''): readonly string[] => {
-    const policy = canonicalPolicy(encodeMfaRules(inputs([rule('db', ['berlin'], { mfaMs })]).policy));
-    tracker.record(session, { revision: 1n, policyVersion: 1n, policy, temporaryRules, groups: [] });
+  const affected = (session: number, mfaMs: number, text?: string): readonly string[] => {
+    const rules = text ?? encodeDistributedPolicy(inputs([rule('db', ['berlin'], { mfaMs })]).policy);
+    tracker.record(session, { revision: 1n, policyVersion: 1n, rules, groups: [] });
     return LEAVES.filter(tracker.findAffected());
   };
   assert.deepEqual(affected(1, 600_000), LEAVES);

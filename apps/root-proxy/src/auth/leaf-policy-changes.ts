@@ -1,12 +1,11 @@
 /** Determines which leaf policies a change invalidates, so that registries do not have to sign all of them again. */
 import { isDeepStrictEqual } from 'node:util';
-import { formatTarget, unescapeUserName } from '@xylem/base';
+import { formatTarget } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import { decodeAppsWithOptions, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { readReceivedPolicy } from '@xylem/proxy/auth/received-policy';
-import type { PolicyTexts } from '@xylem/proxy/auth/received-policy';
 
 /** The rules and memberships from which a registry builds leaf policies. */
 export interface LeafPolicyInputs {
@@ -28,8 +27,7 @@ export function isListedInLeafPolicies({ identity }: { readonly identity: string
   return !identity.startsWith('leaf/');
 }
 
-type PolicyUpdate = PolicyTexts &
-  Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'> &
+type PolicyUpdate = Pick<wire.Security, 'revision' | 'policyVersion' | 'rules' | 'groups' | 'userLoginsDigest'> &
   Partial<Pick<wire.Security, 'appsWithOptions'>>;
 
 /** Tracks the policy updates that registries send, and compares each update with the previous one. */
@@ -79,12 +77,12 @@ export class LeafPolicyTracker {
   }
 
   #read(update: PolicyUpdate): LeafPolicyInputs | undefined {
-    const { policy, problems } = readReceivedPolicy(update);
-    if (policy === undefined || problems.length > 0) return undefined;
+    const policy = readReceivedPolicy(update.rules);
+    if (policy === undefined) return undefined;
     return {
       version: Number(update.policyVersion),
       policy: { ...policy, siteLabels: this.#siteLabels },
-      groups: new Map(update.groups.map((entry) => [unescapeUserName(entry.user), entry.groups])),
+      groups: new Map(update.groups.map((entry) => [entry.user, entry.groups])),
       userLoginsDigest: update.userLoginsDigest,
       appsWithOptions: update.appsWithOptions,
     };

@@ -8,7 +8,7 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
-import { canonicalPolicy } from '@xylem/policy';
+import { formatSubject, formatTargetPattern } from '@xylem/policy';
 import type { Policy, Rule, Subject, TargetPattern } from '@xylem/policy';
 import { WAIT_MS } from '@xylem/testkit/deadlines';
 import { eventually } from '@xylem/testkit/eventually';
@@ -71,12 +71,14 @@ function own(index: number, name: string): string {
   return `s${index}-${name}`;
 }
 
-function ownRule(each: Rule, index: number): Rule {
+function ownRule({ name, effect, subjects, leaves, targets }: Rule, index: number): object {
   return {
-    ...each,
-    name: own(index, each.name),
-    leaves: each.leaves.map((pattern) => own(index, pattern)),
-    subjects: each.subjects.map((one) => (one.kind === 'group' ? { ...one, group: own(index, one.group) } : one)),
+    name: own(index, name),
+    [effect]: subjects.map((one) =>
+      formatSubject(one.kind === 'group' ? { ...one, group: own(index, one.group) } : one),
+    ),
+    sites: leaves.map((pattern) => own(index, pattern)),
+    nodes: targets.map(formatTargetPattern),
   };
 }
 
@@ -103,13 +105,11 @@ describe('policy check and the CONNECT proxy', () => {
   });
 
   async function set(together: readonly Random[], version: number): Promise<void> {
-    const yaml = canonicalPolicy({
-      groups: new Map(
+    const yaml = JSON.stringify({
+      groups: Object.fromEntries(
         together.flatMap((policy, index) => [...policy.groups].map(([name, of]) => [own(index, name), of])),
       ),
-      admins: [],
       rules: together.flatMap((policy, index) => policy.rules.map((each) => ownRule(each, index))),
-      cutOpenConnections: true,
     });
     const request = { yaml, expectedVersion: BigInt(version - 1), checkOnly: false, allowShorter: true };
     const { problems } = await admin.unary(AdminService.setPolicy, request, WAIT_MS);

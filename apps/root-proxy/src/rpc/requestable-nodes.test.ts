@@ -14,7 +14,7 @@ const { policy } = readPolicy(`rules:
 
 test('A189: lists only the ports that the user could reach after an approval', () => {
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
-  const texts = { policy: '', rules: encodeDistributedPolicy(policy) };
+  const texts = { rules: encodeDistributedPolicy(policy) };
   authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [] });
   const nodes = ['web', 'vault', 'db'].map((name) => ({ name, ports: [22, 80] }));
   const empty = { leaves: [], absent: [], rootProxies: [] };
@@ -39,7 +39,7 @@ test('says which ports are temporary, and lists an extension in place of its req
 `).policy;
   const approved = rules.map((rule) => ({ ...rule, name: rule.name.replace('approved-', 'request-') }));
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
-  const texts = { policy: '', rules: encodeDistributedPolicy({ ...policy, rules: approved }) };
+  const texts = { rules: encodeDistributedPolicy({ ...policy, rules: approved }) };
   const approvedRequests = [
     { id: 'abcdefabcd', originalId: '0123456789', rule: 'on-call', reason: '', approvedBy: '' },
   ];
@@ -61,7 +61,7 @@ test('says when an account or a network ends, unless another rule continues it',
   - { name: visit, nodes: [web, db], networks: [10.0.0.0/8], logins: [deploy, root], ${until} }
 `);
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
-  const texts = { policy: '', rules: encodeDistributedPolicy(expiring) };
+  const texts = { rules: encodeDistributedPolicy(expiring) };
   authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [] });
   const nodes = ['web', 'db'].map((name) => ({ name, ports: [22] }));
   const networks = { entries: ['10.1.0.0/24', '10.2.0.0/24'].map((pattern) => ({ pattern, ports: ['22'] })) };
@@ -76,7 +76,7 @@ test('says when an account or a network ends, unless another rule continues it',
 
 test('counts the requests that wait for an approver, except their own', () => {
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
-  const texts = { policy: '', rules: encodeDistributedPolicy(policy) };
+  const texts = { rules: encodeDistributedPolicy(policy) };
   const pendingRequests = ['alice', 'carol'].map((user) => ({ user, rules: ['on-call'] }));
   authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [], pendingRequests });
   assert.equal(authorizer.overview.countWaitingRequests('carol'), 1);
@@ -92,7 +92,7 @@ rules:
   - { name: never, deny: [eve], sites: [berlin], nodes: [web] }
 `);
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
-  const texts = { policy: '', rules: encodeDistributedPolicy(withApp) };
+  const texts = { rules: encodeDistributedPolicy(withApp) };
   authorizer.update({ ...texts, revision: 1n, policyVersion: 1n, groups: [], published: [] });
   const list = (user: string, leaf = 'berlin', isDelegated = false) => {
     const listed = { leaves: [{ leaf, nodes: [] }], absent: [], rootProxies: [] };

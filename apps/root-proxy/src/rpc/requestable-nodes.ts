@@ -1,5 +1,5 @@
 /** Lists the nodes with ports that a user can reach only through an access request, or only for a limited time. */
-import { formatLabels, getNodeLabels, isExtendedLabel } from '@xylem/policy/labels';
+import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
@@ -145,13 +145,11 @@ function listRequestableNodes(
       );
       return [...Map.groupBy(found, ({ isReachable }) => isReachable)].map(([isReachable, byPort]) => {
         const rules = byPort.flatMap((each) => each.rules);
-        const labels = formatLabels(getNodeLabels(authorizer.labels?.get(leaf), name));
         return {
           leaf,
           name,
           ports: byPort.map(({ port }) => port),
-          labels: labels.filter((label) => !isExtendedLabel(label)),
-          ...(labels.some(isExtendedLabel) && { extendedLabels: { pairs: labels.filter(isExtendedLabel) } }),
+          labels: formatLabels(getNodeLabels(authorizer.labels?.get(leaf), name)),
           rules: [...new Set(rules.map((rule) => rule.name))].sort(),
           maxDurationMs: BigInt(Math.max(...rules.map(({ requestable }) => requestable.maxDurationMs))),
           isOffline: index >= leaves.length,

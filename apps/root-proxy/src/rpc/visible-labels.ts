@@ -1,7 +1,7 @@
 /** Adds trusted labels to listings. A user sees only the labels of the leaf clusters and nodes that are listed. */
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { encodeSiteLabels, withoutExtendedLabels } from '@xylem/policy/labels';
+import { encodeSiteLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap, SiteLabels } from '@xylem/policy/labels';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
@@ -34,12 +34,7 @@ export function withListedLabels(
   const sites = [...byLeaf].flatMap(
     ([leaf, entries]) => selectListed(all, { leaf, nodes: entries.flatMap(({ nodes }) => nodes) }) ?? [],
   );
-  const extended = sites.filter((site) => withoutExtendedLabels(site) !== site).map(encodeSiteLabels);
-  const response = {
-    ...list,
-    labels: { sites: sites.map(withoutExtendedLabels).map(encodeSiteLabels) },
-    ...(extended.length > 0 && { extendedLabels: { sites: extended } }),
-  };
+  const response = { ...list, labels: { sites: sites.map(encodeSiteLabels) } };
   if (sites.length === 0 || access.ListNodesResponse.encode(response).finish().length <= MAX_ANSWER_BYTES)
     return response;
   throw new StatusError(

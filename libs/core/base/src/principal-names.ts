@@ -2,7 +2,7 @@
 
 const MAX_USER_LENGTH = 128;
 const MAX_GROUP_LENGTH = 512;
-/** Matches the user names that releases 0.1 and 0.2 accept. */
+/** Matches the user names that need no escaping. */
 const BASIC_USER = /^[a-z0-9._@-]+$/;
 const BASIC_GROUP = /^(?!__)[A-Za-z0-9._@/+: -]{1,128}$/;
 /**
@@ -36,13 +36,7 @@ export function normalizeUserName(text: string): string | undefined {
   return isUserName(name) ? name : undefined;
 }
 
-/**
- * Escapes a user name so that it contains only characters that release 0.2 accepts. User records and the canonical
- * policy store the escaped form.
- *
- * Without escaping, a 0.2 component would drop the user's record, including the groups that deny rules match, or
- * reject the whole policy because of one group member's name.
- */
+/** Escapes `'` and `+` in a user name. Store keys and the groups of a distributed policy use the escaped form. */
 export function escapeUserName(name: string): string {
   if (BASIC_USER.test(name)) return name;
   return ESCAPED_PREFIX + name.replaceAll(/['+_]/g, (character) => `_${character.charCodeAt(0).toString(16)}`);
@@ -73,7 +67,7 @@ export function normalizeGroupName(text: string): string | undefined {
     : name;
 }
 
-/** Whether release 0.2 accepts this group name. */
+/** Whether every release stores this group name as it is. */
 export function isBasicGroupName(name: string): boolean {
   return BASIC_GROUP.test(name);
 }

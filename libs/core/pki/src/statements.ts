@@ -5,7 +5,6 @@
 
 export { CLAIM_ENCODERS, CLAIM_SCHEMAS } from './statements/claims.ts';
 export { membershipDigest } from './statements/digest.ts';
-export { decodeExpiringRules, encodeExpiringRules } from './compat/expiring-rules.ts';
 export { applyStatementPatch, createStatementPatch } from './statements/patch.ts';
 export { loadRegistrySigningKey } from './statements/registry-key.ts';
 export type { StatementKey } from './statements/registry-key.ts';

@@ -1,10 +1,9 @@
 /**
- * The access policy. `file/` parses and validates the YAML document and produces its canonical form. `rules/` decides
+ * The access policy. `file/` parses and validates the YAML document and encodes it for distribution. `rules/` decides
  * whether a user may reach a target, and explains the decision. Nothing here performs I/O.
  */
 
 export { APP_KEYS, appSchema, decodeAppsWithOptions, encodeAppsWithOptions, hasOwnScheme } from './file/apps.ts';
-export { canonicalPolicy } from './file/canonical.ts';
 export { decodeDistributedPolicy, encodeDistributedPolicy } from './file/distribution.ts';
 export { PolicyDocument } from './file/document.ts';
 export type { YamlValue } from './file/document.ts';
@@ -18,22 +17,14 @@ export {
 } from './file/grammar.ts';
 export { describeClientLosses, describeLosses, displacesPublication } from './diff/losses.ts';
 export type { AppsChange, PublicationSummary } from './diff/losses.ts';
-export {
-  findBlankPolicyProblem,
-  formatPolicyProblem,
-  readCanonicalPolicy,
-  readNewPolicy,
-  readPolicy,
-} from './file/read-policy.ts';
+export { findBlankPolicyProblem, formatPolicyProblem, readNewPolicy, readPolicy } from './file/read-policy.ts';
 export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.ts';
 export { HIDDEN_HEADER_VALUE, findRedactedHeaders, redactPolicyText, replaceHeaderValues } from './file/redaction.ts';
 export type { RequestHeader } from './file/redaction.ts';
-export { POLICY_LIMITS, policySchema, ruleSchema } from './file/schema.ts';
-export { applyTextEdits, listPortableForms, UNDO_FIELDS } from './compat/portable-text.ts';
+export { POLICY_LIMITS, ruleSchema } from './file/schema.ts';
+export { withoutPlainIdentityHeaders } from './file/stored-text.ts';
+export { applyTextEdits } from './file/text-edits.ts';
 export { MAX_CHECKED_UPSTREAMS, findDialledApp, listCheckedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';
-export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
-export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
-export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
@@ -44,7 +35,6 @@ export {
   APP_RULES,
   CAPABILITIES,
   STATEMENT_UPDATES,
-  EXTENDED_NAMES,
   readsRuleRequirements,
   RULE_REQUIREMENTS,
 } from './rules/capabilities.ts';
@@ -67,14 +57,7 @@ export {
 } from './rules/decide.ts';
 export { readDenialReason, toDenial } from './rules/denial.ts';
 export type { Denial, DenialReason } from './rules/denial.ts';
-export {
-  findNextExpiry,
-  formatAccessDuration,
-  formatAccessEnd,
-  formatExpiry,
-  hasRuleExpired,
-  isTemporaryRule,
-} from './rules/expiry.ts';
+export { findNextExpiry, formatAccessDuration, formatAccessEnd, formatExpiry, hasRuleExpired } from './rules/expiry.ts';
 export {
   evaluateGrant,
   findPrivilegeExpiry,
@@ -89,7 +72,6 @@ export type { AgentOffer } from './rules/closed-names.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport, HostPort } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
-export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
 export { findMfaDenial, MFA_REMEDY, requiresMfaToLogIn, usesMfa } from './rules/mfa.ts';
 export {
   evaluatePolicyWithAliases,

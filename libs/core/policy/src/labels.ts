@@ -13,12 +13,7 @@ export {
   parseLabels,
   splitLabelList,
 } from './labels/labels.ts';
-export {
-  encodeReportedLabels,
-  isExtendedLabel,
-  listReportedLabels,
-  withoutExtendedLabels,
-} from './compat/extended-labels.ts';
+export { encodeReportedLabels, listReportedLabels } from './labels/reported-labels.ts';
 export type { Labels } from './labels/labels.ts';
 export { formatLabelSelector, matchesLabelSelector, parseLabelSelector } from './labels/selector.ts';
 export type { LabelRequirement, LabelSelector } from './labels/selector.ts';

@@ -23,8 +23,6 @@ function waitForRules(policy: Partial<Policy>, groups: AccessSnapshot['groups'] 
     version: 3,
     policy: { groups: new Map(), admins: [], rules: [], cutOpenConnections: true, ...policy },
     appsWithOptions: '',
-    temporaryRules: '',
-    canonical: '',
     groups,
     userLogins: new Map(),
     published: new Map(),

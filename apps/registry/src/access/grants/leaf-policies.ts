@@ -2,13 +2,7 @@ import { DISTRUSTED_BEFORE_MS, REVOCATIONS_PREFIX, TRUST_KEY, listRootNames } fr
 import type { SiteLabels } from '@xylem/policy/labels';
 import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
 import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
-import {
-  listCheckedUpstreams,
-  slicePolicyForLeaf,
-  mergeGroupMembers,
-  selectUserLogins,
-  withoutExtendedNames,
-} from '@xylem/policy';
+import { listCheckedUpstreams, slicePolicyForLeaf, mergeGroupMembers, selectUserLogins } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { ActivePolicy, AccessSnapshot } from '../policy/active-policy.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -121,8 +115,6 @@ export class LeafPolicySigner {
 
   #sign(content: LeafPolicy, rules: AccessSnapshot, validMs: number, form: LeafPolicyForm): string {
     const { signer } = this.#deps;
-    if (form === 'legacy')
-      return signer.leafPolicy({ ...content, policy: withoutExtendedNames(content.policy) }, validMs, form);
     const userLogins = selectUserLogins(content.policy, rules.userLogins);
     const sign = (extras: Partial<Policy>): string =>
       signer.leafPolicy({ ...content, policy: { ...content.policy, ...extras } }, validMs, form);

@@ -2,7 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
-import { encodeAppsWithOptions, readPolicy, findNextExpiry, isAdmin, mayAudit } from '@xylem/policy';
+import {
+  encodeAppsWithOptions,
+  encodeDistributedPolicy,
+  readPolicy,
+  findNextExpiry,
+  isAdmin,
+  mayAudit,
+} from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
@@ -17,7 +24,7 @@ import { findServerNameConflict, indexServerNames } from './server-names.ts';
 import type { ServerNameSettings } from './server-names.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { TargetDecisions } from './target-decisions.ts';
-import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
+import { listApprovedRules, withoutExpiredRestrictions, listApprovals } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 import { decodeUser, getUserGroups, extractSshKey } from '../../store/records/user-record.ts';
@@ -32,17 +39,9 @@ export interface AccessSnapshot {
   readonly version: number;
   /** The stored policy, with the trusted labels and an expiring allow rule for each approved access request. */
   readonly policy: Policy;
-  /**
-   * The policy as root proxies receive it. Older root proxies get `canonical`, `temporaryRules` and `labelRules`
-   * instead.
-   */
+  /** The policy as root proxies receive it. */
   readonly distributed: string;
-  readonly canonical: string;
-  /** The temporary allow rules, encoded as a separate canonical policy, or an empty string if there are none. */
-  readonly temporaryRules: string;
-  /** The rules with labels, encoded like `temporaryRules`. */
-  readonly labelRules: string;
-  /** The web apps that use HTTPS or options, as JSON. These apps are not included in `canonical`. */
+  /** The web apps that use HTTPS or options, as JSON. These apps are not included in `distributed`. */
   readonly appsWithOptions: string;
   /** Group memberships by user name. Users without groups are omitted. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
@@ -80,7 +79,7 @@ const DENY_ALL_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutO
 const UNSET_POLICY: PolicyRules = { version: 0, policy: DENY_ALL_POLICY, appsWithOptions: '' };
 const NO_RULES: AccessSnapshot = {
   ...UNSET_POLICY,
-  ...encodePolicyParts(DENY_ALL_POLICY),
+  distributed: encodeDistributedPolicy(DENY_ALL_POLICY),
   groups: new Map(),
   userLogins: new Map(),
   published: new Map(),
@@ -423,7 +422,7 @@ export class ActivePolicy {
     this.#combined = stored;
     this.#approvedRules = approved;
     this.#hold = hold;
-    return { ...stored, policy, withheld, ...encodePolicyParts(policy, approved) };
+    return { ...stored, policy, withheld, distributed: encodeDistributedPolicy(policy) };
   }
 
   /** Parses the stored policy. Returns undefined if it has not changed. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeDistributedPolicy, evaluatePolicy, readPolicy } from '@xylem/policy';
-import { encodePolicyParts, withoutExpiredRestrictions } from './temporary-rules.ts';
+import { decodeDistributedPolicy, encodeDistributedPolicy, evaluatePolicy, readPolicy } from '@xylem/policy';
+import { withoutExpiredRestrictions } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 
 const UNTIL_MS = Date.UTC(2099, 0);
@@ -16,7 +16,7 @@ rules:
       const external = { groups: lapsed, untilMs: 1, complete: true };
       const groups = new UnconfirmedGroups(policy).of({ name: 'bob', groups: [], external }, nowMs);
       const rules = withoutExpiredRestrictions(withUnconfirmedGroups(policy).rules, nowMs);
-      const sent = decodeDistributedPolicy(encodePolicyParts({ ...policy, rules }).distributed);
+      const sent = decodeDistributedPolicy(encodeDistributedPolicy({ ...policy, rules }));
       return evaluatePolicy(sent, { user: 'bob', groups, leaf: 'home', node: 'web', port: 80, nowMs }).rule;
     };
     assert.deepEqual(

@@ -2,19 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ACCESS_REQUESTS_PATH } from '@xylem/api';
 import { identityKey, inventoryKey } from '@xylem/pki';
-import {
-  applyTextEdits,
-  decodeDistributedPolicy,
-  evaluatePolicy,
-  readCanonicalPolicy,
-  readPolicy,
-} from '@xylem/policy';
+import { encodeDistributedPolicy, decodeDistributedPolicy, evaluatePolicy, readPolicy } from '@xylem/policy';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { PASSWORD, changeRecords, openUserBench } from '../../testing/user-bench.ts';
 import { embedded } from '../../testing/world.ts';
-import { decodePolicyRecord, encodePolicyRecord } from '../../store/records/policy-record.ts';
-import { encodePolicyParts } from './temporary-rules.ts';
 import { withUnconfirmedGroups } from './unconfirmed-groups.ts';
 
 const POLICY = `admins: [alice]
@@ -97,32 +89,11 @@ test('checks, requests and reports tell a database from other nodes', async (t) 
   );
 });
 
-test('older registries read the stored policy without its rules for databases, whether or not they apply undo', () => {
-  const stored = encodePolicyRecord({
-    version: 1,
-    setBy: '',
-    setAtMs: 1,
-    text: 'a'.repeat(32),
-    history: [],
-    yaml: POLICY,
-  });
-  assert.equal(decodePolicyRecord(stored)?.yaml, POLICY);
-  const { yaml, undo } = JSON.parse(stored);
-  for (const text of [yaml, applyTextEdits(yaml, undo)]) {
-    assert.doesNotMatch(text, /databaseRoles|databases|parameters/);
-    assert.deepEqual(
-      readPolicy(text).policy.rules.map(({ effect }) => effect),
-      ['allow', 'deny', 'allow', 'deny', 'record'],
-    );
-  }
-});
-
 test('an unconfirmed member of a database rule with mfa is denied only the databases', () => {
-  const { distributed, canonical } = encodePolicyParts(withUnconfirmedGroups(readPolicy(POLICY).policy));
+  const distributed = encodeDistributedPolicy(withUnconfirmedGroups(readPolicy(POLICY).policy));
   const query = { user: 'eve', groups: ['unconfirmed:read'], leaf: 'berlin', node: 'db', port: 5_432, nowMs: 0 };
   const received = decodeDistributedPolicy(distributed);
   const { allowed, rule } = evaluatePolicy(received, { ...query, isDatabase: true });
   assert.deepEqual([allowed, rule], [false, 'read.sign-on-expired']);
-  for (const policy of [received, readCanonicalPolicy(canonical)])
-    assert.equal(evaluatePolicy(policy, query).rule, 'nodes');
+  assert.equal(evaluatePolicy(received, query).rule, 'nodes');
 });

@@ -57,8 +57,8 @@ function open(t, [yaml, published], settings = {}) {
   put(POLICY_KEY, { version: 1, setBy: '', setAtMs: 0, text: '0'.repeat(32), history: [], yaml });
   put(userKey('alice'), { name: 'alice', groups: [], disabled: false, changedBy: '', changedAtMs: 0, published });
   const isServed = () => {
-    const { distributed, canonical, appsWithOptions } = policy.rules;
-    const isApp = decodeDistributedPolicy(distributed).apps?.has(HOST) || JSON.parse(canonical).apps?.[HOST];
+    const { distributed, appsWithOptions } = policy.rules;
+    const isApp = decodeDistributedPolicy(distributed).apps?.has(HOST);
     return Boolean(isApp) || appsWithOptions !== '' || policy.servedPublications.length > 0;
   };
   return { put, isServed, notices };

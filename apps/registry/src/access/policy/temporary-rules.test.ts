@@ -3,13 +3,7 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { AuditLog } from '@xylem/audit';
-import {
-  addMfaLoginRules,
-  decodeDistributedPolicy,
-  encodeMfaRules,
-  readPolicy,
-  withoutExtendedNames,
-} from '@xylem/policy';
+import { decodeDistributedPolicy, readPolicy } from '@xylem/policy';
 import { SshCertificateIssuer } from '@xylem/ssh/registry';
 import { openRegistryStore } from '../../store/registry-store.ts';
 import { embedded } from '../../testing/world.ts';
@@ -90,19 +84,11 @@ test('a rule with mfa stops being a deny rule for older readers when it expires'
   - { name: underscore, networks: [a_b.example], ${keys} }`;
   await new PolicyStore({ store, audit, now: Date.now }).set(yaml, 0, 'user/admin@r1');
   await policy.until(({ version }) => version === 1);
-  const listFallbacks = (): readonly (readonly string[])[] => {
-    const { canonical, distributed, policy: own } = policy.rules;
-    const signed = encodeMfaRules(addMfaLoginRules(withoutExtendedNames(own)));
-    const lacking = decodeDistributedPolicy(distributed, []);
-    return [JSON.parse(canonical), signed, lacking].map(({ rules }) =>
-      [...new Set<string>(rules.map(({ name }) => name))].toSorted(),
-    );
-  };
-  const all = ['label', 'network', 'node', 'underscore'];
-  assert.deepEqual(listFallbacks(), [all, all, all]);
+  const listFallbacks = () => decodeDistributedPolicy(policy.rules.distributed, [])?.rules.map(({ name }) => name);
+  assert.deepEqual(listFallbacks(), ['node', 'label', 'network', 'underscore']);
   nowMs = Date.parse('2030-01-02T00:00:00Z');
   policy.refresh();
-  assert.deepEqual(listFallbacks(), [[], [], []]);
+  assert.deepEqual(listFallbacks(), []);
   assert.match(policy.decisions.decide(TARGET).reason, /^rule node has expired/);
   // An agent whose clock is behind must still ask for the second factor.
   const current = decodeDistributedPolicy(policy.rules.distributed);

@@ -1,15 +1,5 @@
-/** Combines the stored policy with approved access requests, and encodes the result for root proxies. */
-import {
-  canonicalPolicy,
-  encodeDistributedPolicy,
-  encodeEncryptedRecordRules,
-  encodeMfaRules,
-  hasRuleExpired,
-  isTemporaryRule,
-  resolveRequest,
-  toLabelFallback,
-  withoutExtendedNames,
-} from '@xylem/policy';
+/** Combines the stored policy with approved access requests. */
+import { hasRuleExpired, resolveRequest } from '@xylem/policy';
 import type { Approval, Policy, PolicyQuery, Rule } from '@xylem/policy';
 import { getOriginalId, getRequestStatus, listRequestParts } from '../../store/records/access-request-record.ts';
 import type { AccessRequestRecord } from '../../store/records/access-request-record.ts';
@@ -60,49 +50,4 @@ export function withoutExpiredRestrictions(rules: readonly Rule[], nowMs: number
     if (rule.effect !== 'allow') return [];
     return rule.mfaMs === undefined ? rule : { ...rule, isLapsed: true };
   });
-}
-
-/**
- * Encodes a policy for root proxies: whole as `distributed`, and in three parts for root proxies without the
- * `rule-requirements` capability.
- *
- * Every older root proxy can read `canonical`, in which deny and record rules have no expiry. Temporary allow rules are
- * encoded separately, so that the oldest releases ignore them instead of treating them as permanent. Rules with labels
- * are also separate, and `canonical` has fail-closed fallbacks for them.
- *
- * @param approved The rules of `source` that come from access requests. They get no fallback, because it would deny the
- * requester every site. A root proxy that ignores them leaves the requester's earlier access unchanged.
- */
-export function encodePolicyParts(
-  source: Policy,
-  approved: readonly Rule[] = [],
-): {
-  readonly distributed: string;
-  readonly canonical: string;
-  readonly temporaryRules: string;
-  readonly labelRules: string;
-} {
-  const legacy = encodeEncryptedRecordRules(withoutExtendedNames(source, approved));
-  const requested = new Set(approved);
-  const rules = legacy.rules.flatMap((rule) => {
-    if (rule.labels === undefined) return rule;
-    return requested.has(rule) ? [] : (toLabelFallback(rule) ?? []);
-  });
-  const policy = encodeMfaRules({ ...source, rules });
-  const permanent = policy.rules.filter((rule) => !isTemporaryRule(rule)).map(withoutExpiry);
-  const labelled = legacy.rules.filter(({ labels }) => labels !== undefined);
-  return {
-    distributed: encodeDistributedPolicy(source),
-    canonical: canonicalPolicy({ ...policy, rules: permanent }),
-    temporaryRules: encodeRules(policy.rules.filter(isTemporaryRule)),
-    labelRules: encodeRules(labelled.map((rule) => (rule.effect === 'allow' ? rule : withoutExpiry(rule)))),
-  };
-}
-
-function withoutExpiry({ untilMs: _untilMs, ...rule }: Rule): Rule {
-  return rule;
-}
-
-function encodeRules(rules: readonly Rule[]): string {
-  return rules.length === 0 ? '' : canonicalPolicy({ groups: new Map(), admins: [], rules, cutOpenConnections: true });
 }

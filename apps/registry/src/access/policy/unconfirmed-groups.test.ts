@@ -4,14 +4,13 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource, sshString, userKey } from '@xylem/pki';
-import { readCanonicalPolicy, readPolicy } from '@xylem/policy';
+import { decodeDistributedPolicy, encodeDistributedPolicy, readPolicy } from '@xylem/policy';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../../testing/enrolment.ts';
 import { changeRecords, openUserBench, readAsOldRegistry } from '../../testing/user-bench.ts';
 import { embedded } from '../../testing/world.ts';
-import { encodePolicyParts } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 
 /** Starts a registry with the user alice, who has a password and can be given the result of a single sign-on. */
@@ -93,6 +92,5 @@ test('root proxies can read the rules that are added for unconfirmed members', (
   assert.ok(read.ok, JSON.stringify(read));
   const policy = withUnconfirmedGroups(read.policy);
   assert.equal(policy.rules.filter(({ effect }) => effect === 'deny').length, 3);
-  const { canonical, labelRules } = encodePolicyParts(policy);
-  for (const text of [canonical, labelRules]) assert.notEqual(readCanonicalPolicy(text), undefined, text);
+  assert.equal(decodeDistributedPolicy(encodeDistributedPolicy(policy))?.rules.length, policy.rules.length);
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { decodeDistributedPolicy, evaluatePolicy, readCanonicalPolicy, slicePolicyForLeaf } from '@xylem/policy';
+import { decodeDistributedPolicy, evaluatePolicy, slicePolicyForLeaf } from '@xylem/policy';
 import { LabelStore } from '../../machines/labels/label-store.ts';
 import { ActivePolicy } from '../policy/active-policy.ts';
 import { PolicyStore } from '../policy/policies.ts';
@@ -105,7 +105,7 @@ test('A185: one request covers several nodes, labels or a rule, and never more t
     );
     // Agents of release 0.3 look up the accounts of a rule by its name.
     assert.notEqual(active.decisions.decide(web).rule, active.decisions.decide(cache).rule);
-    assert.ok([active.rules.canonical, active.rules.labelRules].every((text) => readCanonicalPolicy(text)));
+    assert.ok(decodeDistributedPolicy(active.rules.distributed));
     assert.equal(events.findLast(({ kind }) => kind === 'access.approved')?.details?.nodes, 'cache.a,web.a,web.b');
     await decide('revoke', request.id);
     assert.deepEqual(reachable(), []);
@@ -142,12 +142,10 @@ test('A185: one request covers several nodes, labels or a rule, and never more t
   });
 
   await t.test('a whole rule is granted only while the user may request it', async () => {
-    const { canonical } = active.rules;
     const [{ id, target, coverage }] = await ask({ wholeRule: true, rule: 'on-call' });
     assert.deepEqual([target, coverage?.nodeCount, coverage?.mfa], ['all nodes of rule on-call', 2, '1h']);
     await decide('approve', id);
     assert.deepEqual(reachable(), ['web.a:22', 'web.b:22']);
-    assert.equal(active.rules.canonical, canonical, 'the approval changed what a root proxy of 0.2 allows');
     await setPolicy(POLICY.replace('dev: [alice]', 'dev: []'));
     assert.deepEqual([reachable(), (await requests.show(id, 'bob')).status], [[], 'suspended']);
     await setPolicy(POLICY);

@@ -271,7 +271,7 @@ test('a policy that the log does not prove holds the store until a lasting admin
   assert.deepEqual(await logInAll(at, 'carol'), [503]);
   assert.ok((await accept(ada, logged)).withdrawn.includes('user/eve: removed the group admins'));
   assert.deepEqual([await describeRollback(at), await logInAll(at, 'bob', 'carol')], [undefined, [403, 200]]);
-  await eventually(() => activePolicy.rules.canonical, /everyone.*"db/s);
+  await eventually(() => activePolicy.rules.distributed, /everyone.*"db/s);
   await assert.rejects(accept(ada), /no rollback to accept/);
 });
 

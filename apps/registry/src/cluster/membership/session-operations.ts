@@ -143,7 +143,7 @@ class StreamPort implements SessionTransport {
   #subscribe(): () => void {
     const { broadcaster, confirmations } = this.#deps;
     const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
-    const unsubscribe = broadcaster.subscribe(send, this.hello?.capabilities?.names ?? []);
+    const unsubscribe = broadcaster.subscribe(send);
     if (this.#identity.kind !== 'proxy') return unsubscribe;
     const ask = (revision: bigint): void => send({ kind: { $case: 'confirm', value: { revision } } });
     const issuedAtMs = (this.#stream.peer.notBeforeMs ?? Infinity) + BACKDATE_MS;

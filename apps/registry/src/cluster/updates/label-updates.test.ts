@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readCanonicalPolicy, readPolicy } from '@xylem/policy';
 import { LABELS_PREFIX } from '../../store/records/label-record.ts';
 import { SiteLabelReader } from '../../access/policy/site-labels.ts';
-import { encodePolicyParts } from '../../access/policy/temporary-rules.ts';
 import { StoreMirror } from '../../store/mirror.ts';
 import { buildLabelUpdates } from './label-updates.ts';
 
@@ -36,27 +34,4 @@ test('a label change sends only the changed sites, and a full list is sent in pa
   apply([put('broken', 'not a record')]);
   assert.equal(buildLabelUpdates(before, reader.read(), 3n)[0]?.unreadable, true);
   assert.equal(problems.length, 1);
-});
-
-test('A71: a root proxy without labels gets deny rules in place of restricting label rules, and no others', () => {
-  const kinds = [
-    'allow: [a]',
-    'allow: [a], until: 2100-01-01T00:00Z',
-    'deny: [a]',
-    'record: [a]',
-    'seal: [a]',
-    'allow: [a], mfa: 5m',
-  ];
-  const read = readPolicy(
-    `rules: [${kinds.map((kind, index) => `{ name: r${index}, ${kind}, labels: { env: prod } }`).join()}]`,
-  );
-  assert.ok(read.ok);
-  const { canonical, temporaryRules, labelRules } = encodePolicyParts(read.policy);
-  const fallbacks = readCanonicalPolicy(canonical)?.rules.map(
-    ({ name, effect, leaves }) => `${name} ${effect} ${leaves.join()}`,
-  );
-  assert.deepEqual(fallbacks, ['r2 deny *', 'r3 deny *', 'r4 deny *', 'r5 deny *']);
-  assert.doesNotMatch(canonical, /labels/);
-  assert.equal(temporaryRules, '');
-  assert.deepEqual(readCanonicalPolicy(labelRules)?.rules, read.policy.rules);
 });

@@ -1,5 +1,3 @@
-import { EXTENDED_NAMES, RULE_REQUIREMENTS, selectBasicLabels } from '@xylem/policy';
-import type { Rule } from '@xylem/policy';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
@@ -15,7 +13,6 @@ import { buildLabelUpdates } from './label-updates.ts';
 export type SecurityPolicyFields = Pick<
   wire.Security,
   | 'policyVersion'
-  | 'policy'
   | 'groups'
   | 'published'
   | 'keyedHosts'
@@ -27,8 +24,6 @@ export type SecurityPolicyFields = Pick<
   | 'http2'
   | 'approvedRequests'
   | 'pendingRequests'
-  | 'temporaryRules'
-  | 'labelRules'
   | 'rules'
   | 'userLoginsDigest'
   | 'isOnHold'
@@ -37,9 +32,6 @@ export type SecurityPolicyFields = Pick<
 
 type Listener = (message: wire.SessionResponse) => void;
 
-/** Root proxies without the capability `extended-names` get the `basic` labels. */
-type LabelForm = 'all' | 'basic';
-
 export interface SecurityBroadcasterOptions {
   readonly mirror: StoreMirror;
   readonly policy: () => SecurityPolicyFields;
@@ -47,12 +39,10 @@ export interface SecurityBroadcasterOptions {
    * Returns the trusted labels, or undefined if they are unreadable. The same map is returned until the labels change.
    */
   readonly labels: () => SiteLabelMap | undefined;
-  /** Returns the active rules. The same array is returned until the rules change. */
-  readonly rules: () => readonly Rule[];
   /** Whether an identity is a user who is disabled or was removed. */
   readonly isDeactivated: (identity: string) => boolean;
   readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
-  /** Brings `policy`, `labels` and `rules` up to date with the mirror. Returns false if they already were. */
+  /** Brings `policy` and `labels` up to date with the mirror. Returns false if they already were. */
   readonly flushPolicy: () => boolean;
   readonly signCheckpoint: () => string | undefined;
   readonly findHold?: () => RollbackHold | undefined;
@@ -64,11 +54,10 @@ export interface SecurityBroadcasterOptions {
  */
 export class SecurityBroadcaster {
   readonly #options: SecurityBroadcasterOptions;
-  readonly #listeners = new Map<Listener, LabelForm>();
+  readonly #listeners = new Set<Listener>();
   readonly #stop: () => void;
   #last: wire.Security | undefined;
-  #labels: Readonly<Record<LabelForm, SiteLabelMap | undefined>> = { all: undefined, basic: undefined };
-  #rules: readonly Rule[] = [];
+  #labels: SiteLabelMap | undefined;
   #changedAt = 0n;
   #checkedAt = 0n;
   #checkpoint: string | undefined;
@@ -78,21 +67,12 @@ export class SecurityBroadcaster {
     this.#stop = options.mirror.onChange(() => this.#changed());
   }
 
-  /**
-   * Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function.
-   *
-   * @param capabilities What the root proxy announced.
-   */
-  subscribe(listener: Listener, capabilities: readonly string[] = []): () => void {
-    const unused = capabilities.includes(RULE_REQUIREMENTS)
-      ? { policy: '', temporaryRules: undefined, labelRules: undefined }
-      : { rules: undefined };
-    const entry: Listener = ({ kind }) =>
-      listener({ kind: kind?.$case === 'security' ? { ...kind, value: { ...kind.value, ...unused } } : kind });
-    const form = capabilities.includes(EXTENDED_NAMES) ? 'all' : 'basic';
-    this.#listeners.set(entry, form);
+  /** Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function. */
+  subscribe(listener: Listener): () => void {
+    const entry: Listener = (message) => listener(message);
+    this.#listeners.add(entry);
     if (this.#last !== undefined) {
-      this.#sendLabels(form, undefined, [entry]);
+      this.#sendLabels(undefined, [entry]);
       entry({ kind: { $case: 'security', value: this.#last } });
     }
     return () => void this.#listeners.delete(entry);
@@ -132,7 +112,7 @@ export class SecurityBroadcaster {
     this.#markChange();
     const value = { ...next, checkpoint: this.#checkpoint };
     this.#last = value;
-    for (const listener of [...this.#listeners.keys()]) listener({ kind: { $case: 'security', value } });
+    for (const listener of [...this.#listeners]) listener({ kind: { $case: 'security', value } });
   }
 
   #markChange(): void {
@@ -141,19 +121,15 @@ export class SecurityBroadcaster {
   }
 
   #updateLabels(isFirst: boolean): void {
-    const [before, all, rules] = [this.#labels, this.#options.labels(), this.#options.rules()];
-    if (all !== before.all || rules !== this.#rules) this.#labels = { all, basic: selectBasicLabels(all, rules) };
-    this.#rules = rules;
-    if (all !== before.all) this.#markChange();
-    for (const form of ['all', 'basic'] as const) {
-      if (!isFirst && this.#labels[form] === before[form]) continue;
-      const listeners = [...this.#listeners].flatMap(([listener, wanted]) => (wanted === form ? listener : []));
-      if (listeners.length > 0) this.#sendLabels(form, before[form], listeners);
-    }
+    const before = this.#labels;
+    this.#labels = this.#options.labels();
+    if (this.#labels !== before) this.#markChange();
+    else if (!isFirst) return;
+    if (this.#listeners.size > 0) this.#sendLabels(before, [...this.#listeners]);
   }
 
-  #sendLabels(form: LabelForm, before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
-    for (const value of buildLabelUpdates(before, this.#labels[form], this.#options.mirror.revision))
+  #sendLabels(before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
+    for (const value of buildLabelUpdates(before, this.#labels, this.#options.mirror.revision))
       for (const listener of listeners)
         listener({ kind: { $case: 'labels', value: { ...value, checkpoint: this.#checkpoint } } });
   }
@@ -197,10 +173,7 @@ function sameContent(a: wire.Security, b: wire.Security): boolean {
     a.isRolledBack === b.isRolledBack &&
     a.distrustedRoots === b.distrustedRoots &&
     a.userLoginsDigest === b.userLoginsDigest &&
-    a.policy === b.policy &&
     a.selfSigned === b.selfSigned &&
-    a.temporaryRules === b.temporaryRules &&
-    a.labelRules === b.labelRules &&
     a.appsWithOptions === b.appsWithOptions &&
     serializeContent(a) === serializeContent(b)
   );

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { readPolicy } from '@xylem/policy';
 import { decodePolicyRecord, encodePolicyRecord } from './policy-record.ts';
 
 const record = { version: 1, setBy: 'user/alice', setAtMs: 1, text: 'a'.repeat(32), history: [] };
 
-test('stores the spellings that every release reads, and returns the text as it was written', () => {
-  const yaml = 'rules: [{ name: r, allow: [bob], sites: [berlin], nodes: [db], until: 2030-01-31 }] # sites';
-  const stored = encodePolicyRecord({ ...record, yaml });
-  assert.equal(
-    JSON.parse(stored).yaml,
-    'rules: [{ name: r, allow: [bob], leaves: [berlin], nodes: [db], until: 2030-01-31T23:59:59Z }] # sites',
-  );
-  assert.deepEqual(decodePolicyRecord(stored), { ...record, yaml });
-});
-
-test('stores a policy without newer spellings unchanged', () => {
-  const plain = { ...record, yaml: 'rules: [{ name: r, allow: [bob], leaves: [berlin], nodes: [db] }]' };
-  assert.deepEqual(JSON.parse(encodePolicyRecord(plain)), plain);
-  assert.deepEqual(decodePolicyRecord(JSON.stringify(plain)), plain);
+test('stores a policy without the key that release 0.8 rejects, and returns the text as it was written', () => {
+  const upstream = "upstream: 'web.home:80'";
+  const expected = readPolicy(`apps: { a.test: { ${upstream} }, b.test: { ${upstream} } }`).policy;
+  for (const key of ['plainIdentityHeaders: true', String.raw`"plain\x49dentityHeaders": true`]) {
+    const block = `apps:\n  a.test:\n    ${key} # why\n    ${upstream}\n  b.test:\n    ${upstream}\n    ${key}\n`;
+    const flow = `apps: { a.test: { ${key}, ${upstream} }, b.test: { ${upstream}, ${key} } }`;
+    for (const yaml of [block, block.replaceAll('\n', '\r\n'), flow]) {
+      const stored = encodePolicyRecord({ ...record, yaml });
+      assert.doesNotMatch(JSON.parse(stored).yaml, /Headers/);
+      assert.deepEqual(readPolicy(JSON.parse(stored).yaml).policy, expected);
+      assert.deepEqual(decodePolicyRecord(stored), { ...record, yaml });
+    }
+  }
 });

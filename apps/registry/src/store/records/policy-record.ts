@@ -1,7 +1,8 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
-import { applyTextEdits, listPortableForms, UNDO_FIELDS } from '@xylem/policy';
+import { withoutPlainIdentityHeaders } from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../collection.ts';
+import { withOriginalText } from './migration/policy-rewrites.ts';
 
 /** A login that expired before `atMs` opens the app for at most `ttlMs` from the time when it was issued. */
 const signInLimit = z.object({ host: z.string(), atMs: z.int(), ttlMs: z.int() });
@@ -22,21 +23,7 @@ const policyRecord = z.object({
   yaml: z.string(),
   /** Earlier versions, the newest first. */
   history: z.array(entry),
-  /** A registry of release 0.7 or earlier drops this field when it sets the policy. */
   signInLimits: z.array(signInLimit).optional(),
-});
-
-const edits = z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.string()])).default([]);
-
-/**
- * The stored `yaml` is rewritten to syntax that every release can read. Applying the undo edits in order restores the
- * original text.
- */
-const storedRecord = policyRecord.loose().transform((stored, context) => {
-  const undos = z.array(edits).safeParse(UNDO_FIELDS.map((field) => stored[field])).data;
-  if (undos !== undefined) return { ...policyRecord.parse(stored), yaml: undos.reduce(applyTextEdits, stored.yaml) };
-  context.addIssue({ code: 'custom', message: 'invalid undo edits' });
-  return z.NEVER;
 });
 
 /** One version of the policy, without its text. */
@@ -58,9 +45,8 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const forms = listPortableForms(record.yaml);
-  const undos = forms.filter(({ undo }) => undo.length > 0).map(({ field, undo }) => [field, undo] as const);
-  return JSON.stringify({ ...record, yaml: forms.at(-1)?.yaml, ...Object.fromEntries(undos) });
+  const { yaml, undo } = withoutPlainIdentityHeaders(record.yaml);
+  return JSON.stringify({ ...record, yaml, ...(undo.length > 0 && { identityUndo: undo }) });
 }
 
-export const decodePolicyRecord = jsonDecoder<PolicyRecord>(storedRecord);
+export const decodePolicyRecord = jsonDecoder<PolicyRecord>(withOriginalText.pipe(policyRecord));

@@ -88,24 +88,22 @@ test('a connection outlives a temporary rule whose logins a permanent rule also 
   assert.deepEqual(cuts, []);
 });
 
-for (const form of ['current', 'legacy'] as const) {
-  test(`A95: revoking temporary root closes only the root shell, although both rules have mfa and until (${form} form)`, async (t) => {
-    const { bench, until } = createBench(t);
-    const contract = until(100 * HOUR_MS, { logins: ['deploy'], mfa: '10m' });
-    await bench.sign({ rules: [contract, until(HOUR_MS, { logins: ['root'], mfa: '10m' })], form });
-    const [root, deploy] = [await bench.open(asAccount('root')), await bench.open(asAccount('deploy'))];
-    const own = await bench.open({ ...SSH, ...VERIFIED });
-    await bench.sign({ rules: [contract], form });
-    assert.deepEqual([root.length, own.length, deploy.length], [1, 1, 0]);
-  });
-}
+test('A95: revoking temporary root closes only the root shell, although both rules have mfa and until', async (t) => {
+  const { bench, until } = createBench(t);
+  const contract = until(100 * HOUR_MS, { logins: ['deploy'], mfa: '10m' });
+  await bench.sign({ rules: [contract, until(HOUR_MS, { logins: ['root'], mfa: '10m' })] });
+  const [root, deploy] = [await bench.open(asAccount('root')), await bench.open(asAccount('deploy'))];
+  const own = await bench.open({ ...SSH, ...VERIFIED });
+  await bench.sign({ rules: [contract] });
+  assert.deepEqual([root.length, own.length, deploy.length], [1, 1, 0]);
+});
 
-test('revoking a temporary rule with mfa cuts an SSH connection, even if an older registry omits its logins', async (t) => {
+test('revoking a temporary rule with mfa cuts an SSH connection, even if the policy omits the accounts of users', async (t) => {
   const { bench, until } = createBench(t);
   const contract = until(100 * HOUR_MS, { mfa: '10m' });
-  await bench.sign({ rules: [contract, until(HOUR_MS, { mfa: '10m' })], form: 'legacy' });
+  await bench.sign({ rules: [contract, until(HOUR_MS, { mfa: '10m' })], omitsUserLogins: true });
   const cuts = await bench.open(asAccount('root'));
-  await bench.sign({ rules: [contract], form: 'legacy' });
+  await bench.sign({ rules: [contract], omitsUserLogins: true });
   assert.match(cuts.join(), /under rule r1 ended/);
 });
 
@@ -131,7 +129,7 @@ test("an account from the user's record is withdrawn like any other, but not by 
   const bench = new GrantBench(NODES);
   await bench.sign({ rules: [DB], userLogins: ['asmith'] });
   const cuts = await bench.open(asAccount('asmith'));
-  await bench.sign({ rules: [DB], form: 'legacy' });
+  await bench.sign({ rules: [DB], omitsUserLogins: true });
   assert.deepEqual(cuts, []);
   await bench.sign({ rules: [DB] });
   assert.equal(cuts.length, 1);

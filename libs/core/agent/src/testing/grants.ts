@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { readPolicy, slicePolicyForLeaf } from '@xylem/policy';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
-import type { LeafPolicyForm } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import type { Resolver } from '@xylem/net/resolve';
 import { decodeOpen } from '../dials/request.ts';
@@ -36,7 +35,8 @@ export interface TestPolicy {
   /** The further accounts in alice's record. */
   readonly userLogins?: readonly string[];
   readonly revoked?: ReadonlyMap<string, number>;
-  readonly form?: LeafPolicyForm;
+  /** A registry leaves the accounts out of a policy that is too large to sign with them. */
+  readonly omitsUserLogins?: boolean;
   readonly signedBy?: CertificateIssuer;
   readonly revision?: bigint;
 }
@@ -114,7 +114,7 @@ export class GrantBench {
     apps,
     userLogins = [],
     revoked = new Map(),
-    form,
+    omitsUserLogins = false,
     signedBy = authority,
     revision = (this.#revision += 1n),
   }: TestPolicy): Promise<void> {
@@ -129,10 +129,13 @@ export class GrantBench {
     });
     const read = readPolicy(JSON.stringify({ rules: named, cutOpenConnections, recordings, apps }));
     assert.ok(read.ok, JSON.stringify(read));
-    const policy = { ...slicePolicyForLeaf(read.policy, 'berlin'), userLogins: new Map([['alice', userLogins]]) };
+    const policy = {
+      ...slicePolicyForLeaf(read.policy, 'berlin'),
+      ...(!omitsUserLogins && { userLogins: new Map([['alice', userLogins]]) }),
+    };
     const content = { leaf: 'berlin', revision, policyVersion: 1, policy, revoked };
     const signer = new StatementSigner({ issuer: () => signedBy, now: () => this.startMs });
-    const result = await this.policy.update(signer.leafPolicy(content, POLICY_LIFETIME_MS, form));
+    const result = await this.policy.update(signer.leafPolicy(content, POLICY_LIFETIME_MS));
     assert.equal(result.kind, 'accepted');
   }
 

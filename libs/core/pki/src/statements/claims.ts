@@ -1,10 +1,9 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import { decodeDistributedPolicy, encodeDistributedPolicy, readCanonicalPolicy, POLICY_LIMITS } from '@xylem/policy';
+import { decodeDistributedPolicy, encodeDistributedPolicy, POLICY_LIMITS } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
 import { BoundedMap, isName } from '@xylem/base';
-import { decodeLegacyPolicy, encodeLegacyClaims, isRevocation } from '../compat/leaf-policy.ts';
 import type {
   AccessToken,
   AddressStatement,
@@ -46,14 +45,6 @@ const prefixed = (prefix: string, isValid: (rest: string) => boolean) =>
     .transform((value) => value.slice(prefix.length));
 const audience = prefixed('leaf/', isName);
 const timed = { iat: seconds, exp: seconds };
-
-const policyText = (read: (text: string) => Policy | undefined) =>
-  z.string().transform((value, context): Policy => {
-    const policy = read(value);
-    if (policy !== undefined) return policy;
-    context.addIssue({ code: 'custom', message: 'invalid policy' });
-    return z.NEVER;
-  });
 
 const membershipClaims = z
   .strictObject({
@@ -111,27 +102,29 @@ const revocationClaims = leafPolicyFrame.omit({ aud: true, pol: true }).transfor
   content: { revision: claims.rev, revoked: new Map(claims.revoked) } satisfies RevocationList,
 }));
 
-const distributedPolicy = packed.pipe(policyText(decodeDistributedPolicy));
+const distributedPolicy = packed.transform((json, context): Policy => {
+  const policy = decodeDistributedPolicy(json);
+  if (policy !== undefined) return policy;
+  context.addIssue({ code: 'custom', message: 'invalid policy' });
+  return z.NEVER;
+});
 
-const policyClaims = z
-  .union([
-    leafPolicyFrame.extend({ rules: distributedPolicy }),
-    // Older registries sign only this form, and older root proxies request only this form.
-    leafPolicyFrame.extend({ policy: packed.pipe(policyText(readCanonicalPolicy)) }),
-  ])
-  .transform((claims) => ({
-    frame: pickTimes(claims),
-    content: {
-      leaf: claims.aud,
-      revision: claims.rev,
-      policyVersion: claims.pol,
-      policy:
-        'rules' in claims
-          ? claims.rules
-          : decodeLegacyPolicy(claims, (rules) => distributedPolicy.safeParse(rules).data),
-      revoked: new Map(claims.revoked.filter(isRevocation)),
-    } satisfies LeafPolicy,
-  }));
+const policyClaims = leafPolicyFrame.extend({ rules: distributedPolicy }).transform((claims) => ({
+  frame: pickTimes(claims),
+  content: {
+    leaf: claims.aud,
+    revision: claims.rev,
+    policyVersion: claims.pol,
+    policy: claims.rules,
+    revoked: new Map(claims.revoked),
+  } satisfies LeafPolicy,
+}));
+
+/**
+ * The `policy` claim of the `legacy` form. It denies every dial, but lets the agent become ready and take an upgrade.
+ * Such an agent accepts only this spelling and order of keys.
+ */
+const LEGACY_POLICY = '{"admins":[],"cutOpenConnections":true,"groups":{},"rules":[]}';
 
 const accessClaims = z
   .strictObject({
@@ -227,9 +220,8 @@ export const CLAIM_ENCODERS = {
     aud: `leaf/${leaf}`,
     rev: revision.toString(),
     pol: policyVersion,
-    ...(form === 'legacy'
-      ? encodeLegacyClaims({ policy, leaf, revoked }, pack)
-      : { rules: pack(encodeDistributedPolicy(policy)), revoked: [...revoked] }),
+    ...(form === 'legacy' ? { policy: pack(LEGACY_POLICY) } : { rules: pack(encodeDistributedPolicy(policy)) }),
+    revoked: [...revoked],
   }),
   revocations: ({ revision, revoked }: RevocationList) => ({ rev: revision.toString(), revoked: [...revoked] }),
   session: ({ user, proxy, login, loginAtMs, key, only }: SessionStatement) => ({

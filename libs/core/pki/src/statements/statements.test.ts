@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { before, describe, it } from 'node:test';
+import { inflateRawSync } from 'node:zlib';
 import type { Policy } from '@xylem/policy';
-import { CompactSign } from 'jose';
+import { CompactSign, decodeJwt } from 'jose';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { createRootCa } from '../certificates/root.ts';
 import { membershipDigest } from './digest.ts';
@@ -88,21 +89,17 @@ describe('a signed statement', () => {
     assert.deepEqual(verdict.kind === 'verified' && verdict.content, policy);
   });
 
-  it('keeps the recipients and channels of recordings in the form for older agents, which any root proxy can ask for', async () => {
-    const recorded = { ...POLICY.rules[0], name: 'recorded', effect: 'record', targets: [{ node: '*', ports: [22] }] };
-    const rules = [
-      { ...recorded, channels: ['terminal', 'files'] },
-      { ...recorded, name: 'terminals' },
-    ];
-    const recordingRecipients = ['age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p'];
-    const policy = { ...POLICY, rules, recordingRecipients };
-    const signed = { leaf: 'berlin', revision: 2n, policyVersion: 7, policy, revoked: new Map([['user/alice', 5]]) };
-    const { content } = await verifier().leafPolicy(signerOf(authority).leafPolicy(signed, MINUTE_MS, 'legacy'));
-    assert.deepEqual([content.policy.recordingRecipients, content.revoked], [recordingRecipients, signed.revoked]);
-    assert.deepEqual(
-      content.policy.rules.map(({ channels }) => channels),
-      [['terminal', 'files'], undefined],
+  it('has the revocations but no rules in the legacy form, which this release refuses', async () => {
+    const revoked = new Map([['proxy/p1', 5]]);
+    const signed = { leaf: 'berlin', revision: 2n, policyVersion: 7, policy: POLICY, revoked };
+    const statement = signerOf(authority).leafPolicy(signed, MINUTE_MS, 'legacy');
+    const { iat: _iat, exp: _exp, policy, ...claims } = decodeJwt(statement);
+    assert.deepEqual(claims, { aud: 'leaf/berlin', rev: '2', pol: 7, revoked: [...revoked] });
+    assert.equal(
+      inflateRawSync(Buffer.from(policy, 'base64')).toString(),
+      '{"admins":[],"cutOpenConnections":true,"groups":{},"rules":[]}',
     );
+    assert.equal((await verifier().leafPolicy(statement)).kind, 'refused');
   });
 
   it('verifies: membership, extremes included', async () => {

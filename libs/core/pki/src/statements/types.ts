@@ -75,7 +75,7 @@ export interface AddressStatement {
   readonly earlier: readonly string[];
 }
 
-/** How a leaf policy is encoded. `legacy` is for agents that lack the capability `rule-requirements`. */
+/** How a leaf policy is encoded. `legacy` has no rules, and is for agents that lack the capability `rule-requirements`. */
 export type LeafPolicyForm = 'current' | 'legacy';
 
 /** The policy and revocations that the agents of one leaf cluster enforce. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../rules/types.ts';
 import { decodeAppsWithOptions, encodeAppsWithOptions } from './apps.ts';
-import { canonicalPolicy } from './canonical.ts';
+import { distribute } from '../testing/rules.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from './distribution.ts';
 import { formatPolicyProblem, readNewPolicy } from './read-policy.ts';
 
@@ -57,12 +57,9 @@ describe('apps in a policy', () => {
     });
   });
 
-  it('with options are sent apart from the canonical policy, which release 0.2 must be able to read', () => {
+  it('with options are sent apart from the rest of the policy', () => {
     const policy = parse(POLICY);
-    assert.deepEqual(JSON.parse(canonicalPolicy(policy)).apps, {
-      'old.example': 'wiki.berlin:3000',
-      'url.example': 'wiki.berlin:80',
-    });
+    assert.deepEqual([...(distribute(policy).apps?.keys() ?? [])], ['old.example', 'url.example']);
     const { apps } = decodeAppsWithOptions(encodeAppsWithOptions(policy.apps));
     assert.deepEqual([...apps], [...(policy.apps ?? [])].slice(2));
   });

@@ -204,8 +204,8 @@ function isCertificateBundle(text: string): boolean {
 }
 
 /**
- * Serializes the apps that use HTTPS or options. They are sent to root proxies separately from the canonical policy. An
- * older root proxy therefore ignores these apps, but can still read the rest of the policy.
+ * Serializes the apps that use HTTPS or options. They are sent apart from the rest of the policy, so that a root proxy
+ * that does not know an option ignores only the apps that use it.
  */
 export function encodeAppsWithOptions(apps: ReadonlyMap<string, WebApp> | undefined): string {
   const entries = [...(apps ?? [])].flatMap(([host, app]) => {

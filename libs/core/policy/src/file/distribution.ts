@@ -8,22 +8,15 @@
 import { escapeUserName, isNetworkPattern, parseJson } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import {
-  CAPABILITIES,
-  listRequiredCapabilities,
-  RECORDING_RECIPIENTS,
-  EXTENDED_NAMES,
-  APP_RULES,
-} from '../rules/capabilities.ts';
+import { CAPABILITIES, listRequiredCapabilities, RECORDING_RECIPIENTS, APP_RULES } from '../rules/capabilities.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
 import { isRestrictingRule } from '../rules/networks.ts';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
 import type { Policy, RecordedChannel, Rule } from '../rules/types.ts';
 import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
 import { isPostQuantumRecipient } from './recordings.ts';
-import { toUnrecordableFallback } from '../compat/record-rules.ts';
 import { formatRuleLabels } from './rule-labels.ts';
-import { canonicalSchema, policySchema, ruleSchema } from './schema.ts';
+import { policySchema, ruleSchema } from './schema.ts';
 import { formatTemporaryKeys } from './temporary.ts';
 import { listRuleApps, toNamedApp, withUpstreams } from '../rules/apps.ts';
 
@@ -70,8 +63,8 @@ const distributedPolicy = z.object({
   upstreams: z.array(z.tuple([z.string(), z.object({ leaf: z.string(), node: z.string(), port: z.int() })])).optional(),
   rules: z.array(distributedRule),
   /**
-   * Post-quantum recipients, which release 0.4 rejects, and the record rules that use them. In the top-level `rules`,
-   * each of these record rules is replaced by a deny rule of the same name.
+   * Post-quantum recipients and the record rules that use them. For an agent that does not read this key, the top-level
+   * `rules` have a deny rule of the same name in place of each of these record rules.
    */
   postQuantum: z.object({ recipients: texts, rules: z.array(distributedRule) }).optional(),
 });
@@ -128,6 +121,14 @@ export function encodeDistributedPolicy({
   });
 }
 
+/**
+ * Converts a record rule to a deny rule, for a component that cannot parse the recording recipients. It denies all
+ * ports, because a record rule for port 22 also applies to other ports.
+ */
+function toUnrecordableFallback({ channels: _channels, parameters: _parameters, ...rule }: Rule): Rule {
+  return { ...rule, effect: 'deny', targets: rule.targets.map(({ node }) => ({ node, ports: undefined })) };
+}
+
 function encodeRule(source: Rule, hasRecipients: boolean, reservedFor: readonly string[] | undefined): object {
   // Send the expiry only for allow rules, so that a component with a fast clock cannot lift a restriction early. A
   // restriction ends when a registry sends a policy that omits the rule.
@@ -145,7 +146,7 @@ function encodeRule(source: Rule, hasRecipients: boolean, reservedFor: readonly 
   ];
   // Older components can ignore a database rule: it affects only databases, which they do not serve. Likewise, older
   // root proxies do not serve an app that an app rule restricts.
-  const isIrrelevant = (databaseRoles ?? rule.apps) !== undefined && !requires.includes(EXTENDED_NAMES);
+  const isIrrelevant = (databaseRoles ?? rule.apps) !== undefined;
   const otherwise = isRestrictingRule(rule) && rule.requestable === undefined && !isIrrelevant ? 'deny' : 'ignore';
   return {
     ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
@@ -174,8 +175,8 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   // Each record rule replaces its fallback deny rule. A rule with many nodes is split into several rules of the same
   // name, so match them by name and then in order.
   const recordRules = Map.groupBy(postQuantum?.rules ?? [], (rule) => rule['name']);
-  const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
-  const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups, auditors, recordings }).data;
+  const document = { admins, auditors, groups, apps, recordings, cutOpenConnections: String(cutOpenConnections) };
+  const frame = policySchema.safeParse(document).data;
   const upstreams = new Map(data.upstreams);
   // The rules are parsed separately, because the rules for approved requests can push their number above the limit for
   // a document.

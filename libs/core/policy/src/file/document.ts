@@ -18,7 +18,7 @@ export type YamlValue = string | readonly YamlValue[] | { readonly [key: string]
 export type YamlPath = readonly PropertyKey[];
 
 /** A scalar's value, and the offsets of its source, including any quotes. */
-export interface ScalarSource {
+interface ScalarSource {
   readonly text: string;
   readonly start: number;
   readonly end: number;

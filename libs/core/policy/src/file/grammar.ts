@@ -174,7 +174,7 @@ export function formatAppTarget({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 
-/** Formats a subject, escaping user names so that release 0.2 can read them. */
+/** Formats a subject. User names are escaped; see `escapeUserName`. */
 export function formatSubject(subject: Subject): string {
   switch (subject.kind) {
     case 'user':

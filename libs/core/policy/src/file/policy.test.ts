@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { evaluatePolicy, mayPublish } from '../rules/decide.ts';
 import { parsePort } from '@xylem/base';
 import * as fc from 'fast-check';
-import { canonicalPolicy } from './canonical.ts';
-import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from './read-policy.ts';
+import { distribute } from '../testing/rules.ts';
+import { formatPolicyProblem, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
 const EXAMPLE = `groups:
@@ -125,9 +125,10 @@ rules:
       outcome.warnings.map((warning) => warning.split(',')[0]),
       ['rule public: "anonymous" matches no users', 'rule vault: "anonymous" matches no users'],
     );
-    // Release 0.2 rejects the `anonymous` subject and rules without subjects, so the canonical policy must omit the
-    // rule.
-    assert.doesNotMatch(canonicalPolicy(outcome.policy), /anonymous|public/);
+    assert.deepEqual(
+      distribute(outcome.policy).rules.map(({ name }) => name),
+      ['staff', 'vault'],
+    );
   });
 
   it('may have more than 2,000 rules and 256 KiB', () => {
@@ -137,7 +138,7 @@ rules:
     assert.ok(text.length > 262_144);
     const outcome = readPolicy(text);
     assert.ok(outcome.ok);
-    assert.equal(readCanonicalPolicy(canonicalPolicy(outcome.policy))?.rules.length, 2_500);
+    assert.equal(distribute(outcome.policy).rules.length, 2_500);
   });
 });
 
@@ -173,11 +174,8 @@ rules:
     assert.ok(!may('game', '25565', 'wiki.apps.example'));
   });
 
-  it('is preserved in the canonical form', () => {
-    assert.deepEqual(
-      readCanonicalPolicy(canonicalPolicy(policy))?.rules.find(({ name }) => name === 'games')?.publish,
-      ['*.apps.example', { from: 20_000, to: 20_099 }, { from: parsePort('53/udp'), to: parsePort('53/udp') }],
-    );
+  it('is preserved in the distributed form', () => {
+    assert.deepEqual(distribute(policy).rules, policy.rules);
   });
 
   it('requires a valid location', () => {
@@ -326,38 +324,6 @@ describe('policy warnings', () => {
       'rule a: there is no group bob, but there is a user of that name; write user:bob',
       'rule a: no user is in group web yet',
     ]);
-  });
-});
-
-describe('the canonical form', () => {
-  it('is a policy document of the same meaning, whatever the order', () => {
-    const outcome = readPolicy(EXAMPLE);
-    assert.ok(outcome.ok);
-    const again = readPolicy(canonicalPolicy(outcome.policy));
-    assert.ok(again.ok);
-    assert.equal(canonicalPolicy(again.policy), canonicalPolicy(outcome.policy));
-    assert.deepEqual(readCanonicalPolicy(canonicalPolicy(outcome.policy)), again.policy);
-    const turned = { ...outcome.policy, rules: [...outcome.policy.rules].reverse() };
-    assert.equal(canonicalPolicy(turned), canonicalPolicy(outcome.policy));
-  });
-});
-
-describe('the canonical reader', () => {
-  it('rejects ambiguous input', () => {
-    const text = canonicalPolicy({ groups: new Map(), admins: [], rules: [], cutOpenConnections: true });
-    assert.ok(readCanonicalPolicy(text));
-    for (const other of [
-      '',
-      'null',
-      '[]',
-      `${text} `,
-      text.replace('{', '{"admins":["user:eve"],'),
-      text.replace('{}', '{"__proto__":["eve"]}'),
-      text.replace('[]', '["bob","alice"]'),
-      text.replace('[]', '["alice"]'),
-    ]) {
-      assert.equal(readCanonicalPolicy(other), undefined, other);
-    }
   });
 });
 

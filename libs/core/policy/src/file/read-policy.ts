@@ -1,15 +1,10 @@
-import { BoundedMap, parseJson } from '@xylem/base';
+import { BoundedMap } from '@xylem/base';
 import { findStrayCharacter, removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
-import { decodeSealRules } from '../compat/seal-rules.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
 import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
-import { canonicalPolicy } from './canonical.ts';
-import { decodeKubernetesGroups } from '../compat/kubernetes-rules.ts';
-import { decodeNetworkRules } from '../compat/network-rules.ts';
-import { listPortableForms } from '../compat/portable-text.ts';
-import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
+import { POLICY_LIMITS, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
 import type { PolicyWarning } from './warning-paths.ts';
@@ -106,7 +101,6 @@ function read(written: string, known: KnownNames | undefined, isNew: boolean): R
   problems.push(...omittedLabelValues(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
   if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
   if (problems.length > 0 || !parsed.success) return refuse(problems, document);
-  if (isNew && measureStoredText(text, document, parsed.data) > POLICY_LIMITS.bytes) return TOO_LONG;
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
   const notices = [...anonymousNotices(plain), ...strays.notices];
@@ -151,27 +145,8 @@ function omittedLabelValues(plain: unknown, document: PolicyDocument): readonly 
   );
 }
 
-/** Returns the size in bytes of the largest of the rewritten forms of the policy that older registries read. */
-function measureStoredText(text: string, document: PolicyDocument, policy: Policy): number {
-  return Math.max(...listPortableForms(text, document, policy).map(({ yaml }) => Buffer.byteLength(yaml)));
-}
-
 function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {
   return warnings.map(({ message }) => message);
-}
-
-/**
- * Parses the output of `canonicalPolicy`, much faster than YAML. Returns undefined unless the text is exactly
- * canonical, which rules out ambiguous input.
- */
-export function readCanonicalPolicy(text: string): Policy | undefined {
-  const plain = parseJson(text);
-  if (plain === undefined) return undefined;
-  const outer = canonicalSchema.safeParse(plain);
-  const parsed = policySchema.safeParse(outer.data);
-  const withNetworks = parsed.data && decodeNetworkRules(decodeSealRules(parsed.data));
-  const policy = withNetworks && decodeKubernetesGroups(withNetworks);
-  return policy !== undefined && canonicalPolicy(policy) === text ? policy : undefined;
 }
 
 /** Formats an error as `line 4, column 9: ...`. */

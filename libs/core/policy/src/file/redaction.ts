@@ -2,8 +2,8 @@
 import type { Policy } from '../rules/types.ts';
 import { PolicyDocument } from './document.ts';
 import type { YamlValue } from './document.ts';
-import { applyTextEdits } from '../compat/portable-text.ts';
-import type { TextEdit } from '../compat/portable-text.ts';
+import { applyTextEdits } from './text-edits.ts';
+import type { TextEdit } from './text-edits.ts';
 
 export const HIDDEN_HEADER_VALUE = '(hidden from auditors)';
 

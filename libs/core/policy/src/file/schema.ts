@@ -20,8 +20,7 @@ import {
 } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 import { KUBERNETES_TARGETS, MAX_KUBERNETES_GROUPS, parseKubernetesGroup } from './kubernetes-groups.ts';
-import { encodeNetworkTargets } from '../compat/network-rules.ts';
-import { parseNetworkTarget } from './networks.ts';
+import { countNetworkEntries, parseNetworkTarget } from './networks.ts';
 import {
   MAX_RECORDING_RECIPIENTS,
   isPostQuantumRecipient,
@@ -168,7 +167,7 @@ export const ruleSchema = z
       });
       return z.NEVER;
     }
-    // Reserve one entry in `leaves` for the marker that encodes seal and `mfa` rules for older components.
+    // Releases 0.7 and 0.8 reject the whole policy if such a rule has the maximum number of sites.
     if ((written === 'seal' || mfa !== undefined) && leaves.length === POLICY_LIMITS.names) {
       context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} sites; use patterns` });
       return z.NEVER;
@@ -179,7 +178,7 @@ export const ruleSchema = z
       node,
       ports: ports ?? (written === 'record' ? [node === KUBERNETES_NODE ? KUBERNETES_PORT : SSH_PORT] : undefined),
     }));
-    if (networks.length > 0 && encodeNetworkTargets({ effect: 'deny', targets }).length > POLICY_LIMITS.names) {
+    if (nodes.length + countNetworkEntries(targets.slice(nodes.length)) > POLICY_LIMITS.names) {
       context.addIssue({ code: 'custom', message: 'has too many nodes and networks; split it into several rules' });
       return z.NEVER;
     }
@@ -256,7 +255,7 @@ export const policySchema = z
     admins: admins ?? [],
     ...(auditors && { auditors }),
     ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
-    // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by 0.2.
+    // A rule that named only `anonymous` matches no users. Readers of the distributed form reject a rule without subjects.
     rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
     ...(apps === undefined ? {} : { apps: new Map(apps) }),
     ...(recordings && { recordingRecipients: recordings.recipients }),
@@ -266,20 +265,6 @@ export const policySchema = z
 /** The keys of a policy document and of its rules, as they are written. */
 export type PolicyKey = keyof z.input<typeof policySchema>;
 export type RuleKey = keyof z.input<typeof ruleSchema>;
-
-/** Converts canonical JSON, which has real booleans and objects, to the input of `policySchema`. */
-export const canonicalSchema = z
-  .looseObject({
-    groups: z.record(z.string(), z.unknown()),
-    apps: z.record(z.string(), z.unknown()).optional(),
-    cutOpenConnections: z.boolean(),
-  })
-  .transform((plain) => ({
-    ...plain,
-    groups: Object.entries(plain.groups),
-    ...(plain.apps === undefined ? {} : { apps: Object.entries(plain.apps) }),
-    cutOpenConnections: String(plain.cutOpenConnections),
-  }));
 
 const KEYS = ['groups', 'admins', 'auditors', 'rules', 'apps', 'recordings', 'cutOpenConnections', 'requireMfa'];
 const SECTION_KEYS = new Map<unknown, readonly string[]>([

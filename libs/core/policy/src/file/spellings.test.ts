@@ -5,8 +5,8 @@ import * as fc from 'fast-check';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from '../rules/decide.ts';
 import { firstPortOutside } from '../rules/ports.ts';
 import type { Policy } from '../rules/types.ts';
-import { canonicalPolicy } from './canonical.ts';
-import { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './read-policy.ts';
+import { distribute } from '../testing/rules.ts';
+import { formatPolicyProblem, readNewPolicy, readPolicy } from './read-policy.ts';
 
 const ALLOW_ALL = "{name: all, allow: [everyone], leaves: ['*'], nodes: ['*']}";
 
@@ -14,9 +14,7 @@ const ALLOW_ALL = "{name: all, allow: [everyone], leaves: ['*'], nodes: ['*']}";
 function distributed(text: string): Policy {
   const outcome = readPolicy(text);
   assert.ok(outcome.ok, JSON.stringify(outcome));
-  const policy = readCanonicalPolicy(canonicalPolicy(outcome.policy));
-  assert.ok(policy);
-  return policy;
+  return distribute(outcome.policy);
 }
 
 function problemsOf(text: string): string {
@@ -116,12 +114,11 @@ describe('names in a policy', () => {
     assert.match(problemsOf('admins: [group:CN=Ops,OU=G]'), /quote a name that contains commas/);
   });
 
-  it('may be e-mail addresses, which the canonical form spells as 0.2 requires', () => {
+  it('may be e-mail addresses', () => {
     const policy = distributed(`groups: {out: [first+tag@example.com]}
 rules: [${ALLOW_ALL}, {name: r, deny: [group:out, Sean.O'Brien@example.com], leaves: ['*'], nodes: [db]}]`);
     assert.equal(allows(policy, 22, "sean.o'brien@example.com"), false);
     assert.equal(allows(policy, 22, 'first+tag@example.com'), false);
-    assert.doesNotMatch(canonicalPolicy(policy), /['+]/);
   });
 
   it('may be OS accounts in logins, but not options or shell syntax', () => {

@@ -13,7 +13,7 @@ const MAX_DURATION_MS = 365 * 24 * 3_600_000;
 const timestamp = z.iso.datetime({ offset: true });
 
 /** Replaces a date without a time by the last second of that day in UTC. Other text is unchanged. */
-export function expandPlainDate(text: string): string {
+function expandPlainDate(text: string): string {
   return /^\d{4}-\d\d-\d\d$/.test(text) ? `${text}T23:59:59Z` : text;
 }
 

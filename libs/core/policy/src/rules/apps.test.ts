@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeMfaRules } from '../compat/mfa-rules.ts';
-import { applyTextEdits, listPortableForms } from '../compat/portable-text.ts';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
 import { decodeAppsWithOptions, encodeAppsWithOptions } from '../file/apps.ts';
-import { canonicalPolicy } from '../file/canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { readCanonicalPolicy, readNewPolicy } from '../file/read-policy.ts';
+import { readNewPolicy } from '../file/read-policy.ts';
 import { listAccess } from '../report/list-access.ts';
 import { resolveRequest } from './approvals.ts';
 import { findDialledApp, listRuleApps, toAppHost } from './apps.ts';
@@ -163,47 +160,19 @@ test('an approval covers only the requested apps', () => {
   }
 });
 
-test('in older releases, an app rule grants no port, and a closed port stays closed', () => {
-  const stored = read(listPortableForms(TEXT).at(-1)?.yaml ?? '').policy;
-  for (const older of [
-    stored,
-    distribute(
-      policy,
-      CAPABILITIES.filter((name) => name !== APP_RULES),
-    ),
-    readCanonicalPolicy(canonicalPolicy(encodeMfaRules(policy))) ?? assert.fail('unreadable'),
-  ]) {
-    const open = (port: number) =>
-      ['alice', 'bob', 'carol', 'eve'].filter((user) => evaluatePolicy(older, ask(user, port)).allowed);
-    assert.deepEqual([open(80), open(3000)], [older === stored ? ['alice', 'bob', 'eve'] : ['alice'], []]);
-    assert.ok(older.apps?.has('notes.test') !== true || older.apps.get('notes.test')?.options?.trust?.kind === 'pin');
-    assert.deepEqual(older.apps?.get('photos.test'), policy.apps?.get('photos.test'));
-  }
+test('for a reader without app rules, an app rule grants no port, and a closed port stays closed', () => {
+  const older = distribute(
+    policy,
+    CAPABILITIES.filter((name) => name !== APP_RULES),
+  );
+  const open = (port: number) =>
+    ['alice', 'bob', 'carol', 'eve'].filter((user) => evaluatePolicy(older, ask(user, port)).allowed);
+  assert.deepEqual([open(80), open(3000)], [['alice'], []]);
+  assert.equal(older.apps?.has('notes.test'), false);
+  assert.deepEqual(older.apps?.get('photos.test'), policy.apps?.get('photos.test'));
   const sent = encodeAppsWithOptions(policy.apps);
   assert.deepEqual([...decodeAppsWithOptions(sent).apps.keys()], ['notes.test', 'git.test']);
   assert.deepEqual(decodeAppsWithOptions(sent.replace(APP_RULES, 'later')).unreadable, ['notes.test']);
-});
-
-test('the stored text is valid and reversible in every YAML style', () => {
-  const block = `rules:\n- name: exclusive.a.test # taken\n  deny: [bob]\n  apps:\n  - b.test\napps:\n  A.test:\n    exclusive: TRUE\n    upstream: w.home:1\n  b.test:\n    upstream: w.home:2\n    exclusive: true\n  c.test: { upstream: 'w.home:3', exclusive: false }\n`;
-  const apps = {
-    'a.test': { upstream: 'w.home:1', exclusive: true },
-    'b.test': { exclusive: true, upstream: 'w.home:2' },
-  };
-  const json = [[], [{ name: 'r', allow: ['a'], apps: ['a.test'] }]].map((rules) => JSON.stringify({ rules, apps }));
-  for (const text of [block, block.replaceAll('\n', '\r\n'), ...json]) {
-    const forms = listPortableForms(text).toReversed();
-    const yaml = forms[0]?.yaml ?? '';
-    assert.doesNotMatch(yaml, /exclusive"?:/);
-    assert.deepEqual(
-      read(yaml).policy.rules.flatMap(({ targets }) => targets[0]?.ports ?? []),
-      [1, 2],
-    );
-    assert.equal(
-      forms.reduce((edited, { undo }) => applyTextEdits(edited, undo), yaml),
-      text,
-    );
-  }
 });
 
 test('a comparison tells an app from its port', () => {

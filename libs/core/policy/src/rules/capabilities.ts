@@ -1,10 +1,12 @@
 /** Capabilities: optional features that agents and root proxies announce, and that rules can require. */
 import { isNetworkPattern } from '@xylem/base';
 import type { Rule } from './types.ts';
-import { usesExtendedNames } from '../compat/extended-names.ts';
 
-/** The component accepts underscores in DNS names, and the wider label syntax of cloud providers and Kubernetes. */
-export const EXTENDED_NAMES = 'extended-names';
+/**
+ * The component accepts underscores in DNS names, and the wider label syntax of cloud providers and Kubernetes. Every
+ * reader of `RULE_REQUIREMENTS` does, but a registry of 0.8 withholds such names unless it is announced.
+ */
+const EXTENDED_NAMES = 'extended-names';
 
 /** The component tells the dials for web apps from other dials to the same port. */
 export const APP_RULES = 'app-rules';
@@ -22,11 +24,10 @@ const RULE_FEATURES = {
   networks: ({ targets }) => targets.some(({ node }) => isNetworkPattern(node)),
   'kubernetes-groups': ({ kubernetesGroups }) => kubernetesGroups !== undefined,
   'database-roles': ({ databaseRoles }) => databaseRoles !== undefined,
-  [EXTENDED_NAMES]: usesExtendedNames,
   [APP_RULES]: ({ apps, reservedFor }) => (apps ?? reservedFor) !== undefined,
 } as const satisfies Record<string, (rule: Rule) => boolean>;
 
-/** The component accepts rules that list their required capabilities, so it needs no backward-compatible encodings. */
+/** The component accepts rules that list their required capabilities. */
 export const RULE_REQUIREMENTS = 'rule-requirements';
 
 /** The component encrypts recordings to the policy's recipients. Record rules require this if recipients are set. */
@@ -44,6 +45,7 @@ export const CAPABILITIES: readonly string[] = [
   RECORDING_RECIPIENTS,
   AGENT_RECORDING,
   STATEMENT_UPDATES,
+  EXTENDED_NAMES,
   ...Object.keys(RULE_FEATURES),
 ];
 

@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '@xylem/pki/statements';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
-import { canonicalPolicy } from '../file/canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, withoutDatabaseKeys, withoutOptionalKeys } from '../compat/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
-import { buildPolicy, onTarget } from '../testing/rules.ts';
+import { distribute, buildPolicy, onTarget } from '../testing/rules.ts';
 import { resolveRequest } from './approvals.ts';
 import { CAPABILITIES } from './capabilities.ts';
 import {
@@ -53,11 +50,6 @@ function denialOf(policy: Policy, change: Partial<GrantRequest> = {}): string | 
   return grant.kind === 'denied' ? grant.reason : undefined;
 }
 
-function toClaims(source: Policy, form: 'legacy' | 'current'): Record<string, unknown> {
-  const policy = slicePolicyForLeaf(source, 'berlin');
-  return CLAIM_ENCODERS.policy({ leaf: 'berlin', revision: 1n, policyVersion: 1, policy, revoked: new Map() }, form);
-}
-
 test('A218: only databaseRoles grant a database, and only on a sealed lane', () => {
   const ordinary = { allow: ['alice'], nodes: ['*', 'orders:5432'], publish: ['8443'] };
   assert.equal(denialOf(parse(ordinary)), 'policy');
@@ -77,21 +69,15 @@ test('A219: a rule with databaseRoles grants nothing else, and older components 
   for (const node of nodes)
     for (const isDatabase of [false, undefined])
       assert.equal(denialOf(parse({ ...READER, nodes }), { node, port: 443, isDatabase }), 'policy');
-  const before = parse(WILDCARD, RECORD);
   const after = parse(WILDCARD, { ...RECORD, parameters: true }, { ...READER, mfa: '5m' }, { ...WRITER, until: UNTIL });
-  assert.equal(canonicalPolicy(after), canonicalPolicy(before));
-  assert.equal(toClaims(after, 'legacy').policy, toClaims(before, 'legacy').policy);
   const older = CAPABILITIES.filter((name) => name !== 'database-roles');
   assert.deepEqual(decodeDistributedPolicy(encodeDistributedPolicy(after), older)?.rules, after.rules.slice(0, 2));
 });
 
-test('an agent gets the same rules from both forms of a leaf policy', () => {
+test('an agent gets the database rules in its leaf policy', () => {
   const odd = { ...WRITER, databaseRoles: [`o'"; Ünï`], until: UNTIL, mfa: '5m' };
   const source = parse({ ...RECORD, parameters: true }, READER, odd);
-  for (const form of ['legacy', 'current'] as const) {
-    const { policy, revoked } = CLAIM_SCHEMAS.policy.parse({ ...toClaims(source, form), iat: 1, exp: 2 }).content;
-    assert.deepEqual([policy.rules, revoked.size], [source.rules, 0]);
-  }
+  assert.deepEqual(distribute(slicePolicyForLeaf(source, 'berlin')).rules, source.rules);
 });
 
 test('each database gets the roles of the rules that cover it, until the first role ends', () => {
@@ -213,31 +199,6 @@ test('a diff lists roles apart from other access', () => {
   assert.deepEqual(diff([READER], [WILDCARD]), ['gains *.berlin all ports as {user}: ', `loses ${reader} *.berlin: `]);
 });
 
-test('the text for older registries has no keys for databases, in any YAML style', () => {
-  const head = 'name: db\n    allow: [alice]\n    sites: [berlin]\n    nodes: [orders]\n    ';
-  const rules = [
-    `${head}databaseRoles: [reader] # note`,
-    `${head}databaseRoles:\n      - reader\n      # note\n\n    # note`,
-    `${head}"database\\x52oles":\n    - >-\n      reader`,
-    `\n    databases: [shop]\n    ${head}databaseRoles: [reader]\n  # note`,
-    '{ name: db, allow: [alice], labels: { a: b },\n      databaseRoles: [reader] }',
-  ];
-  const record = 'parameters: true\n    name: log\n    record: [alice]\n    sites: [berlin]\n    nodes: [orders]';
-  const texts = rules.flatMap((rule) => [
-    `rules:\n  - ${rule}\n  - ${record}`,
-    `rules:\n  - ${record}\n  - ${rule}\nadmins: [a]`,
-  ]);
-  for (const text of texts.flatMap((each) => [each, each.replaceAll('\n', '\r\n')])) {
-    assert.ok(readPolicy(text).ok, text);
-    const { yaml, undo } = withoutDatabaseKeys(text);
-    const result = readPolicy(yaml);
-    assert.ok(result.ok, yaml);
-    assert.deepEqual(result.policy.rules.map(({ effect }) => effect).sort(), ['deny', 'record']);
-    assert.doesNotMatch(yaml, /reader|shop|parameters/);
-    assert.equal(applyTextEdits(yaml, undo), text);
-  }
-});
-
 test('mistakes in the keys for databases are errors or warnings', () => {
   for (const [rule, isValid, expected] of [
     [{ ...READER, databaseRoles: [] }, false, /is empty/],
@@ -271,20 +232,6 @@ test("a session role is one of its rule's roles, reaches agents and shows in a d
     ['writer', undefined],
   );
   assert.match(JSON.stringify(diffPolicyAccess([parse(WRITER), parse(acting)], new Map(), 0)), /sessions act as/);
-});
-
-test('a session role is stored so that release 0.4 reads the same rule without it', () => {
-  const keys = ['name: w', 'allow: [alice]', 'sites: [berlin]', 'nodes: [orders]', 'databaseRoles: [writer]'];
-  for (const format of [
-    (all) => `rules:\n  - ${all.join(' # note\n    ')}\n`,
-    (all) => `rules: [{ ${all.join(', ')} }]`,
-  ])
-    for (const position of [0, 2, keys.length]) {
-      const text = format(keys.toSpliced(position, 0, 'databaseSessionRole: writer'));
-      const { yaml, undo } = withoutOptionalKeys(text);
-      assert.deepEqual(readPolicy(yaml).policy.rules, readPolicy(format(keys)).policy.rules);
-      assert.equal(applyTextEdits(yaml, undo), text);
-    }
 });
 
 test('the session role of a temporary rule takes precedence, and then the first by name', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findNextExpiry, formatAccessEnd, hasRuleExpired, isTemporaryRule } from './expiry.ts';
+import { findNextExpiry, formatAccessEnd, hasRuleExpired } from './expiry.ts';
 
 test('a rule ends at its expiry time', () => {
   const rules = [{ untilMs: 5 }, {}, { untilMs: 7 }];
@@ -12,12 +12,4 @@ test('a rule ends at its expiry time', () => {
     assert.deepEqual([hasRuleExpired(rules[0], nowMs), findNextExpiry({ rules }, nowMs)], [hasExpired, next]);
     assert.match(formatAccessEnd(5, nowMs), hasExpired ? /expired/ : /revoked/);
   }
-});
-
-test('only an allow rule that expires or needs a request is temporary', () => {
-  const rules = [{ untilMs: 5 }, { requestable: {} }, {}, { effect: 'deny', untilMs: 5 }];
-  assert.deepEqual(
-    rules.map((rule) => isTemporaryRule({ effect: 'allow', ...rule })),
-    [true, true, false, false],
-  );
 });

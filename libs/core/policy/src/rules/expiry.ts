@@ -35,11 +35,6 @@ export function hasRuleExpired({ untilMs }: Rule, nowMs: number): boolean {
   return untilMs !== undefined && untilMs <= nowMs;
 }
 
-/** Whether the rule is an allow rule that expires or needs an approved request. */
-export function isTemporaryRule({ effect, untilMs, requestable }: Rule): boolean {
-  return effect === 'allow' && (untilMs !== undefined || requestable !== undefined);
-}
-
 /** Returns the earliest `until` after `nowMs`, or Infinity if there is none. */
 export function findNextExpiry({ rules }: Pick<Policy, 'rules'>, nowMs: number): number {
   return rules.reduce((next, { untilMs = 0 }) => (untilMs > nowMs ? Math.min(next, untilMs) : next), Infinity);

@@ -76,7 +76,7 @@ function narrowToNodes(rules: readonly Rule[], site: SiteLabels): readonly Rule[
  * Returns the replacement for a label rule when labels are unknown. A restricting rule becomes a deny rule that ignores
  * labels. For any other rule, returns undefined.
  */
-export function toLabelFallback(rule: Rule): Rule | undefined {
+function toLabelFallback(rule: Rule): Rule | undefined {
   if (rule.requestable !== undefined || !isRestrictingRule(rule)) return undefined;
   const { name, subjects, leaves, targets, databaseRoles, untilMs } = rule;
   // Keep `databaseRoles`, so that the replacement for a database rule still matches only databases.
@@ -98,14 +98,4 @@ export function matchesRuleLabels(
   { leaf, node }: Pick<PolicyQuery, 'leaf' | 'node'>,
 ): boolean {
   return labels === undefined || matchesLabelSelector(labels, getNodeLabels(siteLabels?.get(leaf), node));
-}
-
-/**
- * Restores the label rules that a registry replaced using `toLabelFallback`.
- *
- * @param labelRules The original rules, which have the same names as their replacements.
- */
-export function restoreLabelRules(rules: readonly Rule[], labelRules: readonly Rule[]): readonly Rule[] {
-  const replaced = new Set(labelRules.flatMap((rule) => toLabelFallback(rule)?.name ?? []));
-  return [...rules.filter(({ name }) => !replaced.has(name)), ...labelRules];
 }

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy } from '../file/canonical.ts';
-import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
+import { formatPolicyProblem, readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
-import { decodeMfaRules, encodeMfaRules } from '../compat/mfa-rules.ts';
 import { findMfaDenial, requiresMfaToLogIn } from './mfa.ts';
 import type { Policy } from './types.ts';
 import { readDenialReason } from './denial.ts';
@@ -46,25 +44,8 @@ test('a target that needs a factor cannot be published', () => {
   );
 });
 
-test('requireMfa covers its subjects only, and survives the canonical form', () => {
-  const policy = readCanonicalPolicy(canonicalPolicy(POLICY)) as Policy;
-  assert.deepEqual([requiresMfaToLogIn(policy, 'bob', ['ops']), requiresMfaToLogIn(policy, 'bob', [])], [true, false]);
-});
-
-test('a component that does not decode the rules refuses exactly the dials that need a factor', () => {
-  const text = canonicalPolicy(encodeMfaRules(POLICY));
-  assert.doesNotMatch(text, /"(?:mfa|requireMfa|until)"/);
-  const undecoded = readCanonicalPolicy(text) as Policy;
-  assert.deepEqual(
-    ['db', 'web'].map((node) => evaluatePolicy(undecoded, dial(node, 22)).allowed),
-    [false, true],
-  );
-  assert.equal(canonicalPolicy(decodeMfaRules(undecoded)), canonicalPolicy({ ...undecoded, rules: POLICY.rules }));
-});
-
-test('a deny rule that looks like an encoded rule stays a deny rule', () => {
-  const policy = parse(`rules: [{ name: no, deny: [alice], leaves: [berlin, 'xylem-mfa-60-0-*'], nodes: [db] }]`);
-  assert.equal(evaluatePolicy(decodeMfaRules(encodeMfaRules(policy)), dial('db', 22)).allowed, false);
+test('requireMfa covers its subjects only', () => {
+  assert.deepEqual([requiresMfaToLogIn(POLICY, 'bob', ['ops']), requiresMfaToLogIn(POLICY, 'bob', [])], [true, false]);
 });
 
 test('mfa must be a duration in an allow rule', () => {
@@ -73,11 +54,11 @@ test('mfa must be a duration in an allow rule', () => {
   assert.throws(rule('deny: [alice], mfa: 5m'), /has mfa, which is valid only in an allow rule/);
 });
 
-test('every valid rule with mfa can be encoded, although the marker takes one entry of leaves', () => {
+test('a rule with mfa has at most the 255 sites that release 0.8 accepts', () => {
   const yaml = (count: number): string => {
     const leaves = Array.from({ length: count }, (_, index) => `site-${index}`);
     return `rules: [{ name: db, allow: [alice], leaves: [${leaves.join(', ')}], nodes: [db], mfa: 1h }]`;
   };
-  assert.ok(readCanonicalPolicy(canonicalPolicy(encodeMfaRules(parse(yaml(255))))));
+  assert.equal(parse(yaml(255)).rules[0]?.leaves.length, 255);
   assert.throws(() => parse(yaml(256)), /has more than 255 sites/);
 });

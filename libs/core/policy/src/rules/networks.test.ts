@@ -2,9 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatPortRange, udpPort } from '@xylem/base';
 import { findChangedRegions, DiffBudget, formatRegion } from '../diff/regions.ts';
-import { canonicalPolicy } from '../file/canonical.ts';
 import { formatTargetPattern } from '../file/grammar.ts';
-import { readCanonicalPolicy, readNewPolicy } from '../file/read-policy.ts';
+import { readNewPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy } from './decide.ts';
 import { evaluatePolicyWithAliases, inferHostKind, listAllowedNetworks } from './network-access.ts';
 import { buildApprovedRule, isRequestableRule } from './requests.ts';
@@ -64,23 +63,14 @@ test('the restrictions of an alias apply, and its grants do not', () => {
   assert.equal(decide({ allow: ['alice'] }, '11-0-0-1').allowed, false);
 });
 
-test('networks survive the canonical form, in which a restriction covers every node for older readers', () => {
-  const networks = ['10.1.0.0/16:22', 'fd00::/64:80', `*.${'long-label.'.repeat(9)}example:22`];
-  const policy = policyOf(
-    { allow: ['alice'], networks: ['10.0.0.0/8:8000-8100/udp'] },
-    { deny: ['alice'], nodes: ['db'], networks },
-    { seal: ['alice'], nodes: ['***:1', 'xylem-net-000-a-**'], networks: ['10.2.0.0/16'] },
-  );
-  const text = canonicalPolicy(policy);
-  const [allow, deny] = (JSON.parse(text) as { rules: { nodes: string[] }[] }).rules;
-  assert.deepEqual(allow?.nodes, ['xylem-net-000-10-d0-d0-d0-s8-c8000-h8100-sudp-**']);
-  assert.equal(deny?.nodes[0], '***:22,80');
-  const decoded = readCanonicalPolicy(text)?.rules.map(({ targets }) => targets.map(formatTargetPattern).sort());
-  assert.deepEqual(decoded, [
-    ['10.0.0.0/8:8000-8100/udp'],
-    ['db', ...networks].sort(),
-    ['**:1', '10.2.0.0/16', 'xylem-net-000-a-*'],
-  ]);
+test('a rule has at most the nodes and networks that release 0.8 accepts', () => {
+  const isValid = (nodeCount: number, networks: readonly string[]): boolean => {
+    const nodes = Array.from({ length: nodeCount }, (_, index) => `n${index}`);
+    return readNewPolicy(JSON.stringify({ rules: [{ name: 'r', deny: ['bob'], sites: ['a'], nodes, networks }] })).ok;
+  };
+  const three = ['10.1.0.0/16:22', '10.2.0.0/16:22', '10.3.0.0/16:22'];
+  assert.deepEqual([isValid(254, ['10.0.0.0/8']), isValid(255, ['10.0.0.0/8'])], [true, false]);
+  assert.deepEqual([isValid(253, three), isValid(254, three)], [true, false]);
 });
 
 test('invalid networks are rejected with a remedy', () => {

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bech32 } from '@scure/base';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, toPortablePolicy, withoutPostQuantumRecipients } from '../compat/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { CAPABILITIES, RECORDING_RECIPIENTS } from './capabilities.ts';
 import { evaluateGrant } from './grant.ts';
@@ -72,23 +71,6 @@ test('a reader that cannot encrypt denies what would be recorded', () => {
   assert.equal(older?.rules[1]?.effect, 'deny');
 });
 
-test('the stored text has only the keys that older registries know, and restores the original', () => {
-  const block =
-    'rules:\n  - channels:\n      - files\n    name: rec\n    record: [bob]\n    leaves: [a]\n    nodes: [b]\n';
-  const last = 'rules:\n  - { name: rec, record: [bob], leaves: [a], nodes: [b], channels: [files] }\n';
-  for (const [text, effect] of [
-    [RULES, 'record'],
-    [block, 'record'],
-    [last, 'record'],
-    [RECIPIENTS + RULES, 'deny'],
-  ]) {
-    const { yaml, undo } = toPortablePolicy(text);
-    assert.doesNotMatch(yaml, /channels|recordings/);
-    assert.equal(read(yaml).rules.at(-1)?.effect, effect);
-    assert.equal(applyTextEdits(yaml, undo), text);
-  }
-});
-
 const POST_QUANTUM = bech32.encode('age1pq', bech32.toWords(new Uint8Array(1_216)), false);
 
 test('post-quantum recipients are accepted, unless they are cut short or mixed with X25519 keys', () => {
@@ -110,9 +92,6 @@ test('a reader without post-quantum recipients denies every port of the recorded
   assert.deepEqual(decodeDistributedPolicy(distributed), read(text));
   const older = JSON.stringify({ ...JSON.parse(distributed), postQuantum: undefined });
   assert.deepEqual(decodeDistributedPolicy(older), fallback);
-  const { yaml, undo } = withoutPostQuantumRecipients(text);
-  assert.deepEqual(read(yaml), fallback);
-  assert.equal(applyTextEdits(yaml, undo), text);
 });
 
 test('with post-quantum recipients, every part of a record rule that is split for a site reaches its agents', () => {

@@ -65,6 +65,6 @@ export function mayAgentRecord(policy: Policy, { sealedBy, rule }: PolicyDecisio
   return sealedBy === undefined || sealedBy === rule || hasRecordingRecipients(policy);
 }
 
-export function hasRecordingRecipients({ recordingRecipients = [] }: Pick<Policy, 'recordingRecipients'>): boolean {
+function hasRecordingRecipients({ recordingRecipients = [] }: Pick<Policy, 'recordingRecipients'>): boolean {
   return recordingRecipients.length > 0;
 }

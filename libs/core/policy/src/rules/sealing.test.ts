@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy } from '../file/canonical.ts';
-import { readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
+import { readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, findSealRule, mayPublish } from './decide.ts';
 import { formatDenial, permitsConnection } from './explain.ts';
 import { readDenialReason, toDenial } from './denial.ts';
@@ -38,19 +37,6 @@ test('a seal rule admits only sealed connections, and grants nothing', () => {
 test('a dial without a port needs sealing if any port of the node does', () => {
   const found = [0, 5_432, 80].map((port) => findSealRule(parse(TEXT), { ...DB, port })?.name);
   assert.deepEqual(found, ['private', 'private', undefined]);
-});
-
-test('older components read a seal rule as a deny rule, and current ones restore it', () => {
-  const text = canonicalPolicy(parse(TEXT));
-  assert.doesNotMatch(text, /"seal"/);
-  assert.equal(evaluatePolicy(parse(text), DB).allowed, false);
-  assert.equal(evaluatePolicy(parse(text), { ...DB, user: 'bob' }).allowed, true);
-  assert.deepEqual(readCanonicalPolicy(text)?.rules.at(-1), parse(TEXT).rules.at(-1));
-});
-
-test('a deny rule that names the marker stays a deny rule', () => {
-  const policy = parse("rules: [{ name: no, deny: [alice], leaves: [berlin, 'xylem-sealed-only-*'], nodes: [db] }]");
-  assert.equal(readCanonicalPolicy(canonicalPolicy(policy))?.rules[0]?.effect, 'deny');
 });
 
 test('A123: a client is told to insist on sealing wherever a rule may cover its target under another name', () => {

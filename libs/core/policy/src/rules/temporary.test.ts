@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy } from '../file/canonical.ts';
-import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
-import { decodeExpiringRules, encodeExpiringRules } from '@xylem/pki/statements';
+import { formatPolicyProblem, readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
 import { formatDenial } from './explain.ts';
 import { buildApprovedRule, findRequestableRules, findUnapprovableRules } from './requests.ts';
@@ -51,22 +49,6 @@ test('an approved request covers one user and target, and deny and record rules 
     assert.equal(evaluatePolicy(withApproval(), { ...QUERY, ...other }).allowed, false);
   assert.equal(evaluatePolicy(withApproval(`{ name: x, deny: [everyone], ${WHERE} }`), QUERY).allowed, false);
   assert.equal(evaluatePolicy(withApproval(`{ name: x, record: [everyone], ${WHERE} }`), QUERY).recordedBy, 'x');
-});
-
-test('the canonical form keeps until and requestable', () => {
-  const policy = parse(EXPIRING, REQUESTABLE);
-  assert.deepEqual(readCanonicalPolicy(canonicalPolicy(policy)), policy);
-});
-
-test('an agent that does not know the encoding of an expiring rule reads the policy and denies', () => {
-  const slice = slicePolicyForLeaf(parse(EXPIRING), 'berlin');
-  const text = canonicalPolicy(encodeExpiringRules(slice, 'berlin'));
-  assert.doesNotMatch(text, /"until"/);
-  const received = readCanonicalPolicy(text);
-  assert.ok(received);
-  assert.equal(evaluatePolicy(received, QUERY).allowed, false);
-  assert.deepEqual(decodeExpiringRules(received, 'berlin'), slice);
-  assert.deepEqual(encodeExpiringRules(slice, `until-${UNTIL}`).rules, []);
 });
 
 test('invalid values of until and requestable are reported with a remedy', () => {

@@ -80,10 +80,7 @@ export interface Rule {
   readonly publish?: readonly PublishLocation[];
   /** When the rule expires, in Unix milliseconds. */
   readonly untilMs?: number;
-  /**
-   * Set by a registry on an expired rule with `mfaMs`. Release 0.2 receives MFA rules as deny rules that never expire,
-   * so `encodeMfaRules` omits the rules with this flag.
-   */
+  /** Set by a registry on an expired rule with `mfaMs`, which then restricts nothing. */
   readonly isLapsed?: true;
   /** If set, the rule allows nothing by itself. Its subjects may request access, which an approver must grant. */
   readonly requestable?: RequestTerms;

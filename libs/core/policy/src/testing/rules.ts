@@ -1,3 +1,4 @@
+import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
 import type { Policy, PolicyQuery, PortSpec, Rule } from '../rules/types.ts';
 
 export const ALICE_AT_WEB: PolicyQuery = { user: 'alice', groups: [], leaf: 'berlin', node: 'web', port: 22, nowMs: 0 };
@@ -13,6 +14,13 @@ export function buildPolicy(rules: readonly Partial<Rule>[], changes: Partial<Po
     ...rule,
   });
   return { groups: new Map(), admins: [], cutOpenConnections: true, rules: rules.map(complete), ...changes };
+}
+
+/** Returns the policy as a root proxy or agent with these capabilities reads it. */
+export function distribute(policy: Policy, capabilities?: readonly string[]): Policy {
+  const received = decodeDistributedPolicy(encodeDistributedPolicy(policy), capabilities);
+  if (received === undefined) throw new Error('the distributed policy is unreadable');
+  return received;
 }
 
 /** Returns the part of a rule that names one node or network, with every port if none is given. */

@@ -1,4 +1,4 @@
-import { formatTarget, isNetworkPattern, matchesNetworkPattern, parsePort, unescapeUserName } from '@xylem/base';
+import { formatTarget, isNetworkPattern, matchesNetworkPattern, parsePort } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AccessEnd } from '@xylem/api';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -30,8 +30,7 @@ import type { Denial, PolicyDecision, PolicyQuery, Policy, RecordedChannel, Rule
 import type { registry as wire } from '@xylem/wire/registry';
 import { AccessOverview } from './access-overview.ts';
 import type { DialAccessRequest } from './dial-access-request.ts';
-import { EMPTY_POLICY, hasSameTexts, readReceivedPolicy } from './received-policy.ts';
-import type { PolicyTexts } from './received-policy.ts';
+import { EMPTY_POLICY, readReceivedPolicy } from './received-policy.ts';
 import { ServedTargets } from './served-targets.ts';
 import type { PublicationLists, PublishedDial } from './served-targets.ts';
 import { now } from '../clock.ts';
@@ -41,9 +40,8 @@ export type { DialAccessRequest, PublishedDial };
 /** Name prefix of a registry's built-in administrator, as in `admin@r1`. It is reserved and appears in no policy. */
 const OWN_ADMIN = 'admin@';
 
-type PolicyPart = PolicyTexts &
-  PublicationLists &
-  Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'> &
+type PolicyPart = PublicationLists &
+  Pick<wire.Security, 'revision' | 'policyVersion' | 'rules' | 'groups' | 'userLoginsDigest'> &
   Partial<
     Pick<
       wire.Security,
@@ -86,8 +84,8 @@ export class DialAuthorizer {
   #problem: string | undefined = UNKNOWN;
   /** The highest revision seen. Updates from different sessions can arrive out of order. */
   #revision = -1n;
-  /** The active policy as it was received, or undefined before the first one arrives. */
-  #texts: PolicyTexts | undefined;
+  /** The active policy as it was received. */
+  #rules: string | undefined;
   #isRolledBack = false;
   #hasLabelRules = false;
   #hasDatabaseRules = false;
@@ -140,14 +138,13 @@ export class DialAuthorizer {
     this.served.http2 = update.http2;
     this.approvedRequests = update.approvedRequests ?? [];
     this.overview.pendingRequests = update.pendingRequests ?? [];
-    const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
+    const areRulesNew = this.#problem === UNKNOWN || update.rules !== this.#rules;
     const isAppsNew = areRulesNew || appsWithOptions !== this.#appsText;
     if (!isAppsNew && groupsText === this.#groupsText) return false;
     this.#groupsText = groupsText;
-    // A 0.2 registry forwards user names in their escaped, stored form.
-    this.#groups = new Map(groups.map((entry) => [unescapeUserName(entry.user), entry.groups]));
+    this.#groups = new Map(groups.map((entry) => [entry.user, entry.groups]));
     this.#changed();
-    if (areRulesNew) this.#read(update);
+    if (areRulesNew) this.#read(update.rules);
     if (isAppsNew) this.#readApps(appsWithOptions);
     this.served.setPublications(update);
     return true;
@@ -171,11 +168,11 @@ export class DialAuthorizer {
     this.#changedAt = now();
   }
 
-  #read({ policy: text, rules, temporaryRules, labelRules }: PolicyTexts): void {
-    this.#texts = { policy: text, rules, temporaryRules, labelRules };
-    const { policy, problems } = readReceivedPolicy(this.#texts);
+  #read(rules: string | undefined): void {
+    this.#rules = rules;
+    const policy = readReceivedPolicy(rules);
     this.#problem = policy === undefined ? UNREADABLE : undefined;
-    for (const problem of policy === undefined ? [UNREADABLE] : problems) this.#onProblem(problem);
+    if (policy === undefined) this.#onProblem(UNREADABLE);
     this.#policy = { ...(policy ?? EMPTY_POLICY), siteLabels: this.labels };
     this.#hasDatabaseRules = this.#policy.rules.some(isDatabaseRule);
     this.#hasLabelRules = this.#policy.rules.some(({ labels }) => labels !== undefined);

@@ -16,7 +16,7 @@ function createAuthorizer(isDatabase: boolean | undefined): DialAuthorizer {
   assert.ok(read.ok);
   const authorizer = new DialAuthorizer((problem) => assert.fail(problem));
   const rules = encodeDistributedPolicy(read.policy);
-  authorizer.update({ revision: 1n, policyVersion: 1n, policy: '', rules, groups: [], published: [] });
+  authorizer.update({ revision: 1n, policyVersion: 1n, rules, groups: [], published: [] });
   authorizer.findIsDatabase = () => isDatabase;
   return authorizer;
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy, encodeMfaRules, readPolicy } from '@xylem/policy';
+import { encodeDistributedPolicy, readPolicy } from '@xylem/policy';
 import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { ForwardAuthorizer } from '../../index.ts';
 
@@ -12,8 +12,8 @@ const POLICY = readPolicy(`rules:
 function authorizeForward(port: number, factorAgeMinutes: number): string | undefined {
   assert.ok(POLICY.ok);
   const gate = new DialAuthorizer((detail) => assert.fail(detail));
-  const policy = canonicalPolicy(encodeMfaRules(POLICY.policy));
-  gate.update({ revision: 1n, policyVersion: 1n, policy, groups: [], published: [] });
+  const rules = encodeDistributedPolicy(POLICY.policy);
+  gate.update({ revision: 1n, policyVersion: 1n, rules, groups: [], published: [] });
   const audit = { record: () => undefined, healthy: true };
   const login = { user: 'alice', source: '127.0.0.1:1', login: 'alice', isRecorded: false, aliases: [], hostPorts: [] };
   const target = { leaf: 'berlin', node: 'db', port: 22 };

@@ -383,8 +383,6 @@ export interface Security {
   /** The store revision, which orders these messages. */
   revision: bigint;
   policyVersion: bigint;
-  /** The policy as YAML. Empty if none was ever set, in which case all access is denied. */
-  policy: string;
   /** Group memberships from user records, in addition to those that the policy defines. */
   groups: UserGroups[];
   revocations: Revocation[];
@@ -406,27 +404,10 @@ export interface Security {
   passthroughHosts: Published[];
   /** The ports and host names that admit only some networks. The other lists leave them out, for older root proxies. */
   limitedPublications: LimitedPublication[];
-  /** The apps that use HTTPS or options, as JSON. `policy` leaves them out, so that older root proxies can still read it. */
+  /** The apps that use HTTPS or options, as JSON. `rules` leaves them out, so that an unknown option affects only its app. */
   appsWithOptions: string;
   appPins: AppPin[];
-  /**
-   * A policy with only the allow rules that expire or need a request, including one for each approved request. `policy`
-   * leaves them out, so that older root proxies can still read it and grant nothing from them.
-   */
-  temporaryRules?:
-    | string
-    | undefined;
-  /**
-   * A policy with only the rules that select by label. For older root proxies, `policy` has a deny rule of the same name in
-   * place of each one that restricts access, and leaves out the others.
-   */
-  labelRules?:
-    | string
-    | undefined;
-  /**
-   * The whole policy, with the capabilities that each rule requires (docs/reference/protocol.md). A root proxy with the
-   * capability `rule-requirements` gets it instead of `policy`, `temporary_rules` and `label_rules`.
-   */
+  /** The whole policy, with the capabilities that each rule requires (docs/reference/protocol.md). */
   rules?:
     | string
     | undefined;
@@ -4097,7 +4078,6 @@ function createBaseSecurity(): Security {
   return {
     revision: 0n,
     policyVersion: 0n,
-    policy: "",
     groups: [],
     revocations: [],
     trust: "",
@@ -4111,8 +4091,6 @@ function createBaseSecurity(): Security {
     limitedPublications: [],
     appsWithOptions: "",
     appPins: [],
-    temporaryRules: undefined,
-    labelRules: undefined,
     rules: undefined,
     userLoginsDigest: undefined,
     distrustedRoots: undefined,
@@ -4141,9 +4119,6 @@ export const Security: MessageFns<Security> = {
         throw new globalThis.Error("value provided for field message.policyVersion of type uint64 too large");
       }
       writer.uint32(16).uint64(message.policyVersion);
-    }
-    if (message.policy !== "") {
-      writer.uint32(26).string(message.policy);
     }
     for (const v of message.groups) {
       UserGroups.encode(v!, writer.uint32(34).fork()).join();
@@ -4186,12 +4161,6 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.appPins) {
       AppPin.encode(v!, writer.uint32(170).fork()).join();
-    }
-    if (message.temporaryRules !== undefined) {
-      writer.uint32(178).string(message.temporaryRules);
-    }
-    if (message.labelRules !== undefined) {
-      writer.uint32(186).string(message.labelRules);
     }
     if (message.rules !== undefined) {
       writer.uint32(242).string(message.rules);
@@ -4264,14 +4233,6 @@ export const Security: MessageFns<Security> = {
             }
 
             message.policyVersion = reader.uint64() as bigint;
-            continue;
-          }
-          case 3: {
-            if (tag !== 26) {
-              break;
-            }
-
-            message.policy = reader.string();
             continue;
           }
           case 4: {
@@ -4376,22 +4337,6 @@ export const Security: MessageFns<Security> = {
             }
 
             message.appPins.push(AppPin.decode(reader, reader.uint32()));
-            continue;
-          }
-          case 22: {
-            if (tag !== 178) {
-              break;
-            }
-
-            message.temporaryRules = reader.string();
-            continue;
-          }
-          case 23: {
-            if (tag !== 186) {
-              break;
-            }
-
-            message.labelRules = reader.string();
             continue;
           }
           case 30: {
@@ -4511,7 +4456,6 @@ export const Security: MessageFns<Security> = {
     message.policyVersion = (object.policyVersion !== undefined && object.policyVersion !== null)
       ? BigInt(object.policyVersion)
       : 0n;
-    message.policy = object.policy ?? "";
     message.groups = object.groups?.map((e) => UserGroups.fromPartial(e)) || [];
     message.revocations = object.revocations?.map((e) => Revocation.fromPartial(e)) || [];
     message.trust = object.trust ?? "";
@@ -4531,8 +4475,6 @@ export const Security: MessageFns<Security> = {
     message.limitedPublications = object.limitedPublications?.map((e) => LimitedPublication.fromPartial(e)) || [];
     message.appsWithOptions = object.appsWithOptions ?? "";
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
-    message.temporaryRules = object.temporaryRules ?? undefined;
-    message.labelRules = object.labelRules ?? undefined;
     message.rules = object.rules ?? undefined;
     message.userLoginsDigest = object.userLoginsDigest ?? undefined;
     message.distrustedRoots = object.distrustedRoots ?? undefined;
