@@ -87,7 +87,6 @@ export {
 } from './text.ts';
 export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
-export { upgradeRequiredMessage } from './compat/format-1.ts';
 export type { RateLimits } from './quotas.ts';
 export { onUnconfirmedChange, reportUnconfirmedChange } from './unconfirmed.ts';
 export { UNANSWERED, describeUnknownOutcome, findOutcomeCheck } from './unknown-outcome.ts';

@@ -1,5 +1,4 @@
 import { status as Status } from '@grpc/grpc-js';
-import { upgradeRequiredMessage } from '@xylem/base';
 import type { MessageStream } from '@xylem/grpc';
 import type { CloseReason, SessionIdentity, SessionReply, SessionTransport, SiteList } from '@xylem/discovery';
 import { streamOperation } from '@xylem/operations/operation';
@@ -8,7 +7,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
-import { BACKDATE_MS, isFormat1Certificate } from '@xylem/pki';
+import { BACKDATE_MS } from '@xylem/pki';
 import type { ClusterServices } from '../services.ts';
 import type { ConfirmingSession } from '../updates/confirmations.ts';
 import { readIpAddress } from './peer-address.ts';
@@ -41,18 +40,9 @@ export const SESSION: Operation<Services> = streamOperation(RegistryService.sess
   refuse: (stream, detail, services) => serveSession(stream, { kind: 'denied', detail }, services),
 });
 
-/**
- * Refuses root proxies of release 0.1. They are recognized by their certificate, because the hello message does not
- * reveal the release. Newer root proxies replace such a certificate before they connect.
- */
-export function identifySession(caller: SessionIdentity, certificate: Uint8Array | undefined): SessionIdentity {
-  return isFormat1Certificate(certificate) ? { kind: 'denied', detail: upgradeRequiredMessage('root proxy') } : caller;
-}
-
 /** Passes each message of a root proxy's stream to the replica. */
-async function serveSession(stream: SessionStream, caller: SessionIdentity, services: Services): Promise<void> {
+async function serveSession(stream: SessionStream, identity: SessionIdentity, services: Services): Promise<void> {
   const { replica } = services;
-  const identity = identifySession(caller, stream.peer.certificate);
   const port = new StreamPort(stream, identity, services, () => replica.flowing(session));
   const session = replica.open({ identity, address: stream.peer.address, since: new Date().toISOString() }, port);
   try {

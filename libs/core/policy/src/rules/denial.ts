@@ -46,19 +46,6 @@ function classify({ recordedBy, sealedBy, requestable }: Omit<PolicyDecision, 'r
 }
 
 /** Returns the reason of a denied dial's outcome. */
-export function readDenialReason({
-  denialReason,
-  detail,
-}: {
-  readonly denialReason?: string | undefined;
-  readonly detail: string;
-}): DenialReason {
-  if (denialReason === undefined) return readLegacyDenialReason(detail);
+export function readDenialReason({ denialReason }: { readonly denialReason?: string | undefined }): DenialReason {
   return DENIAL_REASONS.find((reason) => reason === denialReason) ?? 'other';
-}
-
-/** Infers the reason from the message text, because older agents and root proxies neither send nor forward a code. */
-function readLegacyDenialReason(detail: string): DenialReason {
-  if (detail.includes('second factor required: ')) return 'mfa-required';
-  return detail.includes('sealed lane required: ') ? 'seal-required' : 'other';
 }

@@ -4,7 +4,6 @@ import { formatPolicyProblem, readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
 import { findMfaDenial, requiresMfaToLogIn } from './mfa.ts';
 import type { Policy } from './types.ts';
-import { readDenialReason } from './denial.ts';
 
 function parse(yaml: string): Policy {
   const outcome = readPolicy(yaml);
@@ -34,7 +33,7 @@ test('a factor is accepted up to its maximum age', () => {
   assert.equal(findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_000), undefined);
   assert.equal(findMfaDenial(undefined, dial('db', 5432), 0, 1_600_000), undefined);
   const detail = findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_001) ?? '';
-  assert.equal(readDenialReason({ detail }), 'mfa-required');
+  assert.match(detail, /^second factor required/);
 });
 
 test('a target that needs a factor cannot be published', () => {

@@ -24,8 +24,8 @@ test('a seal rule admits only sealed connections, and grants nothing', () => {
   const decision = evaluatePolicy(policy, DB);
   assert.deepEqual([permitsConnection(decision, false, true), permitsConnection(decision, true)], [true, false]);
   assert.equal(toDenial(decision, DB).reason, 'seal-required');
-  assert.equal(readDenialReason({ detail: formatDenial(decision, DB) }), 'seal-required');
-  assert.equal(readDenialReason({ denialReason: 'policy', detail: formatDenial(decision, DB) }), 'policy');
+  assert.equal(readDenialReason({ denialReason: 'seal-required' }), 'seal-required');
+  assert.equal(readDenialReason({}), 'other');
   assert.match(formatDenial(decision, DB), /; connect again with xylem forward, proxy, connect or ssh/);
   assert.match(decision.reason, /rule private requires a sealed lane/);
   assert.equal(mayPublish(policy, DB, 8_080), false);
