@@ -4,11 +4,10 @@ import * as fc from 'fast-check';
 import { decodeSiteLabels, getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
-import { canonicalPolicy } from '../file/canonical.ts';
-import { formatPolicyProblem, readCanonicalPolicy, readNewPolicy } from '../file/read-policy.ts';
-import { buildPolicy, ON_REQUEST } from '../testing/rules.ts';
+import { formatPolicyProblem, readNewPolicy } from '../file/read-policy.ts';
+import { distribute, buildPolicy, ON_REQUEST } from '../testing/rules.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
-import { restoreLabelRules, toLabelFallback } from './label-rules.ts';
+import { LabelRuleResolver } from './label-rules.ts';
 import { buildApprovedRule, findRequestableRules } from './requests.ts';
 import { slicePolicyForLeaf } from './rule-index.ts';
 import type { Policy, PolicyQuery } from './types.ts';
@@ -132,19 +131,14 @@ test('a leaf policy has no labels and decides like a rule that lists the matchin
           return `${effect}: [alice], leaves: [${isMatch ? leaf : 'other'}], nodes: ['${nodes}']`;
         }),
       );
-      const text = canonicalPolicy(slicePolicyForLeaf(policy, leaf));
-      assert.doesNotMatch(text, /labels/);
-      const summarize = (each: Policy | undefined) => {
-        const {
-          allowed: isAllowed,
-          rule: name,
-          recordedBy,
-          sealedBy,
-        } = evaluatePolicy(each ?? assert.fail(text), query(host));
+      const slice = distribute(slicePolicyForLeaf(policy, leaf));
+      assert.ok(slice.rules.every(({ labels }) => labels === undefined));
+      const summarize = (each: Policy) => {
+        const { allowed: isAllowed, rule: name, recordedBy, sealedBy } = evaluatePolicy(each, query(host));
         return [isAllowed, name, recordedBy, sealedBy];
       };
       assert.deepEqual(summarize(policy), summarize(listed));
-      assert.deepEqual(summarize(readCanonicalPolicy(text)), summarize(listed));
+      assert.deepEqual(summarize(slice), summarize(listed));
     }),
   );
 });
@@ -152,16 +146,16 @@ test('a leaf policy has no labels and decides like a rule that lists the matchin
 test('a leaf policy stays readable when a label selects more nodes than a rule may list', () => {
   const nodes = Object.fromEntries(Array.from({ length: 600 }, (_, index) => [`n${index}`, 'role=db']));
   const policy = { ...parse('allow: [alice], labels: { role: db }'), siteLabels: siteLabels({ big: nodes }) };
-  const slice = readCanonicalPolicy(canonicalPolicy(slicePolicyForLeaf(policy, 'big'))) ?? assert.fail('unreadable');
+  const slice = distribute(slicePolicyForLeaf(policy, 'big'));
   assert.deepEqual(
     ['n0', 'n300', 'n599', 'n600'].map((node) => evaluatePolicy(slice, query(`${node}.big`)).allowed),
     [true, true, true, false],
   );
 });
 
-test('the canonical form keeps labels', () => {
+test('the distributed form keeps labels', () => {
   const { rules } = parse("seal: [alice], labels: { z: [b, a], '10': 'x*', '9': y }");
-  assert.deepEqual(readCanonicalPolicy(canonicalPolicy({ ...parse(ALL), rules }))?.rules, rules);
+  assert.deepEqual(distribute({ ...parse(ALL), rules }).rules, rules);
 });
 
 test('a decision names the labels that matched or are missing', () => {
@@ -234,10 +228,26 @@ test('the access diff describes changes by label, so it covers sites that join l
   assert.deepEqual(diff([ALL], [ALL, rule('env: prod')]), []);
 });
 
-test('without labels, a restriction becomes a deny rule that expires with it, and can be restored', () => {
+test('A71: without labels, a restriction becomes a deny rule that expires with it', () => {
   const labels = [{ key: 'env', values: ['prod'] }];
   const { rules } = buildPolicy([{ labels, mfaMs: 1, untilMs: 5 }, { labels, mfaMs: 1, ...ON_REQUEST }, { labels }]);
-  const [denial, other] = buildPolicy([{ effect: 'deny', untilMs: 5 }, { name: 'other' }]).rules;
-  assert.deepEqual(rules.map(toLabelFallback), [denial, undefined, undefined]);
-  assert.deepEqual(restoreLabelRules([denial, other], rules), [other, ...rules]);
+  const denials = buildPolicy([{ effect: 'deny', untilMs: 5 }]).rules;
+  assert.deepEqual(new LabelRuleResolver(rules).resolve({}, 'berlin'), denials);
+});
+
+test('rules select by the labels of cloud providers, and by DNS names with underscores', () => {
+  const parsed = parse(
+    "allow: [alice, bob, carol], sites: ['*'], networks: ['*.corp']",
+    "deny: [bob], sites: ['*'], networks: [SHOP_db_1.corp.]",
+    "deny: [carol], labels: { k8s.io/edge: '' }",
+    "allow: [dave], labels: { Owner: '*@example.com' }, networks: ['*.corp']",
+  );
+  const site = { leaf: 'berlin', labels: { 'k8s.io/edge': '', owner: 'a@example.com' }, nodes: new Map() };
+  const policy = { ...distribute(parsed), siteLabels: new Map([['berlin', site]]) };
+  const listAllowed = (node: string): readonly string[] =>
+    ['alice', 'bob', 'carol', 'dave'].filter(
+      (user) => evaluatePolicy(policy, { user, groups: [], leaf: 'berlin', node, port: 80 }).allowed,
+    );
+  assert.deepEqual(listAllowed('shop_db_1.corp'), ['alice', 'dave']);
+  assert.deepEqual(listAllowed('wiki.corp'), ['alice', 'bob', 'dave']);
 });
