@@ -79,7 +79,7 @@ export function subscribeToMethod<Response>(
   };
 }
 
-const machineList = signal<access.ListMachinesResponse | undefined>(undefined);
+export const machineList = signal<access.ListMachinesResponse | undefined>(undefined);
 
 /** The sites that the user can reach, or undefined until the first response. */
 export const sites = computed(() => machineList.value && buildSites(machineList.value));

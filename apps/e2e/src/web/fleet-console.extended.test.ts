@@ -80,7 +80,7 @@ describe('the console of a fleet', () => {
     await page.locator('dialog .danger[aria-disabled=false]').click();
     await page.getByRole('link', { name: 'Machines', exact: true }).waitFor();
     await openScreen(page, 'Settings', 'Upgrades');
-    await page.getByRole('row', { name: /^stg-db \S+ Newest in use/ }).waitFor();
+    await page.getByRole('row', { name: /^stg-db \S+ Up to date/ }).waitFor();
   });
 
   test('labels the selected machines after one fresh sign-in, and keeps the one that failed selected', async () => {

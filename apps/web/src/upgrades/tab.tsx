@@ -4,7 +4,7 @@ import { UpgradeService } from '@xylem/wire/upgrade';
 import { call } from '../calls.ts';
 import { CommandButton } from '../commands/command-button.tsx';
 import { UPGRADE_MACHINES } from '../commands/recipes.ts';
-import { sites } from '../live.ts';
+import { machineList, sites } from '../live.ts';
 import { formatCount, formatMachineName, linkToMachine } from '../sites/sites.ts';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -13,7 +13,7 @@ import { Search } from '../ui/search.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
-import { describeUpgrades } from '@xylem/status/upgrades';
+import { describeUpgrades, findServerVersion } from '@xylem/status/upgrades';
 import type { MachineUpgrade, UpgradeProgress } from '@xylem/status/upgrades';
 import { reword } from '../ui/reword.ts';
 import './upgrades.css';
@@ -24,15 +24,18 @@ const STATES: Readonly<Record<MachineUpgrade['state'], readonly [Severity, strin
   upgrading: ['partly', ''],
   behind: ['none', 'Older version'],
   manual: ['none', 'Upgrade by hand'],
-  current: ['good', 'Newest in use'],
+  current: ['good', 'Up to date'],
 };
 
 /** Fetches the version and upgrade state of every online machine from the root proxies. */
-export async function fetchUpgradeProgress(): Promise<UpgradeProgress> {
-  const machines =
-    sites.peek()?.flatMap((site) => site.machines) ?? (await call(AccessService.listMachines, {})).machines;
+async function fetchUpgradeProgress(): Promise<UpgradeProgress> {
+  const { machines, proxies } = machineList.peek() ?? (await call(AccessService.listMachines, {}));
   const connected = machines.filter(({ offline }) => !offline);
-  return describeUpgrades(connected, (request) => call(UpgradeService.describeAgents, request), '');
+  return describeUpgrades(
+    connected,
+    (request) => call(UpgradeService.describeAgents, request),
+    findServerVersion(proxies),
+  );
 }
 
 const progress = new Query(fetchUpgradeProgress);

@@ -23,7 +23,8 @@ export function summarizeMachines({
       // An agent offers the same nodes on every tunnel, but a root proxy omits them if its response is too large.
       if (machine.nodes.length === 0) machine.nodes = withoutMachineIds(nodes);
       if (tunnelLimit !== undefined) machine.tunnelLimit = tunnelLimit;
-      if (software !== undefined) machine.version = software;
+      // A draining tunnel may belong to a process that an upgrade has replaced.
+      if (software !== undefined && (state !== 'draining' || machine.version === undefined)) machine.version = software;
       if (networks !== undefined) machine.networks = networks;
       if (state === 'claimed' || state === 'provisional') machine.claims.push(index);
       machine.openConnections += openConnections;
