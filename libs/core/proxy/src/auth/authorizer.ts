@@ -1,4 +1,4 @@
-import { formatTarget, isNetworkPattern, matchesNetworkPattern, parsePort } from '@xylem/base';
+import { isNetworkPattern, matchesNetworkPattern, parsePort } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AccessEnd } from '@xylem/api';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -229,15 +229,9 @@ export class DialAuthorizer {
       : evaluatePolicy(this.#policy, question);
     const endsInAgent = isClusterTarget(question) || question.isDatabase === true;
     const isLeftToAgent = (endsInAgent || isRecordableByAgent(dial)) && mayAgentRecord(this.#policy, decision);
-    const isRecorded = isLater || dial.isRecorded === true || (isLeftToAgent && dial.lacksAgentRecording !== true);
+    const isRecorded = isLater || dial.isRecorded === true || isLeftToAgent;
     const isSealed = isLater || dial.seal !== undefined;
-    if (permitsConnection(decision, isRecorded, isSealed)) return undefined;
-    if (!isLeftToAgent || !permitsConnection(decision, true, isSealed))
-      return toDenial(decision, question, isLeftToAgent);
-    return {
-      reason: 'recording-required',
-      detail: `sessions on ${formatTarget(dial)} are recorded (rule ${decision.recordedBy} of the policy), and its agent is too old to record; upgrade the agent${endsInAgent ? '' : ', or use the web terminal'}`,
-    };
+    return permitsConnection(decision, isRecorded, isSealed) ? undefined : toDenial(decision, question, isLeftToAgent);
   }
 
   /** Reports whether the policy requires recording for the target, which is an SSH server. */

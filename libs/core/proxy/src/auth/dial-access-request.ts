@@ -13,8 +13,6 @@ export interface DialAccessRequest extends Target {
   /** The app that a question without a `userRequest` is about. */
   readonly app?: string | undefined;
   readonly resume?: object | undefined;
-  /** Set if the dial goes to an agent that cannot record. */
-  readonly lacksAgentRecording?: boolean | undefined;
   /** Whether `node` names a listed node rather than a host in a network. Undefined if the agent has not reported it. */
   readonly isListedNode?: boolean | undefined;
   /** Whether `node` is a database. Undefined if the agent has not reported it. */
