@@ -69,7 +69,7 @@ function parseSubject(text: string): PolicyParseResult<Subject> {
   return failure(`invalid subject ${quoteAscii(text)}; write user:NAME, group:NAME or everyone${hint}`);
 }
 
-/** A subject of a rule. `anonymous`, which release 0.1 accepted, matches no users and yields undefined. */
+/** A subject of a rule. `anonymous`, which stored policies may name, matches no users and yields undefined. */
 export function parseRuleSubject(text: string): PolicyParseResult<Subject | undefined> {
   return lowerCase(text) === 'anonymous' ? success(undefined) : parseSubject(text);
 }
