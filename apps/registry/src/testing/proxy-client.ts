@@ -153,7 +153,8 @@ export class ProxyClient {
 
   async #read(): Promise<void> {
     for await (const message of this.#stream) {
-      if (message.kind !== undefined) this.received.push(message.kind);
+      if (message.kind?.$case === 'confirm') this.send({ $case: 'confirmed', value: message.kind.value });
+      else if (message.kind !== undefined) this.received.push(message.kind);
       this.#wake();
     }
     this.#ended = true;

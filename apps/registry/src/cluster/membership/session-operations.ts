@@ -137,11 +137,7 @@ class StreamPort implements SessionTransport {
     if (this.#identity.kind !== 'proxy') return unsubscribe;
     const ask = (revision: bigint): void => send({ kind: { $case: 'confirm', value: { revision } } });
     const issuedAtMs = (this.#stream.peer.notBeforeMs ?? Infinity) + BACKDATE_MS;
-    this.#confirming = {
-      proxy: this.#identity.proxy,
-      issuedAtMs,
-      ask: this.hello?.confirmsChanges === true ? ask : undefined,
-    };
+    this.#confirming = { proxy: this.#identity.proxy, issuedAtMs, ask };
     confirmations.attach(this.#confirming);
     const detach = this.#offerCalls(this.#identity, send);
     return () => {

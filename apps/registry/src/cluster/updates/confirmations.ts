@@ -33,8 +33,8 @@ export interface ConfirmingSession {
   readonly proxy: string;
   /** The issue time of the session's certificate. */
   readonly issuedAtMs?: number;
-  /** Sends a `confirm` message. Undefined if the root proxy's release does not support that message. */
-  readonly ask: ((revision: bigint) => void) | undefined;
+  /** Sends a `confirm` message. */
+  readonly ask: (revision: bigint) => void;
 }
 
 const RECORDS_PREFIX = `${AUTHORITY_PREFIX}confirmations/`;
@@ -57,12 +57,10 @@ const CAUSES = {
   unsent: 'will receive the change once the store responds and any large xylem apply has finished',
   lost: 'has no connection to a registry',
   revoked: 'has not learnt that it was revoked, and closes its connections within an hour',
-  unsupported: 'cannot confirm changes until it and its registry are upgraded',
 } as const;
 
 type UnconfirmedProxy = { readonly proxy: string; readonly cause: keyof typeof CAUSES };
 
-/** `revision` is absent if the root proxy cannot confirm. */
 const record = z.object({ proxy: z.string(), atMs: z.int(), revision: z.string().regex(/^\d+$/).optional() });
 
 export class ChangeConfirmations {
@@ -101,7 +99,7 @@ export class ChangeConfirmations {
     this.#sessions.set(session, { asked: 0n });
     if (!this.#isSessionRevoked(session)) this.#rewriteIfUnaware(session.proxy, { proxy: session.proxy + REPLACED });
     // Store a record now, so that a root proxy that is lost before its first confirmation is still reported.
-    if (session.ask !== undefined && !this.#readRecords().has(session.proxy)) this.#save(session.proxy, 0n);
+    if (!this.#readRecords().has(session.proxy)) this.#save(session.proxy, 0n);
     this.#askAndSave([session]);
   }
 
@@ -238,18 +236,13 @@ export class ChangeConfirmations {
       if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
       if (session === undefined && stored !== undefined && this.#isRetired(stored)) return [];
       if (!members.has(proxy)) return { proxy, cause: stored && this.#isRevoked(stored) ? 'revoked' : 'lost' };
-      return {
-        proxy,
-        cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
-      };
+      return { proxy, cause: 'silent' };
     });
   }
 
   #listOverdue(): readonly UnconfirmedProxy[] {
     const { revision, proxies } = this.#overdue;
-    return this.#listUnconfirmed(revision).filter(
-      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported',
-    );
+    return this.#listUnconfirmed(revision).filter(({ proxy }) => proxies.includes(proxy));
   }
 
   /** A slow store also ends the leases of healthy root proxies, which then register again. */
@@ -314,7 +307,6 @@ export class ChangeConfirmations {
     for (const session of sessions) {
       this.#sessions.set(session, { asked: 0n, revisionToSave: store.mirror.revision });
       this.#ask(session);
-      if (session.ask === undefined) this.#save(session.proxy, undefined);
     }
   }
 
@@ -325,11 +317,11 @@ export class ChangeConfirmations {
   #ask(session: ConfirmingSession): void {
     const asked = this.#deps.store.mirror.revision;
     this.#sessions.set(session, { ...this.#sessions.get(session), asked });
-    session.ask?.(asked);
+    session.ask(asked);
   }
 
-  #save(proxy: string, revision: bigint | undefined): void {
-    this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ proxy, atMs: Date.now(), revision: revision?.toString() }));
+  #save(proxy: string, revision: bigint): void {
+    this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ proxy, atMs: Date.now(), revision: revision.toString() }));
   }
 
   #put(key: string, value: string): void {

@@ -131,7 +131,7 @@ export interface SessionResponse {
     /** Sent only if the hello had `answers_api_calls`. */
     { $case: "apiCall"; value: ApiCall }
     | //
-    /** Asks the root proxy to return this message. Sent only if the hello had `confirms_changes`. */
+    /** Asks the root proxy to return this message. */
     { $case: "confirm"; value: Confirmation }
     | //
     /** Sent only if the hello had `reads_site_lists`: after the welcome, and whenever a list or its signature changes. */
@@ -182,7 +182,7 @@ export interface ProxyHello {
   answersApiCalls?:
     | boolean
     | undefined;
-  /** The root proxy answers `confirm`. */
+  /** The root proxy answers `confirm`. Registries of 0.8 ask only if this is set. */
   confirmsChanges?:
     | boolean
     | undefined;
@@ -754,7 +754,7 @@ export interface DescribeRequest {
     | undefined;
   /**
    * Maximum number of agents; a page may be shorter. Without it, the following fields are ignored, and the response
-   * lists about 20,000 agents at most.
+   * lists no agents.
    */
   pageSize?:
     | number
