@@ -331,7 +331,7 @@ describe('a deny rule for an SSO group', () => {
     assert.deepEqual(await reachable(t, 'interns', { untilMs: 1 }), ['db', 'web']);
   });
 
-  it('applies to a login at a 0.2 registry, if that would have dropped the group', async (t) => {
+  it('applies to a sign-on that was stored without `complete`, if that would have dropped the group', async (t) => {
     assert.deepEqual(await reachable(t, 'R&D', {}), ['db', 'web']);
     assert.deepEqual(await reachable(t, 'R&D', { complete: undefined }), ['web']);
     assert.deepEqual(await reachable(t, 'interns', { complete: undefined }), ['db', 'web']);

@@ -81,7 +81,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   if (policy !== undefined) add({ kind: 'Policy', name: 'policy', text: policy.yaml });
   const clients = list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
   const hasApp = clients.length === 0 ? undefined : createAppTest(resources.get('Policy/policy')?.resource);
-  // An older release leaves the client of a removed app behind. The next change of the policy deletes that client.
+  // The client of a removed app may have been left behind. The next change of the policy deletes that client.
   for (const { host: name, redirectUris, createdAtMs } of clients)
     if (hasApp?.(name) === true) add({ kind: 'OpenIdClient', name, redirectUris }, String(createdAtMs));
   const users = new Map<string, UserRecord>();

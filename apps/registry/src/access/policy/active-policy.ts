@@ -204,7 +204,7 @@ export class ActivePolicy {
   user(name: string): UserRecord | undefined {
     const record = this.#usersByName.get(name);
     if (record === undefined || record.createdAtMs !== undefined) return record;
-    // A 0.2 registry drops the user's creation time, so fall back to the state record. The time distinguishes this
+    // A record may lack the user's creation time, so fall back to the state record. The time distinguishes this
     // user's access requests from those of an earlier user with the same name.
     const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
     const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;

@@ -149,7 +149,7 @@ export function findReportedPorts(mirror: Pick<StoreMirror, 'range'>, host: Host
   return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
 }
 
-/** Reports whether an agent of 0.5 or earlier offers the node. Such agents are recognized by an empty `root.inUse`. */
+/** Reports whether the node is offered by an agent that is too old to report `root.inUse`. */
 export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): boolean {
   return listEntries(mirror, leaf, node).some(
     ({ nodes, root }) => root?.inUse === '' && nodes.some(({ name }) => name === node),

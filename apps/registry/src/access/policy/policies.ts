@@ -170,7 +170,7 @@ export class PolicyStore {
       (host: string) => change[0]?.has(host) === true,
       (host: string) => change[1]?.has(host) === true,
     ];
-    // An older release leaves the client of a removed app behind, and a new app of that name must not inherit it. An
+    // The client of a removed app may have been left behind, and a new app of that name must not inherit it. An
     // unreadable policy may well have had the app.
     if (readPolicy(read.record?.yaml ?? '').ok) await removeOpenIdClients(this.#deps, (host) => !had(host), actor);
     const version = await this.#replace(read, yaml, actor, change);

@@ -31,8 +31,7 @@ export function listApprovals(
 
 /** Returns the expiring allow rules of the approved requests, as far as the policy still permits them. */
 export function listApprovedRules(requests: readonly AccessRequestRecord[], context: RequestContext): readonly Rule[] {
-  // Skip the extensions of revoked requests. A 0.3 registry cannot read extensions, so it revokes only the original
-  // request.
+  // Skip the extensions of revoked requests. They are revoked in writes of their own, which may not have happened.
   const revoked = new Set(requests.filter(({ status }) => status === 'revoked').map(({ id }) => id));
   return requests
     .filter((request) => getRequestStatus(request, context.nowMs) === 'approved')

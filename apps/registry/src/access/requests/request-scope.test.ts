@@ -103,7 +103,6 @@ test('A185: one request covers several nodes, labels or a rule, and never more t
       [active.decisions.decide(web).mfa?.maxAgeMs, active.decisions.decide(web).recordedBy],
       [HOUR_MS, 'recorded'],
     );
-    // Agents of release 0.3 look up the accounts of a rule by its name.
     assert.notEqual(active.decisions.decide(web).rule, active.decisions.decide(cache).rule);
     assert.ok(decodeDistributedPolicy(active.rules.distributed));
     assert.equal(events.findLast(({ kind }) => kind === 'access.approved')?.details?.nodes, 'cache.a,web.a,web.b');

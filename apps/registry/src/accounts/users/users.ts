@@ -240,7 +240,7 @@ export class UserStore {
         );
       }
       const [groups, complete] = [[...new Set(login.groups)].sort(), login.groups !== undefined];
-      // Older registries do not know that a user can be in any group, so leave them the earlier groups as restrictions.
+      // Without a groups claim, the earlier groups stay as restrictions.
       const earlier = complete ? [] : (record?.external?.groups ?? []);
       const changed: UserRecord = {
         ...(record ?? { createdAtMs: now() }),

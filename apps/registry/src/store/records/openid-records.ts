@@ -2,7 +2,7 @@ import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import { jsonDecoder } from '../collection.ts';
 
-/** Clients are stored outside the policy, by their app's host name, so that an older release ignores them. */
+/** Clients are stored outside the policy, by their app's host name. */
 export const OPENID_CLIENTS_PREFIX = `${AUTHORITY_PREFIX}openid-clients/`;
 /** Tokens change often and keys are rarely read, so both are stored outside the mirrored prefix. */
 export const OPENID_TOKENS_PREFIX = '/xylem/openid/v1/tokens/';

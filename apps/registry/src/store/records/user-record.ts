@@ -37,10 +37,10 @@ const external = z.object({
   withdrawnGroups: z.array(text).optional(),
   /**
    * Whether `groups` is complete. False if the provider sent no groups claim, so that the user may be in any group.
-   * Absent if an older registry recorded the login, because older registries omit group names that they do not support.
+   * If it is absent, `groups` has only the groups with basic names.
    */
   complete: z.boolean().optional(),
-  /** When the user last signed on. If an older registry wrote the record: when this release first saw it. */
+  /** When the user last signed on. If the record lacked it: when this release first saw it. */
   confirmedAtMs: instant.optional(),
   /** The address that the provider had verified at the last SSO login. */
   email: text.optional(),
@@ -110,7 +110,7 @@ const userRecord = z.object({
   invitation: invitation.optional(),
   /** Set by an administrator, never by the user, because apps link accounts by it. */
   email: text.optional(),
-  /** Creation time. Absent if the user was created by an older registry or through single sign-on. */
+  /** Creation time. The earliest records lack it. */
   createdAtMs: instant.optional(),
   passkeys: z.array(passkey).max(16).default([]),
   published: z.array(published).max(MAX_PUBLISHED).default([]),
