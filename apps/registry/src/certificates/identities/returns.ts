@@ -262,8 +262,7 @@ function explainWait(
   const where = id.startsWith(PROXY_ID_PREFIX) ? ' on a registry' : '';
   const remedy = `an administrator can run${where}: xylem machines approve ${id}`;
   const denial = `an administrator denied the return of device ${id}`;
-  // Agents of 0.5 stop polling after `denied`, so a denied request with a superseded key gets `approval-pending`
-  // instead.
+  // Some agents stop polling after `denied`, so a denied request with a superseded key gets `approval-pending` instead.
   if (state === 'denied' && superseded === undefined)
     return new RegistryRequestError('denied', denial, `${remedy}; then restart this service if it has stopped`);
   const cause = superseded ? 'a newer certificate of this identity exists' : 'its certificate expired too long ago';
