@@ -42,7 +42,8 @@ test('A107: requireMfa for a single sign-on group still covers an SSH key and a 
   const logInBySsh = () => proxy.unary(RegistryService.logInBySsh, proof, 20_000);
 
   await signOn(['web'], 1);
-  await eventually(async () => (await logInBySsh()).accessToken !== '');
+  // The registry adds the time of the sign-on to the record, which fails a concurrent login.
+  await eventually(async () => (await logInBySsh()).accessToken !== '', { retryErrors: true });
   // The second sign-on was stored without `complete`, and so omits a group such as Ops=1.
   for (const lapse of [() => signOn(['ops'], 1), () => signOn([], 1, {})]) {
     await lapse();

@@ -240,7 +240,7 @@ ${turnedOff('replaced by new.yaml, as version 3')}
 110s policy.set policy {signed: {version: 2, yaml: {}}}
 120s policy.set policy {signed: {version: 3, yaml: ${app('signInTtl: 30d')}}}
 ${TEXT}
-> ~ policy ... signInLimits{...host=a.example atMs=1000s ttlMs=0s}} ...
+> ~ policy ... signInLimits{...host=a.example atMs=1000s ttlMs=0s}}
 > withdrawn: policy: restored version 3...
 
 # the sign-ins to an app are kept if it lost its signInTtl only before the backup
