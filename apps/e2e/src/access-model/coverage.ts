@@ -146,7 +146,6 @@ export const ADMIN_METHODS: Readonly<
   setHttp2: { unmodelled: 'chooses a version of HTTP, and changes no access' },
   getAccessReport: ['report', 'hostReport'],
   revoke: ['revokeUser', 'revokeTokyo', 'lateRenewal'],
-  unlock: ENROLS,
   listIdentities: READS,
   listAgents: READS,
   removeSite: ['revokeTokyo', 'siteProxy'],

@@ -30,11 +30,6 @@ export const IDENTITY_OPERATIONS: readonly Operation<Services>[] = [
       return { identities, nextPageToken: page.nextPageToken };
     },
   }),
-  operation(AdminService.unlock, {
-    caller: 'admin',
-    viaRootProxy: 'recent-login',
-    handle: async ({ identity }, { identities }) => ({ unlocked: await identities.isRevoked(identity) }),
-  }),
   operation(AdminService.revoke, {
     route: 'POST /v1/identities/revoke',
     caller: 'admin',

@@ -128,7 +128,6 @@ test('GetStatus returns the status of all root proxies and marks unresponsive on
   const channel = await channelTo(p1.ports.public, ada);
   const status = await channel.unary(AccessService.getStatus, {}, 5_000);
   assert.equal(status.answeredBy, 'p1');
-  assert.deepEqual([status.stamp?.epoch, status.stamp?.revision], [0n, status.revision]);
   assert.equal(status.registryConnected, true);
   assert.deepEqual(
     status.proxies.map(({ proxy, answered }) => [proxy?.id, answered]),

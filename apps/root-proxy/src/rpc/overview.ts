@@ -183,7 +183,6 @@ export class DeploymentOverview {
       answeredBy: proxy,
       registryConnected: state === 'connected',
       revision: revision ?? 0n,
-      stamp: { epoch: 0n, revision: revision ?? 0n },
       proxies: answer === undefined ? [...all] : withLatestCertificates(all, agents),
       absent: [...absentFrom(all, agents)],
       control: this.#control(answer),

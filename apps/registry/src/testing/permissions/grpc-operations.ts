@@ -120,7 +120,6 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   CheckPolicy: { fields: () => ({ user: 'user', ...TARGET }) },
   GetAccessReport: { fields: () => ({ user: 'user' }) },
   Revoke: { fields: () => ({ identity: 'leaf/oslo/agent/none', reason: 'test' }) },
-  Unlock: { fields: () => ({ identity: 'leaf/lima/agent/none' }) },
   AddAddress: { fields: () => ({ address: '127.0.0.1:1' }) },
   RemoveAddress: { fields: () => ({ address: '127.0.0.1:2' }) },
   AddReceiver: { allowedAs: ABSENT },

@@ -267,11 +267,6 @@ export const METRIC = {
     'xylem.identities.rivals',
     'Total detections of two machines using the same identity.',
   ),
-  clonedIdentities: metric(
-    'counter',
-    'xylem.identities.cloned',
-    'Alias of xylem_identities_rivals_total: total detections of two machines using the same identity. A detection does not lock the identity.',
-  ),
   storeReachable: metric('gauge', 'xylem.store.reachable', 'Whether the store is reachable (1) or not (0).'),
   storeOperations: metric(
     'counter',
@@ -655,11 +650,6 @@ export const EVENT = {
   enrolmentRefused: 'enrolment.refused',
   /** The registry detected two machines using the same identity. */
   identityRivals: 'identity.rivals',
-  /**
-   * Logged together with `identity.rivals`, as an alias. Despite the name, the identity is not locked, and `locked` is
-   * always false.
-   */
-  identityLocked: 'identity.locked',
   /** The wall clock jumped by `forwardMs`, for example after system sleep. The service renews whatever has expired. */
   clockStepped: 'clock.stepped',
   /** The registry renewed its own certificate. */
@@ -722,8 +712,6 @@ export const EVENT = {
   storeMigrated: 'store.migrated',
   /** The store migration found a condition that needs an operator's attention. */
   storeMigrationWarning: 'store.migration_warning',
-  /** The registry rejected an enrolment request from a version that is too old. */
-  upgradeRequired: 'peer.upgrade_required',
   /** The registry cannot reach the store. */
   storeUnreachable: 'store.unreachable',
   /** The registry reached the store, at startup or after an outage. */

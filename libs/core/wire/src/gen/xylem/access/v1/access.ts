@@ -232,10 +232,6 @@ export interface GetStatusResponse {
     | undefined;
   /** Unix time in milliseconds at the responding root proxy. */
   clockMs: bigint;
-  /** `revision` under its former name, for clients that read JSON. */
-  stamp?:
-    | Stamp
-    | undefined;
   /** The number of access requests that wait for the caller's approval. Absent if there are none. */
   waitingRequests?:
     | number
@@ -296,13 +292,6 @@ export interface MeshChange {
   machineCount: number;
   /** For `taken-over`, the machine that the first of `machines` replaced. */
   replaced: string;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface Stamp {
-  /** Always 0, because a restored store continues with higher revisions. */
-  epoch: bigint;
-  revision: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2812,7 +2801,6 @@ function createBaseGetStatusResponse(): GetStatusResponse {
     absent: [],
     control: undefined,
     clockMs: 0n,
-    stamp: undefined,
     waitingRequests: undefined,
     changes: undefined,
     omission: undefined,
@@ -2849,9 +2837,6 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
         throw new globalThis.Error("value provided for field message.clockMs of type uint64 too large");
       }
       writer.uint32(56).uint64(message.clockMs);
-    }
-    if (message.stamp !== undefined) {
-      Stamp.encode(message.stamp, writer.uint32(74).fork()).join();
     }
     if (message.waitingRequests !== undefined) {
       writer.uint32(160).uint32(message.waitingRequests);
@@ -2945,14 +2930,6 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
             message.clockMs = reader.uint64() as bigint;
             continue;
           }
-          case 9: {
-            if (tag !== 74) {
-              break;
-            }
-
-            message.stamp = Stamp.decode(reader, reader.uint32());
-            continue;
-          }
           case 20: {
             if (tag !== 160) {
               break;
@@ -3019,7 +2996,6 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
       ? ControlPlane.fromPartial(object.control)
       : undefined;
     message.clockMs = (object.clockMs !== undefined && object.clockMs !== null) ? BigInt(object.clockMs) : 0n;
-    message.stamp = (object.stamp !== undefined && object.stamp !== null) ? Stamp.fromPartial(object.stamp) : undefined;
     message.waitingRequests = object.waitingRequests ?? undefined;
     message.changes = (object.changes !== undefined && object.changes !== null)
       ? MeshChanges.fromPartial(object.changes)
@@ -3477,95 +3453,6 @@ export const MeshChange: MessageFns<MeshChange> = {
     message.machines = object.machines?.map((e) => e) || [];
     message.machineCount = object.machineCount ?? 0;
     message.replaced = object.replaced ?? "";
-    return message;
-  },
-};
-
-function createBaseStamp(): Stamp {
-  return { epoch: 0n, revision: 0n, _unknownFields: {} };
-}
-
-export const Stamp: MessageFns<Stamp> = {
-  encode(message: Stamp, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.epoch !== 0n) {
-      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
-        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
-      }
-      writer.uint32(8).uint64(message.epoch);
-    }
-    if (message.revision !== 0n) {
-      if (BigInt.asUintN(64, message.revision) !== message.revision) {
-        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.revision);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): Stamp {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseStamp();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.epoch = reader.uint64() as bigint;
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.revision = reader.uint64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        const list = message._unknownFields![tag];
-
-        if (list === undefined) {
-          message._unknownFields![tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<Stamp>, I>>(base?: I): Stamp {
-    return Stamp.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Stamp>, I>>(object: I): Stamp {
-    const message = createBaseStamp();
-    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
-    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
     return message;
   },
 };

@@ -1338,17 +1338,6 @@ export interface UnprovenPolicy {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-export interface UnlockRequest {
-  identity: string;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface UnlockResponse {
-  /** True if the identity is revoked. It may join again with a token that names it; its old certificates stay revoked. */
-  unlocked: boolean;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
 export interface IdentityRecord {
   identity: string;
   /** Incremented on each renewal. */
@@ -13414,148 +13403,6 @@ export const UnprovenPolicy: MessageFns<UnprovenPolicy> = {
   },
 };
 
-function createBaseUnlockRequest(): UnlockRequest {
-  return { identity: "", _unknownFields: {} };
-}
-
-export const UnlockRequest: MessageFns<UnlockRequest> = {
-  encode(message: UnlockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.identity !== "") {
-      writer.uint32(10).string(message.identity);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): UnlockRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseUnlockRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.identity = reader.string();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        const list = message._unknownFields![tag];
-
-        if (list === undefined) {
-          message._unknownFields![tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<UnlockRequest>, I>>(base?: I): UnlockRequest {
-    return UnlockRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<UnlockRequest>, I>>(object: I): UnlockRequest {
-    const message = createBaseUnlockRequest();
-    message.identity = object.identity ?? "";
-    return message;
-  },
-};
-
-function createBaseUnlockResponse(): UnlockResponse {
-  return { unlocked: false, _unknownFields: {} };
-}
-
-export const UnlockResponse: MessageFns<UnlockResponse> = {
-  encode(message: UnlockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.unlocked !== false) {
-      writer.uint32(8).bool(message.unlocked);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): UnlockResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseUnlockResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.unlocked = reader.bool();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        const list = message._unknownFields![tag];
-
-        if (list === undefined) {
-          message._unknownFields![tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<UnlockResponse>, I>>(base?: I): UnlockResponse {
-    return UnlockResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<UnlockResponse>, I>>(object: I): UnlockResponse {
-    const message = createBaseUnlockResponse();
-    message.unlocked = object.unlocked ?? false;
-    return message;
-  },
-};
-
 function createBaseIdentityRecord(): IdentityRecord {
   return {
     identity: "",
@@ -17882,16 +17729,6 @@ export const AdminServiceService = {
       Buffer.from(RemoveRegistryResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveRegistryResponse => RemoveRegistryResponse.decode(value),
   },
-  /** Has no effect. To let a revoked identity join again, create a token that names it. */
-  unlock: {
-    path: "/xylem.admin.v1.AdminService/Unlock" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: UnlockRequest): Buffer => Buffer.from(UnlockRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): UnlockRequest => UnlockRequest.decode(value),
-    responseSerialize: (value: UnlockResponse): Buffer => Buffer.from(UnlockResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): UnlockResponse => UnlockResponse.decode(value),
-  },
   /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: {
     path: "/xylem.admin.v1.AdminService/ListIdentities" as const,
@@ -18189,8 +18026,6 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * revokes nothing, and a registry that is running adds itself again.
    */
   removeRegistry: handleUnaryCall<RemoveRegistryRequest, RemoveRegistryResponse>;
-  /** Has no effect. To let a revoked identity join again, create a token that names it. */
-  unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
   /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: handleUnaryCall<ListIdentitiesRequest, ListIdentitiesResponse>;
   /** Returns the public addresses that agents and clients learn. */
