@@ -121,7 +121,7 @@ export class SiteObserver {
       ...state,
       problems: state.problems.concat(this.#file.problems),
       sessions: Array.from(this.#sessions.values(), (describe) => describe()),
-      logins: [...this.#logins.rvalues()],
+      logins: [...this.#logins.values()].reverse(),
       challenge: this.#challenge,
     };
   }
