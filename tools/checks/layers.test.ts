@@ -37,3 +37,23 @@ test('a pattern or a subdirectory takes its files out of the layer of their dire
     ['apps/gateway/src/http/server.ts'],
   );
 });
+
+for (const [file, source, message] of [
+  ['commands/a/a.ts', "import './deep/x.ts';", undefined],
+  ['commands/a/deep/x.ts', "import '../a.ts';", undefined],
+  ['commands/a/a.ts', "import '../../shared/x.ts';", undefined],
+  ['shared/a/a.ts', "import '../b/b.ts';", undefined],
+  ['main.ts', "import './commands/a/a.ts';", undefined],
+  ['commands/a/a.ts', "import '../ab/ab.ts';", /^commands\/a must not import commands\/ab;/],
+  ['commands/a/deep/x.ts', "await import('../../b/deep/x.ts');", /^commands\/a must not import commands\/b;/],
+  ['shared/x.ts', "import '../commands/a/a.ts';", /^shared must not import commands/],
+  ['commands/loose.ts', '', /^add "commands" to "layers"/],
+] as const)
+  test(`with sibling directories, ${source || 'nothing'} in ${file} is ${message ? 'reported' : 'allowed'}`, (t) => {
+    const root = makeFixture(t, {
+      'apps/cli/package.json': JSON.stringify({ name: '@xylem/cli', layers: ['shared', 'commands/*/**', 'main.ts'] }),
+      [`apps/cli/src/${file}`]: source,
+    });
+    const problems = layerProblems(readWorkspace(root));
+    assert.match(problems.map((problem) => problem.message).join('\n'), message ?? /^$/);
+  });

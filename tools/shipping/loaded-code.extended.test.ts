@@ -66,11 +66,11 @@ async function assertLoads(t, action: () => Promise<unknown>, maxKilobytes: numb
 
 for (const [command, maxKilobytes, absent] of [
   ['--version', 20, ['commander']],
-  ['profiles ls', 900, ['grpc-js', 'wire/', 'commands/admin']],
-  ['ls', 2_200, ['commands/admin', 'client/src/dial/dialler']],
-  ['ssh -S none web.berlin true', 1_600, ['grpc-js', 'commands/admin', 'kubectl']],
+  ['profiles ls', 900, ['grpc-js', 'wire/', 'commands/users']],
+  ['ls', 2_200, ['commands/users', 'client/src/dial/dialler']],
+  ['ssh -S none web.berlin true', 1_600, ['grpc-js', 'commands/users', 'kubectl']],
   ['ssh-prepare --installed web.berlin.xylem.internal:22', 1_200, ['grpc-js', 'wire/']],
-  ['connect echo.berlin:7', 1_500, ['grpc-js', 'commands/admin']],
+  ['connect echo.berlin:7', 1_500, ['grpc-js', 'commands/users']],
   ['whoami', 2_800, ['apps/root-proxy', 'apps/web']],
 ] as const)
   test(`xylem ${command} loads only what it runs`, (t) => assertLoads(t, () => run(command), maxKilobytes, absent));

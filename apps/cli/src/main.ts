@@ -1,10 +1,10 @@
 /**
  * The `xylem` command: the client, the administration tool and the launcher for the three services.
  *
- * Features add the commands for SSH, databases and kubectl: features.ts lists them, and libs/core/client has what they
- * share with the CLI. Each directory imports only those listed before it: admin/ (clients of a registry), login/,
- * proxy/ (SOCKS and HTTP), background/ (`xylem up`), host/ (services on this machine) and commands/ (flags and
- * actions).
+ * The code of `xylem NAME` starts in commands/NAME/NAME.ts. No folder of commands/ imports another: what several need
+ * is in shared/, and program/ assembles the command tree and its help. The commands for SSH, databases, kubectl,
+ * recordings and DNS names are in libs/features. features.ts lists those features, and libs/core/client has
+ * what they share with the CLI.
  */
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';

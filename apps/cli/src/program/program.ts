@@ -41,7 +41,7 @@ import { addProxyCommand } from '../commands/proxy/proxy.ts';
 import { addPublishCommand } from '../commands/publish/publish.ts';
 import { addReadyCommand } from '../commands/ready/ready.ts';
 import { addRestoreCommand } from '../commands/restore/restore.ts';
-import { addServerCommand } from '../commands/server/server.ts';
+import { addServerCommand, startServer } from '../commands/server/server.ts';
 import { addServiceAccountsCommand } from '../commands/service-accounts/service-accounts.ts';
 import { addSiteCommand } from '../commands/site/site.ts';
 import { addSshKeysCommand } from '../commands/ssh-keys/ssh-keys.ts';
@@ -154,7 +154,7 @@ const COMMANDS: readonly AddCommand[] = [
   addProxyCommand,
   addPublishCommand,
   addReadyCommand,
-  addRestoreCommand,
+  (program, terminal) => addRestoreCommand(program, terminal, startServer),
   addServerCommand,
   addServiceAccountsCommand,
   addSiteCommand,

@@ -42,7 +42,7 @@ async function getPolicy({ channel, deadlineMs }: Registry, version: number, jso
   return `# xylem policy version ${policy.version}: \`xylem policy set\` rejects this file if the active version has changed\n${yaml}${end}`;
 }
 
-export interface SetPolicyOptions {
+interface SetPolicyOptions {
   readonly text: string;
   /** The source file. Its header is updated to the new version, so that the file can be edited and applied again. */
   readonly file?: string;
@@ -56,7 +56,7 @@ export interface SetPolicyOptions {
  * Applies or checks a policy and returns the result message. Rejects with a CommandError that lists all validation
  * errors.
  */
-export async function setPolicy({ channel, deadlineMs }: Registry, options: SetPolicyOptions): Promise<string> {
+async function setPolicy({ channel, deadlineMs }: Registry, options: SetPolicyOptions): Promise<string> {
   const [header = '', named] = HEADER.exec(options.text) ?? [];
   const yaml = options.text.slice(header.length);
   const expected = options.expected ?? (named === undefined ? undefined : Number(named));

@@ -5,11 +5,14 @@ import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { RestoreFlags } from './restore-command.ts';
 
+/** Runs `xylem server`, with which `--drill` serves the restored copy. */
+type StartServer = (flags: { readonly dir: string }, terminal: Terminal) => Promise<void>;
+
 const OFFLINE_OPTIONS = ['dir', 'config', 'auditLog', 'replay', 'force', 'snapshotTime'];
 const ONLINE_OPTIONS = ['profile', 'root', 'identityDir', 'adminDir', 'registry'];
 
 /** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */
-export function addRestoreCommand(program: Command, terminal: Terminal): void {
+export function addRestoreCommand(program: Command, terminal: Terminal, startServer: StartServer): void {
   const restore = program
     .command('restore')
     .description('restore a backup while xylem server or the registries are stopped')
@@ -64,10 +67,17 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
         .implies({ acceptRollback: true })
         .conflicts([...OFFLINE_OPTIONS, 'passphraseFile', 'identity', 'drill']),
     );
-  withAdminOptions(restore).action((file: string | undefined, _: unknown, self: Command) => run(file, self, terminal));
+  withAdminOptions(restore).action((file: string | undefined, _: unknown, self: Command) =>
+    run(file, self, terminal, startServer),
+  );
 }
 
-async function run(file: string | undefined, self: Command, terminal: Terminal): Promise<void> {
+async function run(
+  file: string | undefined,
+  self: Command,
+  terminal: Terminal,
+  startServer: StartServer,
+): Promise<void> {
   if (file === undefined && self.getOptionValue('acceptRollback') !== true)
     self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
   const flags = self.optsWithGlobals<RestoreFlags>();
@@ -81,7 +91,5 @@ async function run(file: string | undefined, self: Command, terminal: Terminal):
     self.error('error: --profile, --root, --identity-dir, --admin-dir and --registry need --online');
   const { runRestore, serverDirectory } = await import('./restore-backup.ts');
   await runRestore(file, flags, terminal);
-  if (flags.drill !== true) return;
-  const { runServer } = await import('../server/run-server.ts');
-  await runServer({ dir: serverDirectory(flags) }, process.stderr.isTTY, (text) => terminal.note(text));
+  if (flags.drill === true) await startServer({ dir: serverDirectory(flags) }, terminal);
 }

@@ -5,7 +5,6 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { invokingUserName } from '@xylem/client/profiles/config';
 import { hasUsers } from '../../shared/admin/admin-lists.ts';
-import { setPolicy } from '../policy/policy.ts';
 import { readUserName } from '../../shared/options/user-name.ts';
 import { addUser } from '../../shared/admin/add-user.ts';
 
@@ -48,7 +47,9 @@ export async function createFirstUser(
   // A failed earlier attempt may have stored the initial policy for a different user. If so, replace that policy.
   const [, earlier = name] = /^admins: \["(.+)"\]/.exec(yaml) ?? [];
   if (version === 0n || (earlier !== name && yaml === firstPolicy(earlier))) {
-    await setPolicy(registry, { text: firstPolicy(name), expected: undefined, checkOnly: false });
+    const request = { yaml: firstPolicy(name), expectedVersion: version, checkOnly: false };
+    const { problems } = await registry.channel.unary(AdminService.setPolicy, request, registry.deadlineMs);
+    if (problems.length > 0) throw new Error(`the registry refuses the initial policy: ${problems.join('; ')}`);
   }
   const own = options.password ?? (await checkFirstUser(options));
   const password = own ?? new Secret(makePassword());

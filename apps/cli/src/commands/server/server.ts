@@ -5,7 +5,6 @@ import { REGISTRY_SOCKET_FLAG } from '@xylem/client/host/server-unit';
 import { append } from '@xylem/client/options/common';
 import type { ServerFlags } from './run-server.ts';
 
-/** Registers `xylem server`. The implementation is loaded on demand because it imports the registry and root proxy. */
 export function addServerCommand(program: Command, terminal: Terminal): void {
   program
     .command('server')
@@ -54,8 +53,11 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
     .option('--yes', 'install a systemd service that starts at boot, without prompting')
     .addOption(new Option('--quiet').hideHelp())
     .addOption(new Option(`${REGISTRY_SOCKET_FLAG} <path>`).hideHelp())
-    .action(async (_: unknown, self: Command) => {
-      const { runServer } = await import('./run-server.ts');
-      await runServer(self.opts<ServerFlags>(), process.stderr.isTTY, (text) => terminal.note(text));
-    });
+    .action((_: unknown, self: Command) => startServer(self.opts<ServerFlags>(), terminal));
+}
+
+/** Runs `xylem server`. The implementation is loaded on demand because it imports the registry and root proxy. */
+export async function startServer(flags: ServerFlags, terminal: Terminal): Promise<void> {
+  const { runServer } = await import('./run-server.ts');
+  await runServer(flags, process.stderr.isTTY, (text) => terminal.note(text));
 }
