@@ -25,11 +25,7 @@ import { addLicensesCommand } from '../commands/licenses/licenses.ts';
 import { addLoginCommand } from '../commands/login/login.ts';
 import { addLogoutCommand } from '../commands/logout/logout.ts';
 import { addListCommand } from '../commands/ls/ls.ts';
-import { addAgentsCommand } from '../commands/machines/agents.ts';
-import { addDevicesCommand } from '../commands/machines/devices.ts';
-import { addLabelsCommand } from '../commands/machines/labels.ts';
 import { addMachinesCommand } from '../commands/machines/machines.ts';
-import { addSitesCommand } from '../commands/machines/sites.ts';
 import { addMfaCommands } from '../commands/mfa/mfa.ts';
 import { addNodesCommand } from '../commands/nodes/nodes.ts';
 import { addNotificationsCommand } from '../commands/notifications/notifications.ts';
@@ -109,7 +105,6 @@ const GROUPS = new Map([
       'api',
     ],
   ],
-  ['Machine administration by topic (see also xylem machines):', ['sites', 'devices', 'agents', 'labels']],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
   ['Other:', ['help', 'version', 'licenses']],
 ]);
@@ -117,7 +112,6 @@ const GROUPS = new Map([
 const COMMANDS: readonly AddCommand[] = [
   addAccessCommand,
   addAddressesCommand,
-  addAgentsCommand,
   addApiCommand,
   addApiKeysCommand,
   addApplyCommand,
@@ -128,7 +122,6 @@ const COMMANDS: readonly AddCommand[] = [
   addCompletionCommand,
   addConnectCommand,
   addDelegateCommand,
-  addDevicesCommand,
   addDiffCommand,
   addDoctorCommand,
   addDownCommand,
@@ -138,7 +131,6 @@ const COMMANDS: readonly AddCommand[] = [
   addIdentitiesCommand,
   addJoinCommand,
   addKillCommand,
-  addLabelsCommand,
   addLicensesCommand,
   addListCommand,
   addLoginCommand,
@@ -158,7 +150,6 @@ const COMMANDS: readonly AddCommand[] = [
   addServerCommand,
   addServiceAccountsCommand,
   addSiteCommand,
-  addSitesCommand,
   addSshKeysCommand,
   addStatusCommand,
   addTopCommand,

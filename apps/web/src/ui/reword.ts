@@ -13,7 +13,7 @@ const [APPS, POLICY] = ['/apps', '/administration/policy'].map(nameView);
 /** The views that show what a command lists. */
 const VIEWS = new Map([
   ['ls', SITES],
-  ['labels ls', SITES],
+  ['machines ls --all-labels', SITES],
   ['machines ls', MACHINES],
   ['users ls', USERS],
   ['apps ls', APPS],

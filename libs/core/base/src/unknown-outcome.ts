@@ -17,7 +17,7 @@ const CHECKS: readonly (readonly [RegExp, string])[] = [
   [/ScimToken/, 'users scim ls'],
   [/Token/, 'tokens ls'],
   [/User/, 'users ls'],
-  [/Labels/, 'labels ls'],
+  [/Labels/, 'machines ls --all-labels'],
   [/Device|Machine|Site|Order/, 'machines ls'],
   [/^RevokeDelegation/, 'users delegations ls'],
   [/^(?:Revoke|RemoveRegistry)$/, 'identities ls'],

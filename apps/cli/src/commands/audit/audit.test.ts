@@ -107,7 +107,10 @@ test('invalid filters are usage errors', async () => {
 
 test('an empty list of sessions says how to check the filter', () => {
   assert.equal(explainNoSessions(undefined, undefined), 'no matching sessions\n');
-  assert.match(explainNoSessions(undefined, ['env=production']), /spelling of the label: +xylem labels ls$/m);
+  assert.match(
+    explainNoSessions(undefined, ['env=production']),
+    /spelling of the label: +xylem machines ls --all-labels$/m,
+  );
   assert.match(explainNoSessions('87a9e5', undefined), /xylem access ls --all\n.*--events --request 87a9e5$/m);
 });
 

@@ -94,7 +94,7 @@ export function formatSessionHints(sessions: readonly AuditSession[]): string {
  */
 export function explainNoSessions(request: string | undefined, labels: readonly string[] | undefined): string {
   const checks = [
-    ...(labels === undefined ? [] : [['check the spelling of the label:', 'xylem labels ls']]),
+    ...(labels === undefined ? [] : [['check the spelling of the label:', 'xylem machines ls --all-labels']]),
     ...(request === undefined
       ? []
       : [

@@ -1,14 +1,15 @@
+/** `xylem machines ls --upgrades`, and `xylem agents`, a hidden spelling of that and of `xylem machines upgrade`. */
 import type { Command } from 'commander';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatTable } from '../../shared/output/table.ts';
 import { resolveAccess } from '../../shared/admin/fleet-access.ts';
 import { LABEL_OPTION, selectAgents } from './selection.ts';
 import { createRolloutClient, summarizeUpgrades, describeUpgrades, addUpgradeCommand } from './upgrade.ts';
 import type { AgentSelectionFlags } from './upgrade.ts';
 
-async function listAgents(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
+export async function listAgents(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
   const { label, json } = command.opts<AgentSelectionFlags>();
   const access = resolveAccess(adminFlags(command));
   const selected = await selectAgents(access, names, label);
@@ -20,8 +21,7 @@ async function listAgents(names: readonly string[], command: Command, terminal: 
   terminal.out(formatTable([['AGENT', 'VERSION', 'REMOTE UPGRADES'], ...rows]));
 }
 
-export function addAgentsCommand(program: Command, terminal: Terminal): void {
-  const agents = addCommandGroup(program, 'agents', 'list the versions of agents, and upgrade them');
+export function addAgentsCommands(agents: Command, terminal: Terminal): void {
   withAdminOptions(agents.command('ls [site-or-agent...]'))
     .description('list agents with their versions, and whether they accept remote upgrades')
     .option(...LABEL_OPTION, append)

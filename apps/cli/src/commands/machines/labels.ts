@@ -1,3 +1,4 @@
+/** `xylem machines ls --all-labels`, and `xylem labels`, a hidden spelling of that and of `xylem machines label`. */
 import { formatColumns } from '@xylem/status';
 import {
   formatLabels,
@@ -13,9 +14,10 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { fetchSiteLabels } from '../../shared/admin/site-labels.ts';
 import { parseLabelTarget, withLabelUpdateOptions, updateLabels, parseLabelKeys } from './label.ts';
+import { findOnlySite } from './selection.ts';
 
 interface ListLabelsFlags extends JsonFlag {
   readonly label?: readonly string[];
@@ -30,12 +32,13 @@ function labelsText(sites: readonly SiteLabels[]): string {
   return `${formatColumns([['SITE', 'NODE', 'LABELS'], ...labelled]).join('\n')}\n`;
 }
 
-async function listLabels(wanted: string | undefined, command: Command, terminal: Terminal): Promise<void> {
+/** @param wanted The sites to list. An empty list selects all. */
+export async function listLabels(wanted: readonly string[], command: Command, terminal: Terminal): Promise<void> {
   const { label = [], json } = command.opts<ListLabelsFlags>();
   const selector = readLabelInput(() => parseLabelSelector(label));
-  const all = await withRegistry(adminFlags(command), (registry) => fetchSiteLabels(registry, wanted));
+  const all = await withRegistry(adminFlags(command), (registry) => fetchSiteLabels(registry, findOnlySite(wanted)));
   const sites = [...all.values()].flatMap((site) => {
-    if (wanted !== undefined && site.leaf !== wanted) return [];
+    if (wanted.length > 0 && !wanted.includes(site.leaf)) return [];
     const nodes = new Map(
       [...site.nodes].filter(([node]) => matchesLabelSelector(selector, getNodeLabels(site, node))),
     );
@@ -50,17 +53,14 @@ async function listLabels(wanted: string | undefined, command: Command, terminal
   terminal.out(formatJsonOutput({ sites: rows }));
 }
 
-export function addLabelsCommand(program: Command, terminal: Terminal): void {
-  const labels = addCommandGroup(
-    program,
-    'labels',
-    'manage the trusted labels of sites and nodes, which policy rules can match',
-  );
+export function addLabelsCommands(labels: Command, terminal: Terminal): void {
   withAdminOptions(labels.command('ls [site]'))
     .description('list the labels of sites and nodes')
     .option('--label <selector>', 'list only what has this label, such as env=prod (repeatable)', append)
     .option(...JSON_OPTION)
-    .action((site: string | undefined, _: unknown, self: Command) => listLabels(site, self, terminal));
+    .action((site: string | undefined, _: unknown, self: Command) =>
+      listLabels(site === undefined ? [] : [site], self, terminal),
+    );
   withLabelUpdateOptions(labels.command('set <site-or-node> <key=value...>'))
     .description('add or change labels of a site, such as berlin, or of a node, such as web.berlin')
     .action((target: string, pairs: readonly string[], _: unknown, self: Command) => {

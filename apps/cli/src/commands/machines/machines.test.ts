@@ -217,6 +217,33 @@ describe('xylem machines', () => {
     assert.equal(await joinDevice('till', token), 'leaf/device-till/agent/till');
   });
 
+  it('lists and forgets whatever xylem devices, agents and labels do', async () => {
+    for (const [own, other, expected] of [
+      ['ls --devices', 'devices ls', /"denied"/],
+      ['ls --devices --pending', 'devices ls --pending', /"devices": \[\]/],
+      ['ls --upgrades berlin', 'agents ls berlin', /not opted in/],
+      ['ls --all-labels', 'labels ls', /"role": "web"/],
+      ['ls --all-labels Berlin/a1 tokyo', 'labels ls berlin', /"ring": "canary"/],
+      ['ls --all-labels tokyo', 'labels ls tokyo', /"sites": \[\]/],
+      ['ls --all-labels --label ring=none', 'labels ls --label ring=none', /"sites": \[\]/],
+    ] as const) {
+      const text = await succeed('machines', ...own.split(' '), '--json');
+      assert.match(text, expected);
+      assert.equal(text, await succeed(...other.split(' '), '--json'));
+    }
+    for (const flags of [
+      '--devices --label=a',
+      '--devices --all-labels',
+      '--upgrades --all-labels',
+      '--upgrades --pending',
+    ])
+      await refuse(['ls', ...flags.split(' ')], 2, /cannot be used with/);
+    await refuse(['ls', '--devices', 'berlin'], 2, /--devices takes no names/);
+    const { id } = (await json('ls', '--devices')).devices.find(({ state }) => state === 'denied');
+    assert.equal(await succeed('machines', 'forget', id), `device ${id} removed from the list\n`);
+    assert.doesNotMatch(await succeed('machines', 'ls', '--devices'), /denied/);
+  });
+
   it('removes one machine or a whole site, and nothing for a malformed name', async () => {
     for (const name of ['tokyo/', '/t1', 'tokyo/t1/x', '']) await refuse(['rm', name, '--yes'], 2, /invalid machine/);
     await refuse(['rm', 'tokyo/x9', '--yes'], 68, /run: xylem machines rm tokyo\/x9 --force/);

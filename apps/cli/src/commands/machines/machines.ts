@@ -1,7 +1,4 @@
-/**
- * `xylem machines`, which combines the machine-related parts of `sites`, `devices`, `agents`, `labels` and
- * `identities`.
- */
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { JSON_OPTION } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -16,12 +13,27 @@ import { addUpgradeCommand } from './upgrade.ts';
 import { withLabelUpdateOptions, labelMachine } from './label.ts';
 import { setMachine } from './set.ts';
 import { addDecisionCommands } from './approve.ts';
+import { addSitesCommands } from './sites.ts';
+import { addDevicesCommands, addForgetCommand, listDevices } from './devices.ts';
+import { addAgentsCommands, listAgents } from './agents.ts';
+import { addLabelsCommands, listLabels } from './labels.ts';
+
+/** The options with which `xylem machines ls` lists something other than machines. */
+interface ViewFlags {
+  readonly devices?: boolean;
+  readonly allLabels?: boolean;
+  readonly upgrades?: boolean;
+}
 
 const HELP_FOOTER = `
 A machine runs one agent and is named site/agent, such as berlin/a1. To add one, create a token with
 xylem tokens add --site berlin, and run xylem join on the machine.
 
 These commands are for administrators. xylem ls lists the nodes that you can reach.`;
+
+function view(flag: string, description: string, ...conflicts: string[]): Option {
+  return new Option(flag, description).conflicts(conflicts);
+}
 
 export function addMachinesCommand(program: Command, terminal: Terminal): void {
   const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
@@ -30,13 +42,39 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
     .description('list machines with their state, version, nodes and labels, and the devices that wait for approval')
     .option(...LABEL_OPTION, append)
     .option('--pending', 'list only the devices that are waiting for approval')
+    .addOption(
+      view('--devices', 'list instead every device that has presented a fleet token or asked to return', 'label'),
+    )
+    .addOption(
+      view(
+        '--all-labels',
+        'list instead the labels of sites and nodes, also where no machine is left',
+        'pending',
+        'devices',
+      ),
+    )
+    .addOption(
+      view('--upgrades', 'list instead whether each agent accepts remote upgrades', 'pending', 'devices', 'allLabels'),
+    )
     .option(...JSON_OPTION)
-    .action((names: readonly string[], _: unknown, self: Command) => listMachines(names, self, terminal));
+    .action((names: readonly string[], flags: ViewFlags, self: Command) => {
+      if (flags.upgrades === true) return listAgents(names, self, terminal);
+      if (flags.allLabels === true)
+        return listLabels(
+          names.map((name) => parseMachineName(name).leaf),
+          self,
+          terminal,
+        );
+      if (flags.devices !== true) return listMachines(names, self, terminal);
+      if (names.length > 0) self.error('error: --devices takes no names; to see one device: xylem machines show ID');
+      return listDevices(self, terminal);
+    });
   withAdminOptions(machines.command('show <machine>'))
     .description('describe one machine; give site/agent, a site that has one machine, or a device ID')
     .option(...JSON_OPTION)
     .action((name: string, _: unknown, self: Command) => showMachine(name, self, terminal));
   addDecisionCommands(machines, terminal);
+  addForgetCommand(machines, 'forget', terminal);
   withAdminOptions(machines.command('set <machine>'))
     .description('change the settings of one machine; give site/agent, or a site that has one machine')
     .option(
@@ -63,4 +101,11 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
       const { leaf, agent } = parseMachineName(text);
       return removeSite(leaf, agent, self, terminal);
     });
+  // Scripts use these spellings of the commands above. Help and completion leave them out.
+  const hidden = (name: string): Command =>
+    program.command(name, { hidden: true }).description('see xylem machines --help').helpCommand(false);
+  addSitesCommands(hidden('sites'), terminal);
+  addDevicesCommands(hidden('devices'), terminal);
+  addAgentsCommands(hidden('agents'), terminal);
+  addLabelsCommands(hidden('labels'), terminal);
 }

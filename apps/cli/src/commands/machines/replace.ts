@@ -68,7 +68,7 @@ async function checkNewSite(
   const hasMore = compareLabels(labelsOf(to), labelsOf(from)).updates.length > 0;
   if (hasMore || conflicts.length > 0 || (isInUse && updates.length > 0))
     problems.push(
-      `site ${to} already exists, and its labels differ from those of ${from}; compare them with: xylem labels ls`,
+      `site ${to} already exists, and its labels differ from those of ${from}; compare them with: xylem machines ls --all-labels`,
     );
   const list = problems.map((problem) => `  ${escapeUnprintable(problem)}\n`).join('');
   const summary = `the new name changes who may reach the machine:\n${list}`;

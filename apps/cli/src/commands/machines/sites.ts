@@ -1,3 +1,4 @@
+/** `xylem sites`, a hidden spelling of `xylem machines ls` and `rm`. */
 import { escapeUnprintable, formatPort } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
@@ -5,7 +6,7 @@ import { withRegistry } from '@xylem/client/admin/admin-client';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addCommandGroup, adminFlags, withAdminOptions } from '@xylem/client/options/common';
+import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { fetchAgents } from '../../shared/admin/admin-lists.ts';
 import { abbreviateNodes, describeMachineState, fetchPresence, presenceJson } from './ls.ts';
 import type { MachinePresence } from './ls.ts';
@@ -31,8 +32,7 @@ function sitesText(agents: readonly MachinePresence[]): string {
   return `${formatColumns([['SITE', 'AGENT', 'STATE', 'NODES'], ...rows]).join('\n')}\n`;
 }
 
-export function addSitesCommand(program: Command, terminal: Terminal): void {
-  const sites = addCommandGroup(program, 'sites', 'list and remove sites and their agents');
+export function addSitesCommands(sites: Command, terminal: Terminal): void {
   withAdminOptions(sites.command('ls'))
     .description('list sites with their agents and nodes')
     .option(...JSON_OPTION)

@@ -230,7 +230,7 @@ export class ReturnQueue {
     const others = queued.filter((each) => queued.length < MAX_REQUESTS_PER_IDENTITY || each !== displaced);
     if (others.length >= MAX_REQUESTS_PER_IDENTITY) {
       const detail = `${others.length} other machines have already asked to renew this certificate, which suggests that its key has been copied`;
-      throw new RegistryRequestError('too-many', detail, 'an administrator can see them: xylem devices ls');
+      throw new RegistryRequestError('too-many', detail, 'an administrator can see them: xylem machines ls --devices');
     }
     // Exempt root proxies from the limit, because the waiting agents may need a root proxy in order to connect.
     const isProxy = identity.startsWith('proxy/');

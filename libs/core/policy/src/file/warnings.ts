@@ -213,7 +213,7 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
   return rules.flatMap(({ name, labels }) => {
     if (labels === undefined || distinct.some((each) => (left -= 1) < 0 || matchesLabelSelector(labels, each)))
       return [];
-    const message = `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet; check the spelling, or see: xylem labels ls`;
+    const message = `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet; check the spelling, or see: xylem machines ls --all-labels`;
     return { message, paths: [pathInRule(name, 'name')] };
   });
 }

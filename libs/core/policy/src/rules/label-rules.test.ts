@@ -201,7 +201,7 @@ test('warnings name unused labels, and allow rules that a label rule denies comp
     labels: LABELS,
   });
   assert.deepEqual(read.ok && read.warnings, [
-    'rule r3: no site or node has env=prd yet; check the spelling, or see: xylem labels ls',
+    'rule r3: no site or node has env=prd yet; check the spelling, or see: xylem machines ls --all-labels',
     'rule r1 can never match: rule r0 denies everything that it allows',
   ]);
 });
