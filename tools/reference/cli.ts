@@ -2,7 +2,7 @@
 import { loadFeatures } from '@xylem/cli/features';
 import { createProgram, useFullHelp } from '@xylem/cli/program';
 
-import { code, table } from './markdown.ts';
+import { code } from './markdown.ts';
 
 type Command = ReturnType<typeof createProgram>;
 type Option = Command['options'][number];
@@ -10,51 +10,23 @@ type Option = Command['options'][number];
 interface Page {
   /** The commands that the configuration reference describes. */
   readonly services: readonly string[];
-  /** The options of each shared set, by the link to the set. */
-  readonly sets: Map<string, readonly string[]>;
   /** The link to the section that has an option or a paragraph, by its text. */
   readonly sections: Map<string, string>;
 }
 
 const FEATURES = await loadFeatures('all');
 const LIST = new Intl.ListFormat('en-GB');
-
-/** Sets of options that many commands have, each taken from a command that has no others except brief ones. */
-const SHARED_OPTIONS = { connection: [], administration: ['sites', 'ls'] };
+const CONNECTION_POINTER = /\n+Connection options, such as (.+): xylem help connection$/;
 
 export function cliPage(services: readonly string[]): readonly string[] {
   const silent = { out: () => undefined, note: () => undefined, color: false, rows: undefined };
   const program = useFullHelp(createProgram(silent, FEATURES));
-  const page: Page = { services, sets: new Map(), sections: new Map() };
-  const sets = Object.entries(SHARED_OPTIONS).map(([name, path]) => ({ name, options: optionsOf(program, path) }));
-  const tables = sets.flatMap(({ name, options }) => {
-    const link = `[${name} options](#shared-${name}-options)`;
-    const rows = options.map((option) => [
-      code(option.flags),
-      page.sections.has(keyOf(option))
-        ? `see the ${page.sections.get(keyOf(option))}`
-        : program.createHelp().optionDescription(option),
-    ]);
-    for (const key of options.map(keyOf)) if (!page.sections.has(key)) page.sections.set(key, link);
-    page.sets.set(link, options.map(keyOf));
-    return [`## Shared ${name} options`, table(['Option', 'Description'], rows)];
-  });
   return [
     '# CLI reference',
     'The `--help` text of every command. Options and text that several commands share are listed once. For the options\n' +
       'of the services, see [configuration](configuration.md).',
-    ...tables,
-    ...commandBlocks(program, 'xylem', page),
+    ...commandBlocks(program, 'xylem', { services, sections: new Map() }),
   ];
-}
-
-function optionsOf(program: Command, path: readonly string[]): readonly Option[] {
-  const command = path.reduce<Command | undefined>(
-    (at, word) => at?.commands.find((each) => each.name() === word),
-    program,
-  );
-  if (command === undefined) throw new Error(`there is no command xylem ${path.join(' ')}`);
-  return command.options.filter((option) => !option.hidden && !isBrief(option));
 }
 
 /** Tells whether the option's description is no longer than a link to it would be. */
@@ -98,19 +70,24 @@ function helpBlocks(command: Command, path: string, page: Page): readonly string
     else shared.set(section, [...(shared.get(section) ?? []), name]);
     return section === undefined;
   };
-  const options = command.options.filter(({ hidden }) => !hidden);
-  const sets = [...page.sets].filter(([, keys]) => keys.every((key) => options.some((own) => keyOf(own) === key)));
-  const own = options
-    .filter((option) => !sets.some(([, keys]) => keys.includes(keyOf(option))))
+  const own = command
+    .createHelp()
+    .visibleOptions(command)
+    .filter((option) => command.options.includes(option))
     .filter((option) => isBrief(option) || isFirst(keyOf(option), code(option.long ?? option.flags)));
-  const paragraphs = renderHelp(command, own)
+  const help = renderHelp(command, own);
+  const [pointer = '', examples] = CONNECTION_POINTER.exec(help) ?? [];
+  const paragraphs = help
+    .replace(pointer, '')
     .split('\n\n')
     .filter((text, index) => {
       if (/^(?:Usage|Options|Arguments):/.test(text)) return true;
       return isFirst(text, index === 1 ? 'the description' : text.startsWith('Example') ? 'the examples' : 'the notes');
     });
   const links = [
-    ...sets.map(([link]) => `\nAlso takes the ${link}.`),
+    ...(examples === undefined
+      ? []
+      : [`\nAlso takes [connection options](#xylem), such as ${examples.replaceAll(/--\S+/g, code)}.`]),
     ...[...shared].map(([link, names]) => `\nSee ${link} for ${LIST.format(new Set(names))}.`),
   ];
   return [`\`\`\`text\n${paragraphs.join('\n\n')}\n\`\`\`${links.join('')}`];

@@ -1,11 +1,12 @@
 /** The setup that every command tree needs, whichever commands it contains. */
 import { VERSION } from '@xylem/service/version';
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, Help } from 'commander';
+import type { Option } from 'commander';
 import * as z from 'zod';
 import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { normalizeInput } from '@xylem/client/terminal/normalize-input';
-import { withConnectionOptions } from '@xylem/client/options/common';
+import { withConnectionOptions, CONNECTION_GROUP } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
@@ -40,8 +41,25 @@ export function createBaseProgram(terminal: Terminal): Command {
       writeErr: (text) => terminal.note(text),
       outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
     })
+    .configureHelp({ visibleOptions: listOwnOptions })
+    .addHelpText('afterAll', ({ command }) => pointToConnectionHelp(command))
     .enablePositionalOptions()
     .exitOverride();
+}
+
+/** Returns the options that a command's help describes. */
+export function listOwnOptions(command: Command): Option[] {
+  return new Help().visibleOptions(command).filter(({ helpGroupHeading }) => helpGroupHeading !== CONNECTION_GROUP);
+}
+
+/** Returns the line that stands for a command's connection options in its help, or '' if it has none. */
+function pointToConnectionHelp({ options, parent }: Command): string {
+  const flags = options
+    .filter((each) => !each.hidden && each.helpGroupHeading === CONNECTION_GROUP)
+    .map(({ long }) => long);
+  if (parent === null || flags.length === 0) return '';
+  const examples = flags.filter((flag, index) => index === 0 || flag === '--admin-dir').join(' and ');
+  return `\nConnection options, such as ${examples}: xylem help connection`;
 }
 
 /** Adds the features' commands, and registers the features to be notified when node names are cached. */

@@ -1,5 +1,7 @@
 /** The short help that `xylem --help` prints, and the full list that `xylem help --all` prints. */
 import type { Command } from 'commander';
+import { listOwnOptions } from './base-program.ts';
+import { formatConnectionHelp } from './connection-help.ts';
 
 /** The commands that most users need, with summaries that fit on one line. */
 export const COMMON_COMMANDS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
@@ -31,9 +33,6 @@ const FULL_HELP_FOOTER = `
 A site (also called a leaf cluster) is a private network. A machine there runs an agent, which offers nodes: the hosts and
 services that users connect to.
 
---root and --identity-dir default to XYLEM_ROOT and XYLEM_IDENTITY_DIR, or to the values that xylem login saves in
-~/.config/xylem/client.yaml. With logins to several deployments, --profile or XYLEM_PROFILE selects one.
-
 Exit status:
   0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
   70 internal error, 75 temporary failure or unknown outcome, 76 protocol error, 77 permission denied
@@ -59,5 +58,7 @@ export function useFirstScreen(program: Command): Command {
 
 /** Makes the program's help list every command and option. */
 export function useFullHelp(program: Command): Command {
-  return program.configureHelp({}).addHelpText('after', FULL_HELP_FOOTER);
+  return program
+    .configureHelp({ visibleOptions: listOwnOptions })
+    .addHelpText('after', () => `\n${formatConnectionHelp(program)}\n${FULL_HELP_FOOTER}`);
 }

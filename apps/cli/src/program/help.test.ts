@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict';
-import { globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
 import { FEATURES, runCommand, runXylem } from '../testing/run.ts';
+import { SERVICES } from '../shared/host/services.ts';
 import { COMMON_COMMANDS } from './first-screen.ts';
 import { createProgram } from './program.ts';
+
+const flatten = (command: Command): readonly Command[] => [command, ...command.commands.flatMap(flatten)];
 
 describe('xylem help', () => {
   it('prints the same text as --help', async () => {
@@ -37,8 +40,6 @@ describe('xylem version', () => {
 });
 
 describe('--site', () => {
-  const flatten = (command: Command): readonly Command[] => [command, ...command.commands.flatMap(flatten)];
-
   it('sets the same normalized value as --leaf in every command that has --leaf', () => {
     const program = createProgram(
       { out: () => undefined, note: () => undefined, color: false, rows: undefined },
@@ -95,7 +96,61 @@ describe('xylem help --all', () => {
   });
 });
 
-it('every remedy in the sources names a command and options that exist', () => {
+describe('the connection options', () => {
+  const FLAGS = 'profile identity-dir root domain timeout-ms config transport timeout admin-dir registry'.split(' ');
+  const listShown = (help: string): string[] => FLAGS.filter((flag) => help.includes(`\n  --${flag} <`));
+
+  for (const [command, own, examples] of [
+    ['ls', [], '--profile'],
+    ['machines ls', [], '--profile and --admin-dir'],
+    ['audit', [], '--profile and --admin-dir'],
+    ['whoami', [], '--profile'],
+    ['exec', ['timeout'], '--profile'],
+    ['restore', ['config'], '--profile and --admin-dir'],
+    ['login', ['profile', 'identity-dir', 'root', 'domain'], '--transport'],
+    ['up', ['profile'], undefined],
+    ['machines', [], undefined],
+  ] as const)
+    it(`take ${examples ? 'one' : 'no'} line in the help of xylem ${command}`, async () => {
+      const { out } = await runCommand([...command.split(' '), '--help']);
+      assert.deepEqual(listShown(out), own);
+      assert.equal(/\nConnection options, such as (.+): xylem help connection\n$/.exec(out)?.[1], examples);
+    });
+
+  it('are each described once by xylem help connection and xylem help --all', async () => {
+    for (const topic of ['connection', '--all']) {
+      const { out } = await runCommand(['help', topic]);
+      for (const flag of FLAGS) assert.equal(out.split(`\n  --${flag} <`).length, 2, `--${flag} in ${out}`);
+    }
+  });
+
+  it('are still completed', async () => {
+    assert.match((await runCommand(['completion', 'bash'])).out, /^ +ls\) .* --identity-dir /m);
+  });
+});
+
+it('help and completion show machines, but not sites, devices, agents or labels', async () => {
+  const [help, script] = [await runCommand(['help', '--all']), await runCommand(['completion', 'bash'])];
+  for (const name of ['machines', 'sites', 'devices', 'agents', 'labels']) {
+    const shown = [help.out.includes(`\n  ${name} `), script.out.includes(` ${name}) `)];
+    assert.deepEqual(shown, [name === 'machines', name === 'machines'], name);
+  }
+});
+
+it('the code of every command is in a folder and a file of its name', () => {
+  const program = createProgram({ out: () => undefined, note: () => undefined, color: false }, []);
+  const names = program
+    .createHelp()
+    .visibleCommands(program)
+    .map((command) => command.name());
+  const isFound = (name: string) => existsSync(join(import.meta.dirname, '../commands', name, `${name}.ts`));
+  assert.deepEqual(
+    names.filter((name) => !isFound(name)),
+    [...SERVICES.keys(), 'help'],
+  );
+});
+
+it('every remedy in the sources names a documented command, and options that exist', () => {
   const program = createProgram({ out: () => undefined, note: () => undefined, color: false }, FEATURES);
   const root = join(import.meta.dirname, '../../../..');
   const files = globSync(
@@ -112,7 +167,10 @@ it('every remedy in the sources names a command and options that exist', () => {
     if (word === undefined || word === '--' || word === '--help') return true;
     if (word.startsWith('--'))
       return [...command.options, ...program.options].some(({ long }) => long === word) && exists(command, rest);
-    const next = command.commands.find((each) => [each.name(), ...each.aliases()].includes(word));
+    const next = command
+      .createHelp()
+      .visibleCommands(command)
+      .find((each) => [each.name(), ...each.aliases()].includes(word));
     return next ? exists(next, rest) : command.commands.length === 0 || command.registeredArguments.length > 0;
   };
   assert.ok(remedies.length > 100);

@@ -4,7 +4,7 @@ import type { DialRedirect } from '@xylem/net';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { loadTransportSettings } from '@xylem/client/profiles/config';
-import { connectionFlags } from '@xylem/client/options/common';
+import { connectionFlags, CONNECTION_GROUP } from '@xylem/client/options/common';
 import { warnOnce } from '@xylem/client/terminal/warn-once';
 import { changesDeployment } from './deployment-notice.ts';
 
@@ -44,6 +44,6 @@ function reportFallback(given: readonly string[], learned: DialRedirect | undefi
 
 function addToConnectingCommands(command: Command): void {
   if (command.options.some(({ long }) => long === '--identity-dir' || long === '--root'))
-    command.addOption(new Option('--transport <mode>', HELP).choices(TRANSPORT_MODES));
+    command.addOption(new Option('--transport <mode>', HELP).choices(TRANSPORT_MODES).helpGroup(CONNECTION_GROUP));
   for (const subcommand of command.commands) addToConnectingCommands(subcommand);
 }

@@ -20,7 +20,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
-import { addClientCommand, adminFlags, append } from '@xylem/client/options/common';
+import { addClientCommand, adminFlags, append, withAdminDirOption } from '@xylem/client/options/common';
 import { chooseDefaultLimit, readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { explainNoSessions, formatSessionHints, formatSessionTable } from './sessions.ts';
 import { concludeSearch, openAuditSource } from './source.ts';
@@ -62,7 +62,12 @@ const JSON_FORMAT: OutputFormat<object> = {
 
 /** Registers `xylem audit`, and returns it so that subcommands can be added. */
 export function addAuditSearchCommand(program: Command, terminal: Terminal): Command {
-  return addClientCommand(program, 'audit', 'search the audit log for events or sessions, or verify audit files')
+  const audit = addClientCommand(
+    program,
+    'audit',
+    'search the audit log for events or sessions, or verify audit files',
+  );
+  return withAdminDirOption(audit)
     .helpCommand(false)
     .option('--sessions', 'show one row per session instead of single events')
     .addOption(
@@ -97,10 +102,6 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
     )
     .option('--json', 'print as JSON')
     .addOption(new Option('--csv', 'print as CSV that is safe to open in a spreadsheet').conflicts('json'))
-    .option(
-      '--admin-dir <directory>',
-      "directory with the local administrator's credentials (default: found under /var/lib/xylem)",
-    )
     .action(async (options: SearchOptions, self: Command) => {
       const query = buildQuery(options);
       const limit = readLimit(options, terminal);

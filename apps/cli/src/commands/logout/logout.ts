@@ -3,17 +3,14 @@ import type { Command } from 'commander';
 import { clientFile, peekSettings } from '@xylem/client/profiles/client-file';
 import { recordDeployment } from '@xylem/client/profiles/deployment';
 import { missingProfileError, profileExists } from '@xylem/client/profiles/profiles';
-import { PROFILE_OPTION, connectionFlags } from '@xylem/client/options/common';
+import { withLoginOptions, connectionFlags } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { logOutUser } from '../../shared/login/log-out.ts';
 import { selectOwnLogin } from '../../shared/login/own-login.ts';
 
 export function addLogoutCommand(program: Command, terminal: Terminal): void {
-  program
-    .command('logout')
+  withLoginOptions(program.command('logout'))
     .description('revoke your login and delete its certificate, keys and access token')
-    .option(...PROFILE_OPTION)
-    .option('--identity-dir <directory>', 'directory that contains your credentials (default: that of the profile)')
     .action(async (_: unknown, self: Command) => {
       const flags = connectionFlags(self);
       const { identityDir, profile, named } = selectOwnLogin(flags);

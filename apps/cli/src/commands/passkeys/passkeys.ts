@@ -3,20 +3,15 @@ import { approvePasskey } from '@xylem/api';
 import type { Command } from 'commander';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { selectLogin } from '@xylem/client/profiles/profiles';
-import { connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
+import { connectionFlags, withLoginOptions, addCommandGroup } from '@xylem/client/options/common';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 
 export function addPasskeyCommands(program: Command, terminal: Terminal): void {
-  program
-    .command('passkeys')
-    .description('manage passkeys for the web UI')
-    .helpCommand(false)
-    .command('approve <code>')
+  const passkeys = addCommandGroup(program, 'passkeys', 'manage passkeys for the web UI');
+  withLoginOptions(passkeys.command('approve <code>'))
     .description('activate the passkey that you have just added in the web UI')
-    .option(...PROFILE_OPTION)
-    .option('--identity-dir <directory>', 'directory that contains your credentials (default: that of the profile)')
     .action(async (code: string, _: unknown, self: Command) => {
       if (!/^[0-9a-f-]{20,24}$/i.test(code)) {
         throw new CommandError(STATUS.usage, `invalid code ${JSON.stringify(code)}; copy it from the web UI`);

@@ -62,7 +62,7 @@ export function addRestoreCommand(program: Command, terminal: Terminal, startSer
     .addOption(
       new Option(
         '--online',
-        'with --accept-rollback, let the only registry accept it while it runs; the options below select that registry',
+        'with --accept-rollback, let the only registry accept it while it runs; the connection options select that registry',
       )
         .implies({ acceptRollback: true })
         .conflicts([...OFFLINE_OPTIONS, 'passphraseFile', 'identity', 'drill']),

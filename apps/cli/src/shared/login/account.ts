@@ -11,7 +11,7 @@ import { canPromptForCode, createMfaPrompt, verifySecondFactor } from '@xylem/cl
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { canPromptSecret, promptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
+import { connectionFlags, withLoginOptions } from '@xylem/client/options/common';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 
 export interface AccountFlags {
@@ -23,11 +23,7 @@ export interface AccountFlags {
 export const PASSWORD_FILE_HELP = 'read your current password from a file with mode 0600, or - for standard input';
 
 export function addAccountCommand(parent: Command, usage: string, description: string): Command {
-  return parent
-    .command(usage)
-    .description(description)
-    .option(...PROFILE_OPTION)
-    .option('--identity-dir <directory>', 'directory that contains your credentials (default: that of the profile)');
+  return withLoginOptions(parent.command(usage)).description(description);
 }
 
 /** Returns the directory of the current login. Throws a CommandError if there is none or it has expired. */

@@ -6,25 +6,45 @@ import type { Terminal } from '../terminal/terminal.ts';
 
 export const DEFAULT_DOMAIN = 'xylem.internal';
 
-export const PROFILE_OPTION = [
-  '--profile <name>',
-  'profile to use (default: XYLEM_PROFILE, or the current one in xylem profiles ls)',
-] as const;
+/** The help group of the options that `xylem help connection` describes, and that each command's help leaves out. */
+export const CONNECTION_GROUP = 'Connection options:';
+
+const ROOT_OPTION = {
+  '--root <host:port>':
+    'address of a root proxy or its load balancer; repeat to add fallbacks (default: XYLEM_ROOT, or that of the profile)',
+};
 
 /** Collects the values of a repeatable option. */
 export function append(value: string, earlier: readonly string[] | undefined): readonly string[] {
   return [...(earlier ?? []), value];
 }
 
+/** Adds connection options, given as descriptions by their flags. Every address option is repeatable. */
+function addOptions(command: Command, options: Readonly<Record<string, string>>): Command {
+  for (const [flags, description] of Object.entries(options)) {
+    const option = command.createOption(flags, description).helpGroup(CONNECTION_GROUP);
+    command.addOption(flags.endsWith('<host:port>') ? option.argParser(append) : option);
+  }
+  return command;
+}
+
+/** Adds the options that select a login. */
+export function withLoginOptions(command: Command): Command {
+  return addOptions(command, {
+    '--profile <name>': 'profile to use (default: XYLEM_PROFILE, or the current one in xylem profiles ls)',
+    '--identity-dir <directory>':
+      'directory that contains ca.pem, cert.pem and key.pem (default: XYLEM_IDENTITY_DIR, or that of the profile)',
+  });
+}
+
 /** Adds the options shared by all commands that connect to a root proxy. */
 export function withConnectionOptions(command: Command): Command {
-  return command
-    .option(...PROFILE_OPTION)
-    .option('--root <host:port>', 'address of a root proxy or its load balancer; repeat to add fallbacks', append)
-    .option('--identity-dir <directory>', 'directory that contains ca.pem, cert.pem and key.pem')
-    .option('--domain <name>', `trust domain (default: ${DEFAULT_DOMAIN})`)
-    .option('--timeout-ms <number>', 'timeout for connecting to a root proxy and to a node (default: 10000)')
-    .option('--config <file>', 'client configuration file (default: client.yaml of the profile)');
+  return addOptions(withLoginOptions(command), {
+    ...ROOT_OPTION,
+    '--domain <name>': `trust domain (default: ${DEFAULT_DOMAIN})`,
+    '--timeout-ms <number>': 'timeout for connecting to a root proxy and to a node (default: 10000)',
+    '--config <file>': 'client configuration file (default: client.yaml of the profile)',
+  });
 }
 
 /** Adds a subcommand that connects to a root proxy. */
@@ -53,26 +73,18 @@ export function savedConnectionFlags(command: Command): ConnectionFlags {
 }
 
 export function withAdminOptions(command: Command): Command {
-  if (!command.options.some(({ long }) => long === '--root')) {
-    command
-      .option(...PROFILE_OPTION)
-      .option(
-        '--root <host:port>',
-        'send the command through this root proxy or load balancer, as the logged-in user',
-        append,
-      )
-      .option('--identity-dir <directory>', 'authenticate with the login saved in this directory');
-  }
-  return command
-    .option(
-      '--admin-dir <directory>',
-      "directory with the local administrator's credentials (default: found under /var/lib/xylem; if there are none, your login is used)",
-    )
-    .option(
-      '--registry <host:port>',
-      'gRPC address of a registry; repeat to add fallbacks (default: 127.0.0.1:7100)',
-      append,
-    );
+  if (!command.options.some(({ long }) => long === '--root')) addOptions(withLoginOptions(command), ROOT_OPTION);
+  return addOptions(withAdminDirOption(command), {
+    '--registry <host:port>':
+      'for administration, the gRPC address of a registry; repeat to add fallbacks (default: 127.0.0.1:7100)',
+  });
+}
+
+export function withAdminDirOption(command: Command): Command {
+  return addOptions(command, {
+    '--admin-dir <directory>':
+      "for administration, the directory with the local administrator's credentials (default: found under /var/lib/xylem; if there are none, your login is used)",
+  });
 }
 
 /** Returns the administration options of a command, whether they come before or after its name. */

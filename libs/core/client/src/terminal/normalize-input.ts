@@ -63,9 +63,14 @@ function addSiteAlias(command: Command): void {
 }
 
 function addTimeoutAlias(command: Command): void {
-  const has = (flag: string): boolean => command.options.some(({ long }) => long === flag);
-  if (!has('--timeout-ms') || has('--timeout')) return;
-  command.option('--timeout <duration>', 'same as --timeout-ms, but with a unit, such as 30s or 2m', (text) => {
+  const [exact, own] = ['--timeout-ms', '--timeout'].map((flag) => command.options.find(({ long }) => long === flag));
+  if (exact === undefined || own !== undefined) return;
+  const option = command.createOption(
+    '--timeout <duration>',
+    'same as --timeout-ms, but with a unit, such as 30s or 2m',
+  );
+  if (exact.helpGroupHeading !== undefined) option.helpGroup(exact.helpGroupHeading);
+  option.argParser((text) => {
     const ms = parseDuration(text);
     if (ms === undefined) {
       const problem = `invalid --timeout ${JSON.stringify(text)}; write a number with a unit, such as 30s or 2m`;
@@ -74,6 +79,7 @@ function addTimeoutAlias(command: Command): void {
     command.setOptionValueWithSource('timeoutMs', String(ms), 'cli');
     return text;
   });
+  command.addOption(option);
 }
 
 /** Converts any form that `parseAddress` accepts to `host:port`. Other text is returned unchanged. */
