@@ -33,6 +33,7 @@ import {
 import { makePrivate, makePublic } from './public-access.ts';
 import { describeKey, publish, unpublish } from '../../shared/publications/publications.ts';
 import type { PublishFlags } from '../../shared/publications/publications.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 const MAX_NAMED_USERS = 10;
 
@@ -192,7 +193,7 @@ function reportChange(change: admin.AppChange | undefined, terminal: Terminal): 
     const cause = `nothing was changed, because files manage the policy (owner: ${managedBy}); make this change there, and run xylem apply:`;
     throw new CommandError(STATUS.failed, [cause, ...lines].map(escapeUnprintable).join('\n'));
   }
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   if (revokedKeys.length > 0) terminal.note(`revoked its keys: ${escapeUnprintable(revokedKeys.join(', '))}\n`);
 }
 

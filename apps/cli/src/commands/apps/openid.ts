@@ -11,6 +11,7 @@ import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { checkIssuer } from './checks.ts';
 import { createCommandAdder } from './app-command.ts';
 import { readHost } from './app-host.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface ClientFlags extends JsonFlag {
   readonly redirect?: string[];
@@ -62,7 +63,7 @@ async function putClient(registry: Registry, self: Command, terminal: Terminal):
   const { issuer, clientId } = client;
   const check = await checkIssuer(issuer).catch(() => undefined);
   const warnings = [...client.warnings, ...(check?.state === 'warn' ? [check.text] : [])];
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   if (json === true) return formatJsonOutput({ ...client, warnings, ...(secret !== '' && { clientSecret: secret }) });
   if (secret !== '') terminal.note('the secret is not shown again\n');
   const lines = [

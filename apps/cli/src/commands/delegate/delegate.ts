@@ -37,6 +37,7 @@ import { DELEGATED_VARIABLE, holdsDelegatedLogin } from '@xylem/client/profiles/
 import { copySiteKeys } from '@xylem/client/profiles/deployment';
 import { ROOT_ADDRESSES_FILE } from '@xylem/net';
 import { formatDelegation, formatTime, toJson } from '../../shared/output/delegation.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface DelegateFlags extends JsonFlag {
   readonly role?: readonly string[];
@@ -140,7 +141,7 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
     terminal.note(
       `xylem: because your second factor verification expires, the delegated login can open connections only until ${formatTime(mfaUntilMs)}\n`,
     );
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   await warnOfUnlistedTargets(config, delegation, terminal);
   if (command.length === 0) {
     terminal.out(formatDelegation(user, delegation, flags.json, { directory }));

@@ -1,6 +1,6 @@
 /** `xylem machines label`. */
 import { isDeepStrictEqual } from 'node:util';
-import { escapeUnprintable, isName, foldHostName } from '@xylem/base';
+import { isName, foldHostName } from '@xylem/base';
 import {
   changeSiteLabels,
   decodeSiteLabels,
@@ -27,6 +27,7 @@ import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { fetchAccessState, previewAccess, warnIfManaged } from '../../shared/admin/preview.ts';
 import { fetchSiteAgents } from '../../shared/admin/admin-lists.ts';
 import { findMachine, parseMachineName, unknownMachineError } from './names.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface UpdateFlags extends JsonFlag {
   readonly dryRun?: boolean;
@@ -89,7 +90,7 @@ export async function updateLabels(
         channel.unary(AdminService.updateLabels, request, deadlineMs),
       );
   const labels = getNodeLabels(site === undefined ? emptySiteLabels(leaf) : decodeSiteLabels(site), node);
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   if (json === true)
     return terminal.out(formatJsonOutput({ site: leaf, node: node === '' ? null : node, labels, changed }));
   const subject = node === '' ? `site ${leaf}` : `node ${node}.${leaf}`;

@@ -14,6 +14,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { listAccessChanges } from '../../shared/admin/access-changes.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface GrantFlags {
   readonly site?: string[];
@@ -87,7 +88,7 @@ async function editPolicy(edit: Edit, self: Command, terminal: Terminal): Promis
     const cause = `nothing was changed, because files manage the policy (owner: ${managedBy}); make this change there, and run xylem apply:`;
     throw new CommandError(STATUS.failed, [cause, ...lines].map(escapeUnprintable).join('\n'));
   }
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   if (json)
     return terminal.out(
       formatJsonOutput({ version: Number(version), lines, access: { changes, omitted, incomplete }, warnings }),

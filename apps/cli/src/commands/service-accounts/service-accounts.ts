@@ -10,6 +10,7 @@ import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@x
 import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { INHERIT_OPTION } from '../../shared/options/user-name.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface AddFlags extends JsonFlag {
   readonly group?: string[];
@@ -17,8 +18,7 @@ interface AddFlags extends JsonFlag {
 }
 
 export function addServiceAccountsCommand(program: Command, terminal: Terminal): void {
-  const warn = (warnings: readonly string[]): void =>
-    terminal.note(warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join(''));
+  const warn = (warnings: readonly string[]): void => terminal.note(warningLines(warnings));
   const accounts = addCommandGroup(program, 'service-accounts', 'manage the users that CI jobs and scripts log in as');
   withAdminOptions(accounts.command('add <name>'))
     .description('create a service account, which logs in with an ID token or an API key')

@@ -1,4 +1,3 @@
-import { escapeUnprintable } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -7,6 +6,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { canPrompt, promptYesNo } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags } from '@xylem/client/options/common';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 export const LAST_ADMIN_YES_HELP = 'do not ask for confirmation if no administrator would remain';
 
@@ -22,7 +22,7 @@ export async function confirmUserChange(
   const { warnings } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
     channel.unary(AdminService.checkUserChange, change, deadlineMs),
   );
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
   if (warnings.length === 0 || command.opts<{ yes?: boolean }>().yes === true || !canPrompt()) return;
   if (await promptYesNo('continue?', (text) => terminal.note(text))) return;
   throw new CommandError(STATUS.failed, `cancelled; user ${change.name} is unchanged`);

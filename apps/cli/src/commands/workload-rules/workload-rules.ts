@@ -12,6 +12,7 @@ import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@x
 import { formatRootFlags, readSeconds } from '../../shared/admin/workload-options.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { warnOfJoinLabels } from '../../shared/admin/preview.ts';
+import { warningLines } from '../../shared/output/warnings.ts';
 
 interface RuleFlags extends JsonFlag {
   readonly issuer: string;
@@ -54,7 +55,7 @@ export function addWorkloadRulesCommand(program: Command, terminal: Terminal): v
       return printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
         const response = await channel.unary(WorkloadService.putWorkloadRule, request, deadlineMs);
         const { rule = request.rule, root, warnings } = response;
-        for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+        terminal.note(warningLines(warnings));
         await warnOfJoinLabels({ channel, deadlineMs }, rule.leaf, rule.labels, terminal);
         if (flags.json === true)
           return formatJsonOutput({ ...describeRule(rule), root: root?.address, pin: root?.pin });
