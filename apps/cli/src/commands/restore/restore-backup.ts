@@ -26,12 +26,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import * as z from 'zod';
-import {
-  DEFAULT_DRILL_DIRECTORY,
-  checkDrillDirectory,
-  describeUntested,
-  refuseDrill,
-} from '../../shared/server-files/drill.ts';
+import { DEFAULT_DRILL_DIRECTORY, checkDrillDirectory, describeUntested, refuseDrill } from './drill.ts';
 import { aimAtDrill } from '../../shared/server-files/drill-remedies.ts';
 import { serverFiles, writeDrillFiles } from '../../shared/server-files/files.ts';
 import { restoreServerFiles } from './restore-files.ts';

@@ -29,7 +29,6 @@ import type { Note } from '@xylem/client/terminal/terminal';
 import { AdminService } from '@xylem/wire/admin';
 import { awaitReady } from '../../shared/host/readiness.ts';
 import { chooseRunMode } from '../../shared/host/run-mode.ts';
-import { formatDrillInstructions } from '../../shared/server-files/drill.ts';
 import { finishMove, planMove } from './move.ts';
 import type { ServerMove } from './move.ts';
 import { checkFiles, checkListeners, listRequiredListeners } from './preflight.ts';
@@ -43,6 +42,7 @@ import type { ServerAddresses, ServerFiles } from '../../shared/server-files/fil
 import { checkFirstUser, createFirstUser } from './first-user.ts';
 import type { FirstUserOptions } from './first-user.ts';
 import { addToken, tokenRequest } from '../../shared/admin/add-token.ts';
+import { formatDrillInstructions } from './drill.ts';
 
 export interface ServerFlags extends ServerAddresses {
   readonly dir?: string;

@@ -1,14 +1,12 @@
 /** The data directory of a restore drill: a server that has a backup's records, but none of its configuration. */
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, readdirSync } from 'node:fs';
 import { formatCaPin } from '@xylem/api';
 import { isDrillConfig, isDrillDirectory } from '@xylem/client/admin/admin-route';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Backup } from '@xylem/registry/backup';
 import { parseDocument } from 'yaml';
-import type { ServerFiles } from './files.ts';
-import { formatServerCommand } from './ports.ts';
+import type { ServerFiles } from '../../shared/server-files/files.ts';
+import { formatServerCommand } from '../../shared/server-files/ports.ts';
 
 /** Outside the state directory, where commands look for this machine's services. */
 export const DEFAULT_DRILL_DIRECTORY = 'xylem-drill';
@@ -45,21 +43,4 @@ export function describeUntested({ server }: Backup, rootCertificate: string): r
     `the backup's CA key is intact, and has the pin ${formatCaPin(rootCertificate)}`,
     ...(keys.length === 0 ? [] : [`the drill does not test these settings of the backup: ${keys.join(', ')}`]),
   ];
-}
-
-/** Every command names the drill, because it would otherwise go to the original. */
-export function formatDrillInstructions({ admin, directory }: ServerFiles, root: string): string {
-  const pin = formatCaPin(readFileSync(join(admin, 'ca.pem'), 'utf8'));
-  const inspect = (noun: string): string => `  ${shellCommand(['xylem', noun, 'ls', '--admin-dir', admin])}`;
-  return [
-    `the drill is running at ${root}, with a CA of its own; the original's machines stay offline here`,
-    '',
-    'in another terminal, check what was restored:',
-    inspect('users'),
-    inspect('machines'),
-    `  xylem login --profile drill --replace --root ${root} --user NAME --pin ${pin}`,
-    '',
-    `to end the drill, stop this server and delete ${directory}`,
-    '',
-  ].join('\n');
 }
