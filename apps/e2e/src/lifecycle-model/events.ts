@@ -1,6 +1,5 @@
 /** What happens in a deployment's life. Conditions read only the model's state, so a seed always gives the same steps. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { COPY_EVENTS } from './copies.ts';
 import { Device } from './device.ts';
