@@ -4,11 +4,12 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { addressLimitKey } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import { parseLabels } from '@xylem/policy/labels';
-import { Secret, compareUnchanged, loginId } from '@xylem/pki';
-import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
+import { Secret, compareUnchanged, loginId, toCertificateTime } from '@xylem/pki';
+import type { IdentityRecord, PresentedCertificate, TransactionPlan } from '@xylem/pki';
 import { MAX_ACCESS_LIFETIME_MS } from '@xylem/pki/statements';
 import type { StatementSigner } from '@xylem/pki/statements';
 import type { CaService } from '../../certificates/ca/ca-service.ts';
+import { formatIdentityPath } from '../../certificates/identities/enrolments.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../../certificates/identities/enrolments.ts';
 import { planTokenLabels } from '../../machines/joining/token-labels.ts';
 import { formatWorkloadOwner } from '../../certificates/identities/workload-owner.ts';
@@ -41,11 +42,14 @@ interface WorkloadRequest {
   readonly idToken: string;
   /** PKCS #10 in PEM format. */
   readonly request: string;
-  /** The fingerprint of an earlier certificate's key, if the client proved that it holds the key. */
-  readonly previousKey: string | undefined;
+  /** An earlier certificate, if the client proved that it holds the key. */
+  readonly previous: PresentedCertificate | undefined;
   /** Client IP address. */
   readonly address: string;
 }
+
+/** Whether a certificate is an agent's latest one on record, a later one that could not be recorded, or neither. */
+type CertificateStanding = 'recorded' | 'unrecorded' | 'other';
 
 const API_KEY_LOGIN_MS = 3_600_000;
 /** Rate limit on failed attempts per client network on each replica. It also bounds a network's concurrent attempts. */
@@ -73,7 +77,7 @@ export class WorkloadLoginService {
     return this.#guard('user.login-refused', input.address, async () => {
       const { token, rule } = await this.#selectRule(input.idToken, 'account', account);
       return this.#issueLogin(rule.account, input, rule.ttlSeconds * 1_000, auditDetails(token, rule), async (key) =>
-        this.#planTokenUse(token, rule, key, input.previousKey),
+        this.#planTokenUse(token, rule, key, (bound) => bound === input.previous?.key),
       );
     });
   }
@@ -106,19 +110,25 @@ export class WorkloadLoginService {
   /** Joins an agent to the leaf cluster of a matching rule, or gives an agent that has joined a new certificate. */
   join(input: WorkloadRequest, leaf: string | undefined, name: string): Promise<EnrolmentResult> {
     const { store, enrolments } = this.#deps.caService;
+    const { previous } = input;
     return this.#guard('identity.refused', input.address, async () => {
       const { token, rule } = await this.#selectRule(input.idToken, 'leaf', leaf);
       const recordedKey = formatWorkloadOwner(token.issuer, token.subject);
       const labels = rule.labels.length === 0 ? undefined : parseLabels(rule.labels);
+      const compare = (existing: IdentityRecord | undefined): CertificateStanding =>
+        existing?.key === recordedKey ? compareWithRecord(previous, existing, this.#deps.domain) : 'other';
       return enrolments.issueToWorkload({
         identity: `leaf/${rule.leaf}/agent/${name}`,
         request: input.request,
         address: input.address,
         recordedKey,
         details: auditDetails(token, rule),
+        mayGoUnrecorded: (existing) => compare(existing) !== 'other',
         authorize: async (key, existing) => {
-          const use = await this.#planTokenUse(token, rule, key, input.previousKey);
-          checkAgentName(existing, rule, [recordedKey, input.previousKey]);
+          // After a renewal that went unrecorded, the token is still bound to a key that the agent has replaced.
+          const isOwnKey = (bound: string): boolean => bound === previous?.key || compare(existing) === 'unrecorded';
+          const use = await this.#planTokenUse(token, rule, key, isOwnKey);
+          checkAgentName(existing, rule, [recordedKey, previous?.key]);
           return mergeTransactions(use, await planTokenLabels(store, rule.leaf, labels, rule.createdAtMs));
         },
       });
@@ -158,7 +168,7 @@ export class WorkloadLoginService {
     token: MatchedIdToken,
     rule: WorkloadRuleRecord,
     key: string,
-    previousKey: string | undefined,
+    isOwnKey: (bound: string) => boolean,
   ): Promise<TransactionPlan> {
     const { caService, workloadRules } = this.#deps;
     const current = await workloadRules.read(rule.name);
@@ -167,7 +177,7 @@ export class WorkloadLoginService {
         retryAfter: 1,
       });
     const used = await caService.store.read(`${USED_ID_TOKENS_PREFIX}${token.hash}`, (text) => text);
-    if (used.record !== undefined && used.record !== key && used.record !== previousKey) {
+    if (used.record !== undefined && used.record !== key && !isOwnKey(used.record)) {
       const remedy = 'request a new token, or keep the identity directory between runs';
       throw new RegistryRequestError(
         'id-token-replayed',
@@ -243,6 +253,17 @@ export class WorkloadLoginService {
       throw error;
     }
   }
+}
+
+function compareWithRecord(
+  certificate: PresentedCertificate | undefined,
+  { identity, revoked, issuedAtMs }: IdentityRecord,
+  domain: string,
+): CertificateStanding {
+  const recordedAtMs = toCertificateTime(issuedAtMs);
+  if (certificate === undefined || revoked !== undefined || certificate.issuedAtMs < recordedAtMs) return 'other';
+  if (formatIdentityPath(certificate.identity, domain) !== identity) return 'other';
+  return certificate.issuedAtMs === recordedAtMs ? 'recorded' : 'unrecorded';
 }
 
 /**

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { STORE_FORMAT, readSnapshot } from '@xylem/store';
@@ -23,6 +24,7 @@ import { decodeBackup, encodeBackup } from '../../backup/archive.ts';
 import { restoreBackup } from '../../backup/restore.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { labelsKey } from '../../store/records/label-record.ts';
+import { StoreDownError } from '../../store/registry-store.ts';
 import { DOMAIN, adminChannel, enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { post, sendRaw } from '../../testing/raw-enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../../testing/world.ts';
@@ -274,6 +276,46 @@ it("A80: a workload cannot renew its certificate, take another machine's name, o
   await assert.rejects(joinAs('a3', issuer.sign(POD)), /no workload rule for site berlin/);
   await putRule(pods);
   assert.equal((await joinAs('a1', issuer.sign(POD))).facts.identity, 'leaf/berlin/agent/a1');
+});
+
+it("on an unwritable store, an ID token renews an agent's latest certificate and joins nobody", async (t) => {
+  const { first, issuer, pods, call, putRule, joinAs, newDirectory } = await startRegistries(t);
+  const [token, directory, stale, revoked] = [issuer.sign(POD), newDirectory(), newDirectory(), newDirectory()];
+  await joinAs('a1', token, directory);
+  cpSync(directory, stale, { recursive: true, verbatimSymlinks: true });
+  // Certificates have issue times in whole seconds.
+  await sleep(1_000);
+  await joinAs('a1', token, directory);
+  await joinAs('a2', issuer.sign(POD), revoked);
+  const neighbour = newDirectory();
+  await joinAs('a3', issuer.sign(POD), neighbour);
+  await call(AdminService.revoke, { identity: 'leaf/berlin/agent/a2', reason: '' });
+  await call(WorkloadService.removeWorkloadRule, { name: 'pods' });
+  await putRule(pods);
+  const { store } = first.authority;
+  const commit = store.commit.bind(store);
+  const full = t.mock.method(store, 'commit', (plan: Parameters<typeof commit>[0]) =>
+    plan.steps.length === 0 ? commit(plan) : Promise.reject(new StoreDownError('full', true)),
+  );
+  await sleep(1_000);
+
+  for (const [name, held] of [
+    ['a1', undefined],
+    ['a1', stale],
+    ['a1', neighbour],
+    ['a2', revoked],
+    ['new', directory],
+  ] as const)
+    await assert.rejects(joinAs(name, issuer.sign(POD), held), /full/, `${name} with ${held}`);
+  for (const idToken of [token, token, issuer.sign(POD)]) await joinAs('a1', idToken, directory);
+  await assert.rejects(joinAs('a1', token, stale), /already been used by another client/);
+
+  full.mock.restore();
+  const copy = newDirectory();
+  await joinAs('a1', token, directory);
+  cpSync(directory, copy, { recursive: true, verbatimSymlinks: true });
+  await joinAs('a1', token, directory);
+  await assert.rejects(joinAs('a1', token, copy), /already been used by another client/);
 });
 
 it('A116: a label that an administrator removed stays removed when an agent renews or joins', async (t) => {

@@ -80,6 +80,10 @@ export const WORKLOAD_LOGIN_OPERATIONS: readonly Operation<Services>[] = [
 
 function readProof({ previous, idToken, request }: z.output<typeof idTokenBody>, context: EnrolmentCall & Services) {
   const presented = previous && checkSignature({ ...previous, request }, context);
-  const previousKey = presented?.kind === 'verified' ? presented.key : undefined;
-  return { idToken, request, address: context.address, previousKey };
+  return {
+    idToken,
+    request,
+    address: context.address,
+    previous: presented?.kind === 'verified' ? presented : undefined,
+  };
 }

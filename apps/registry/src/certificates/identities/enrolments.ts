@@ -65,6 +65,8 @@ export interface WorkloadIssuance {
   readonly recordedKey?: string;
   readonly succession?: Succession;
   readonly details: Readonly<Record<string, string | number>>;
+  /** Given the identity's current record, decides whether an unwritable store only checks the conditions. */
+  readonly mayGoUnrecorded?: (existing: IdentityRecord | undefined) => boolean;
   /**
    * Resolves with the conditions and writes to commit with the certificate. If it rejects, no certificate is issued.
    * Called for each attempt, with the fingerprint of the requested key and the identity's current record.
@@ -260,7 +262,13 @@ export class EnrolmentService {
       const kind = recordedKey === undefined ? 'user.login' : agentKind;
       const actor = kind === 'identity.joined' ? address : name;
       const line = { kind, actor, details, change: { key: recordedKey } } as const;
-      return this.issue({ ...grant, ttlMs, chooseIssueTime, succession }, request, address, buildPlan, line);
+      const options = {
+        ttlMs,
+        chooseIssueTime,
+        succession,
+        mayGoUnrecorded: issuance.mayGoUnrecorded?.(identity.record),
+      };
+      return this.issue({ ...grant, ...options }, request, address, buildPlan, line);
     });
   }
 
@@ -271,7 +279,7 @@ export class EnrolmentService {
       readonly succession?: Succession | undefined;
       readonly chooseIssueTime?: WorkloadIssuance['chooseIssueTime'];
       /** Whether an unwritable store only checks the plan's conditions. `decideRenewal` accepts the newer key later. */
-      readonly mayGoUnrecorded?: boolean;
+      readonly mayGoUnrecorded?: boolean | undefined;
     },
     request: string,
     address: string,
