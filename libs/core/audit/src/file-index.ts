@@ -24,6 +24,9 @@ type Block = readonly [
   begunMs: number,
 ];
 
+/** A period in which the service lost events, and the offset of the `log.dropped` line that ends it. */
+type Loss = readonly [offset: number, fromMs: number, untilMs: number];
+
 interface FileSummary {
   readonly size: number;
   readonly mtimeMs: number;
@@ -34,6 +37,7 @@ interface FileSummary {
   readonly users?: string | undefined;
   /** Whether the hash chain began in an earlier file, or the service ran before it had a file. */
   readonly isContinuation: boolean;
+  readonly losses: readonly Loss[];
 }
 
 export interface IndexedFile extends FileSummary {
@@ -58,13 +62,16 @@ const READ_BYTES = 512 * 1024;
 const ANCHOR_BYTES = 80;
 const MAX_USERS = 10_000;
 /** Change this with the layout of `FileSummary`, so that other releases discard the saved index. */
-const VERSION = 1;
+const VERSION = 2;
 const LINE_TIME = /\{(?:"sequence":\d+,)?"time":"([^"]{24})"/y;
 const OCCURRED_AT = /"occurredAt":"([^"]{24})"/g;
 const DURATION = /"durationMs":(\d+)/g;
 const DIAL_WITHOUT_SESSION = /"dial\.(?:closed"|allowed",[^{\n]*"done")(?!.*?"(?:session|standby)":)/;
 const RECORDING = /"recording\.started",("actor":"[^"]*")(?:.*?("session":"[^"]+"))?/g;
 const LATE_START = /"kind":"log\.dropped",.*"details":\{"untilMs":/;
+const LOSS = /"kind":"log\.dropped",(?!.*"untilMs":)/g;
+/** A service that starts may write other lines this long before it reports a loss. */
+const LOSS_REPORT_MS = 60_000;
 const USER = /"(?:user(?:\/|":")|of":"|requester":")([^"]*)"/g;
 
 const indexes = new Map<string, AuditIndex>();
@@ -171,18 +178,30 @@ async function indexFile(path: string, earlier: FileSummary | undefined): Promis
   const blocks = kept?.blocks.slice(0, -1) ?? [];
   const users = new Set(kept?.users?.split('"').filter(Boolean));
   let isContinuation = kept?.isContinuation ?? false;
-  for (let offset = blocks.at(-1)?.[1] ?? 0; offset < size;) {
+  let offset = blocks.at(-1)?.[1] ?? 0;
+  const losses = kept?.losses.filter(([at]) => at < offset) ?? [];
+  while (offset < size) {
     const chunk = await readText(file, offset, Math.min(size, offset + READ_BYTES));
     if (chunk === '') break;
     const text = offset + chunk.length === size ? chunk : chunk.slice(0, chunk.lastIndexOf('\n') + 1 || undefined);
     if (offset === 0) isContinuation = Number(/^.*"sequence":(\d+),/.exec(text)?.[1]) > 1 || LATE_START.test(text);
+    losses.push(...findLosses(text, offset, blocks.at(-1)?.[2] ?? 0));
     blocks.push(...splitIntoBlocks(text, offset));
     if (users.size <= MAX_USERS) for (const [, user = ''] of text.matchAll(USER)) users.add(user);
     offset += text.length;
   }
   const hasAllUsers = users.size <= MAX_USERS && (kept === undefined || kept.users !== undefined);
   const names = hasAllUsers ? ['', ...users, ''].join('"').toLowerCase() : undefined;
-  return { path, ino, size, mtimeMs, blocks, anchor: await readAnchor(blocks), users: names, isContinuation };
+  return { path, ino, size, mtimeMs, blocks, anchor: await readAnchor(blocks), users: names, isContinuation, losses };
+}
+
+/** A loss may have begun right after the last line before its report. `earlierMs` is a time before the text. */
+function* findLosses(text: string, offset: number, earlierMs: number): Generator<Loss> {
+  for (const { index } of text.matchAll(LOSS)) {
+    const times = text.slice(0, text.indexOf('\n', index)).split('\n').map(auditLineTime);
+    const untilMs = times.at(-1) || END_OF_TIME_MS - 1;
+    yield [offset + index, times.findLast((ms) => ms < untilMs - LOSS_REPORT_MS) ?? earlierMs, untilMs];
+  }
 }
 
 function mergeBlocks(blocks: readonly Block[]): readonly Block[] {

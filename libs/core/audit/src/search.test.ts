@@ -329,6 +329,24 @@ test('a search names a file that it cannot read, and a period that has been dele
   assert.match([...gaps].join(), /^p1: cannot read .*audit\.\d+: /);
 });
 
+test('a search names a loss of events in its period, also after the file has grown', async (t) => {
+  const dropped = line(100, { kind: 'log.dropped', outcome: 'failed', details: { lines: 3 } });
+  const path = writeLog(t, [...range(0, 90).map((hour) => line(hour)), line(100), dropped]);
+  for (const hours of [[], [101], range(102, 200), [200]]) {
+    appendFileSync(path, hours.map((hour) => `${line(hour)}\n`).join(''));
+    for (const [query, isLost] of [
+      [{}, false],
+      [{ afterMs: at(1) }, true],
+      [{ afterMs: at(92), beforeMs: at(93) }, true],
+      [{ afterMs: at(1), beforeMs: at(89) }, false],
+      [{ afterMs: at(100) }, false],
+    ] as const) {
+      const gaps = isLost ? ['p1 lost some events before 2026-01-05T04:00:00.000Z'] : [];
+      assert.deepEqual([...(await find([path], query)).gaps], gaps);
+    }
+  }
+});
+
 test('a word of a description is never required in the JSON of its line', () => {
   for (const more of [
     { kind: 'user.logout', outcome: 'failed', details: { delegation: 'd' } },
@@ -375,7 +393,6 @@ test('a period before the first line is a gap only if the service ran before it 
     [dropped({ untilMs: 1 }), { afterMs: at(9) }, 1],
     [dropped({ untilMs: 1 }), { afterMs: at(10) }, 0],
     [dropped({ untilMs: 1 }), {}, 0],
-    [dropped({ lines: 1 }), { afterMs: at(9) }, 0],
     [[line(10)], { afterMs: at(9) }, 0],
   ] as const)
     assert.equal([...(await find([writeLog(t, [...first, line(20)])], query)).gaps].length, gaps);

@@ -37,6 +37,8 @@ export async function searchAudit(
   const log = await waitForIndex(path);
   if (log === undefined) return scan.finish('paused');
   for (const problem of log.problems) scan.problems.add(`${service}: ${problem}`);
+  const lostMs = findLatestLoss(log.files, request);
+  if (lostMs !== undefined) scan.problems.add(`${service} lost some events before ${new Date(lostMs).toISOString()}`);
   if (!(await scanPieces(scan, selectPieces(log.files, request), service))) return scan.finish('paused');
   const keptFromMs = hasBucket ? 0 : findRetentionStart(log.files);
   if ([request.afterMs, request.beforeMs].some((ms) => ms > 0n && ms < keptFromMs))
@@ -54,6 +56,16 @@ async function waitForIndex(path: string): Promise<IndexedLog | undefined> {
 function findRetentionStart(files: readonly IndexedFile[]): number {
   const oldest = files.at(-1);
   return oldest?.isContinuation === true ? (oldest.blocks[0]?.[2] ?? 0) : 0;
+}
+
+/** Returns when the latest loss in the period ended. A search without a start asks only for what has been kept. */
+function findLatestLoss(files: readonly IndexedFile[], request: SearchRequest): number | undefined {
+  const { afterMs, beforeMs, occurredAfterMs } = request;
+  // With `occurredAfterMs`, the request covers the time after the period, to find events that agents delivered late.
+  if (afterMs === 0n || occurredAfterMs !== undefined) return undefined;
+  return files
+    .flatMap(({ losses }) => losses.toReversed())
+    .find(([, fromMs, untilMs]) => afterMs < untilMs && fromMs < (beforeMs || Infinity))?.[2];
 }
 
 /** Returns the blocks that can hold a match, in the order of their newest lines. */
