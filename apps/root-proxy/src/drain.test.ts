@@ -36,6 +36,22 @@ test('a drain is announced before anything closes, and an open connection finish
   assert.equal(p1.log.find(({ event }) => event === 'drain.finished')?.['cutConnections'], 0);
 });
 
+test('a request that is still arriving when a drain begins is served', async () => {
+  const [p1, p2] = [await world.proxy('p1'), await world.proxy('p2')];
+  await world.agent('berlin', 'a1');
+  await eventually('both are claimed', () => claimedBy(p1, 'a1') && claimedBy(p2, 'a1'));
+  const client = await RawClient.connect(p1.ports.public);
+  client.say('CONNECT web.berlin:80 HTTP/1.1\r\nHost: web.berlin:80\r\n');
+  // After a later connection has been served, the root proxy has read the first one too.
+  (await connectThrough(p1, 'web.berlin:80')).client.socket.end();
+  const stopped = p1.stop();
+  await assert.rejects(RawClient.connect(p1.ports.public), /ECONNREFUSED/);
+  client.say(`Proxy-Authorization: Bearer ${p1.token('alice')}\r\n\r\n`);
+  assert.match(await client.waitToReceive('\r\n\r\n'), /^HTTP\/1\.1 200/);
+  client.socket.end();
+  await stopped;
+});
+
 test('connections that are open at the drain deadline are reset', async () => {
   const proxy = await world.proxy('p1', { drain: { spreadMs: 10, deadlineMs: 300 } });
   await world.agent('berlin', 'a1');

@@ -13,6 +13,8 @@ import type { Listeners } from './components/listeners.ts';
 /** Time allowed for the registry to remove this proxy's records and for final messages to be sent. */
 const LEAVE_MS = 2_000;
 const PEER_POLL_MS = 200;
+/** Time allowed for clients that have just connected to send their request. A load balancer would not repeat it. */
+const FIRST_REQUEST = { waitMs: 1_000, pollMs: 20 } as const;
 /**
  * Time allowed for relays to finish. Agents replace relayed tunnels within a second, and relayed connections resume on
  * other lanes.
@@ -61,6 +63,8 @@ export async function drainAndStop(
   }
   ports.public.close();
   published.close();
+  const firstRequestsBy = Math.min(deadline, performance.now() + FIRST_REQUEST.waitMs);
+  while (frontDoor.isAwaitingRequest && performance.now() < firstRequestsBy) await delay(FIRST_REQUEST.pollMs);
   frontDoor.close();
   servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is draining; connect to another one');
   lanes.leave();

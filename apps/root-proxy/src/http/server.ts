@@ -223,6 +223,11 @@ export class ProxyHttpServer {
     return this.#options.apps.answered();
   }
 
+  /** Whether a client has connected, but not sent a request yet. */
+  get isAwaitingRequest(): boolean {
+    return this.#waiting.size > 0;
+  }
+
   /** Closes the connections that have not sent a request yet. Established connections stay open. */
   close(): void {
     this.#stopRenewing();
