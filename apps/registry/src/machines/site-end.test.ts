@@ -104,7 +104,7 @@ async function openShop(t: TestContext) {
     const found = {
       machine: await isActive('leaf/shop/agent/nas'),
       'site proxy': await isActive('proxy/attic'),
-      'site proxy token': (await joinTokens.list()).length > 0,
+      'site proxy token': (await joinTokens.list()).some(({ role }) => role === 'proxy'),
       'SSH key': (await requestSshCertificate(newcomer, 'web.shop:22')).authorities[0] === sshKey,
       labels: activePolicy.rules.policy.siteLabels.has('shop'),
       'workload rule': (await workloadRules.list()).length > 0,
@@ -142,6 +142,18 @@ for (const [way, giveUp, expected] of [
     [...OF_SITE, 'share key', ...OF_APP],
   ],
   ['the end of that token', async ({ r1 }) => (await removeAwaited(r1))(), [...SETUP, ...OF_APP]],
+  [
+    'the end of that token, just before a new one is created',
+    async ({ r1 }) => {
+      await removeAwaited(r1);
+      await remove(r1, 'spare');
+      await r1.call(
+        AdminService.addToken,
+        admin.AddTokenRequest.fromPartial({ role: admin.Role.ROLE_AGENT, leaf: 'shop', name: 'newcomer' }),
+      );
+    },
+    [...SETUP, ...OF_APP],
+  ],
   [
     'the end of that token, and the return of the machine',
     async ({ r1 }, t) => join(t, await (await removeAwaited(r1))(), 'nas'),

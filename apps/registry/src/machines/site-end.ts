@@ -77,7 +77,10 @@ export async function withdrawFromSite(
   return requests.revokeForSite(leaf, actor);
 }
 
-/** Ends each site that was kept for a machine with a token, once that token is gone and no machine has joined. */
+/**
+ * Ends each site that was kept for a machine with a token, once that token is gone and no machine has joined. Call it
+ * before creating a token too, which would otherwise take the place of the one that is gone.
+ */
 export async function endAbandonedSites(services: SiteEndServices, actor: string): Promise<void> {
   const { store, identities } = services;
   for (const { key } of store.mirror.range(AWAITED_SITES_PREFIX)) {

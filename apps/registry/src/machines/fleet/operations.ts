@@ -8,6 +8,8 @@ import type { KeyValue } from '@xylem/store/types';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import { readPage } from '../../store/paging.ts';
 import type { MachineServices } from '../services.ts';
+import { endAbandonedSites } from '../site-end.ts';
+import type { SiteEndServices } from '../site-end.ts';
 import { isUnlisted } from '../../certificates/identities/identities.ts';
 import { PROXY_ID_PREFIX } from '../../certificates/identities/return-records.ts';
 import type { ReturningMachine } from '../../certificates/identities/returns.ts';
@@ -16,7 +18,7 @@ import type { FleetDecision } from './approvals.ts';
 import { FLEET_DEVICES_PREFIX, decodeFleetDevice, fleetTokenFingerprint, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord, FleetTokenRecord } from './records.ts';
 
-type Services = Pick<MachineServices, 'activePolicy' | 'audit' | 'caService' | 'fleet' | 'identities' | 'store'>;
+type Services = Pick<MachineServices, 'activePolicy' | 'audit' | 'caService' | 'fleet'> & SiteEndServices;
 
 const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_APPROVE, 'approve'],
@@ -41,9 +43,10 @@ export const FLEET_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'never',
     creates: true,
     needsBuiltInCa: true,
-    handle: async (request, { fleet, actor }) => {
+    handle: async (request, context) => {
+      await endAbandonedSites(context, context.actor);
       const options = { ...request, isShared: request.shared, requiresApproval: request.requireApproval };
-      const { text, record } = await fleet.tokens.add(options, actor);
+      const { text, record } = await context.fleet.tokens.add(options, context.actor);
       return { token: text.reveal(), details: fleetTokenToWire(record) };
     },
   }),

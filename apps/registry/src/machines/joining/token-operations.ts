@@ -6,6 +6,8 @@ import type { JoinRole, TokenRecord } from '@xylem/pki';
 import { formatLabels } from '@xylem/policy/labels';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import type { MachineServices } from '../services.ts';
+import { endAbandonedSites } from '../site-end.ts';
+import type { SiteEndServices } from '../site-end.ts';
 import { readPage } from '../../store/paging.ts';
 import { isTokenUsable } from './join-tokens.ts';
 import { fleetTokenToWire } from '../fleet/operations.ts';
@@ -13,7 +15,7 @@ import { fleetTokenToWire } from '../fleet/operations.ts';
 /** The tag of reserved field 5 of AddTokenRequest. Ignoring it would create a token that works from anywhere. */
 const RESERVED_SOURCES_TAG = 42;
 
-type Services = Pick<MachineServices, 'fleet' | 'joinTokens' | 'store'>;
+type Services = Pick<MachineServices, 'fleet'> & SiteEndServices;
 
 /** Page token prefix for fleet tokens, which are listed after the join tokens. */
 const FLEET_PAGE = '~fleet-';
@@ -31,7 +33,7 @@ export const TOKEN_OPERATIONS: readonly Operation<Services>[] = [
       when: ({ role }) => role !== admin.Role.ROLE_AGENT,
       viaRootProxy: 'never',
     },
-    handle: async (request, { joinTokens, actor }) => {
+    handle: async (request, context) => {
       if (request._unknownFields?.[RESERVED_SOURCES_TAG] !== undefined)
         throw new RegistryRequestError('invalid', 'the sources are in a form that is no longer read', 'upgrade xylem');
       const sources = request.sourceRanges?.ranges ?? [];
@@ -46,7 +48,8 @@ export const TOKEN_OPERATIONS: readonly Operation<Services>[] = [
         renamedFrom: request.renamedFrom,
         labels: request.labels?.pairs ?? [],
       };
-      const made = await joinTokens.add(terms, actor);
+      await endAbandonedSites(context, context.actor);
+      const made = await context.joinTokens.add(terms, context.actor);
       const { fingerprint, expiresAtMs, ranges } = made;
       const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
       const labels = made.labels && { pairs: formatLabels(made.labels) };
