@@ -27,9 +27,9 @@ test('a registry passes requests for live state on to a root proxy', async (t) =
     const [response] = await once(start(...args).end(), 'response');
     return { status: response.statusCode, headers: response.headers, body: await text(response) };
   };
-  const connect = async ({ name, tls }, answersApiCalls?: boolean) => {
+  const connect = async ({ name, tls }) => {
     const options = { port: ports.port, tls: memoryTlsSource(tls), proxy: name, nonce: name };
-    const client = await ProxyClient.open({ ...options, hello: { answersApiCalls } });
+    const client = await ProxyClient.open(options);
     t.after(() => client.kill());
     client.beat(500);
     await client.welcome();
@@ -41,12 +41,11 @@ test('a registry passes requests for live state on to a root proxy', async (t) =
 
   const joining = { secret: await createJoinSecret(local, 'proxy'), role: 'proxy', name: 'other' };
   const other = await enrol(wire, 'other', '/v1/join', joining);
-  const older = await connect(other);
-  await t.test('not to one that does not offer to answer', async () => {
-    assert.deepEqual([(await send('admin', '/v1/status')).status, listCalls(older)], [503, []]);
+  await t.test('and fails them while none is connected', async () => {
+    assert.equal((await send('admin', '/v1/status')).status, 503);
   });
 
-  const proxy = await connect(named('proxy'), true);
+  const proxy = await connect(named('proxy'));
   const nextCall = (url: string) => proxy.next('apiCall', (call) => call.url === url);
   await t.test('only for a valid login, and only the routes for live state', async () => {
     for (const name of ['anonymous', 'agent', 'proxy', 'disabled', 'removed', 'local'])

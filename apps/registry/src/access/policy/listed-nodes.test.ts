@@ -1,20 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findReservation, readNewPolicy } from '@xylem/policy';
-import { findOldAppAgents, isOfferedByOlderAgent, listAgentOffers, listUnsupportedNodes } from './listed-nodes.ts';
+import { findOldAppAgents, listAgentOffers, listUnsupportedNodes } from './listed-nodes.ts';
 
 const mirrorOf = (texts) => ({
   range: (prefix) => (prefix.endsWith('/leaf/berlin/') ? texts.map((value) => ({ value })) : assert.fail(prefix)),
-});
-
-test('an agent that reports no address is of an older release', () => {
-  const entry = (name: string, inUse: string) => {
-    const root = { configured: inUse, inUse, known: [], learns: false, acceptedPort: 7200 };
-    return JSON.stringify({ leaf: 'berlin', nodes: [{ name }], root });
-  };
-  const mirror = mirrorOf([entry('old', ''), entry('new', 'root.example:7200')]);
-  const older = ['old', 'new', 'missing'].filter((node) => isOfferedByOlderAgent(mirror, { leaf: 'berlin', node }));
-  assert.deepEqual(older, ['old']);
 });
 
 test("another name is closed if every agent leads it to an app's closed upstream", () => {

@@ -8,7 +8,7 @@ import { identityKey, inventoryKey, decodeIdentity } from '@xylem/pki';
 import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf, toAppHost } from '@xylem/policy';
 import type { AgentOffer, Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
-import { addressReportSchema, rootReportSchema } from '../../machines/inventory/address-reports.ts';
+import { addressReportSchema } from '../../machines/inventory/address-reports.ts';
 import type { StoreMirror } from '../../store/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;
@@ -25,7 +25,6 @@ const inventoryEntry = z.object({
   agent: z.string().default(''),
   nodes: z.array(reportedNode),
   addresses: addressReportSchema,
-  root: rootReportSchema,
   detail: z.string().default(''),
 });
 const lastOffers = new WeakMap<object, { readonly texts: readonly string[]; readonly offers: readonly AgentOffer[] }>();
@@ -147,13 +146,6 @@ export function findReportedPorts(mirror: Pick<StoreMirror, 'range'>, host: Host
   if (nodes.length === 0) return undefined;
   const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
   return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
-}
-
-/** Reports whether the node is offered by an agent that is too old to report `root.inUse`. */
-export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'range'>, { leaf, node }: Host): boolean {
-  return listEntries(mirror, leaf, node).some(
-    ({ nodes, root }) => root?.inUse === '' && nodes.some(({ name }) => name === node),
-  );
 }
 
 /** Returns whether a node is a Kubernetes API server, or undefined if no agent has reported that. */

@@ -36,12 +36,7 @@ import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import { scanJoinedAgents } from '../../machines/inventory/joined-agents.ts';
 import { Collection, jsonDecoder } from '../../store/collection.ts';
 import { runAudited } from '../../store/audited-change.ts';
-import {
-  findIsCluster,
-  findReportedPorts,
-  isOfferedByOlderAgent,
-  findMeantApp,
-} from '../../access/policy/listed-nodes.ts';
+import { findIsCluster, findReportedPorts, findMeantApp } from '../../access/policy/listed-nodes.ts';
 
 type Services = Pick<
   AccountServices,
@@ -297,10 +292,7 @@ export async function issueDelegation(
     delegation,
     ...(mfaAtMs > 0 && { mfaProof: logins.mfa.prove(user, issuedAtMs, certificate.keyFingerprint, mfaAtMs) }),
     ...(mfaUntilMs < untilMs && { mfaUntilMs }),
-    warnings: scope.flatMap((target, at) => [
-      ...(wanted.scope[at]?.privileges ? warnOfLimit(target, context) : []),
-      ...warnOfSharedAccount(target, context),
-    ]),
+    warnings: scope.flatMap((target, at) => (wanted.scope[at]?.privileges ? warnOfLimit(target, context) : [])),
   };
 }
 
@@ -419,13 +411,6 @@ function warnOfLimit(target: Target, context: Services): readonly string[] {
   const [enforcer, name] = [findEnforcer(target, context), formatTarget(target)];
   if (enforcer === 'kubernetes') return [`on ${name}, the role bindings for your own user name also apply`];
   return enforcer === 'unknown' ? [`the limit to an account applies only if ${name} is an SSH server`] : [];
-}
-
-function warnOfSharedAccount(target: Target, { activePolicy, store }: Services): readonly string[] {
-  if (!activePolicy.decisions.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
-  return [
-    `on ${formatTarget(target)}, the delegated login shares your database account and can affect your sessions; upgrade the agent that offers this database`,
-  ];
 }
 
 /**

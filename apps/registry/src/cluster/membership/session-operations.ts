@@ -45,6 +45,7 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
   const { replica } = services;
   const port = new StreamPort(stream, identity, services, () => replica.flowing(session));
   const session = replica.open({ identity, address: stream.peer.address, since: new Date().toISOString() }, port);
+  let hasHello = false;
   try {
     for await (const message of stream) {
       if (message.kind?.$case === 'confirmed') port.confirmed(message.kind.value);
@@ -52,9 +53,9 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
       // Ignore unknown messages, which newer root proxies may send.
       if (request === undefined) continue;
       if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
-      if (message.kind?.$case === 'hello' && port.hello === undefined) {
-        port.hello = message.kind.value;
-        const { checkpoint } = port.hello;
+      if (message.kind?.$case === 'hello' && !hasHello) {
+        hasHello = true;
+        const { checkpoint } = message.kind.value;
         if (checkpoint !== undefined && identity.kind === 'proxy') await services.rollbacks.checkRootProxy(checkpoint);
       }
       replica.received(session, request);
@@ -69,7 +70,6 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
  * Writes the replica's replies to the stream. After the welcome message, also writes security updates and API calls.
  */
 class StreamPort implements SessionTransport {
-  hello: registry.ProxyHello | undefined;
   readonly #identity: SessionIdentity;
   readonly #stream: SessionStream;
   readonly #deps: Services;
@@ -142,7 +142,7 @@ class StreamPort implements SessionTransport {
     const detach = this.#offerCalls(this.#identity, send);
     return () => {
       unsubscribe();
-      detach?.();
+      detach();
     };
   }
 
@@ -150,10 +150,9 @@ class StreamPort implements SessionTransport {
   #offerCalls(
     { proxy, site }: Extract<SessionIdentity, { kind: 'proxy' }>,
     send: (message: registry.SessionResponse) => void,
-  ): (() => void) | undefined {
+  ): () => void {
     const { apiCalls, siteProxies } = this.#deps;
     if (site !== undefined) return siteProxies.attach(proxy, (value) => send({ kind: { $case: 'peerCall', value } }));
-    if (this.hello?.answersApiCalls !== true) return undefined;
     const address = readIpAddress(this.#stream.peer.address);
     return apiCalls.attach({ proxy, address, send: (value) => send({ kind: { $case: 'apiCall', value } }) });
   }
