@@ -14,7 +14,7 @@ export interface WebSession {
   readonly proxy: string;
   readonly isAdmin: boolean;
   /** Whether the user is an administrator or an auditor. */
-  readonly mayAudit?: boolean;
+  readonly mayAudit: boolean;
   /** The web apps that the user may open, each with its host name and target, such as `grafana.berlin:3000`. */
   readonly apps: readonly { readonly host: string; readonly address: string }[];
   /** Whether apps are all that the user has, so that sites, nodes and the CLI are not shown. */
@@ -30,7 +30,7 @@ export const session = signal<WebSession | null | undefined>(undefined);
 
 /** Whether the user is an administrator or an auditor. */
 export function mayAudit(): boolean {
-  return (session.value?.mayAudit ?? session.value?.isAdmin) === true;
+  return session.value?.mayAudit === true;
 }
 
 /** Why the last sign-in failed or the session ended. The sign-in screen shows it. */

@@ -5,7 +5,7 @@ import { accessSummary } from './summary.ts';
 export function ApprovedRequests() {
   return (
     <>
-      {accessSummary.value.approved?.map(({ id, target, expiresAt }) => (
+      {accessSummary.value.approved.map(({ id, target, expiresAt }) => (
         <p key={id} class="remark wrapping">
           <span>
             Your access to <b>{target}</b> ends{' '}

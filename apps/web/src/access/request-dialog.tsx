@@ -11,7 +11,7 @@ type Scope = keyof typeof SCOPES;
 
 /** The form for a new access request. `target` prefills the node field, and may be empty. */
 export function RequestDialog({ target, onClose }: { readonly target: string; readonly onClose: () => void }) {
-  const { requestable, rules = [] } = accessSummary.value;
+  const { requestable, rules } = accessSummary.value;
   const [scope, text] = [useSignal<Scope>('nodes'), useSignal(target)];
   const choose = (chosen: Scope): void => {
     scope.value = chosen;
@@ -74,7 +74,7 @@ interface ScopeFieldProps {
 }
 
 function ScopeField({ scope, text, hasFocus, onInput }: ScopeFieldProps) {
-  const { requestable, rules = [] } = accessSummary.value;
+  const { requestable, rules } = accessSummary.value;
   if (scope === 'rule') {
     return (
       <label>
@@ -89,7 +89,7 @@ function ScopeField({ scope, text, hasFocus, onInput }: ScopeFieldProps) {
       </label>
     );
   }
-  const known = new Set(requestable.flatMap(({ name, labels = [] }) => (scope === 'nodes' ? name : labels)));
+  const known = new Set(requestable.flatMap(({ name, labels }) => (scope === 'nodes' ? name : labels)));
   // Choosing a suggestion replaces the whole input, so prefix each suggestion with the words already completed.
   const earlier = text.replace(/[^\s,]*$/, '');
   return (

@@ -32,12 +32,12 @@ export interface Request {
   readonly revokedBy: string | null;
   readonly comment: string;
   readonly actions: readonly Action[];
-  readonly targets?: readonly string[];
+  readonly targets: readonly string[];
   /** The accounts, roles or groups that an approval grants. */
-  readonly privileges?: readonly string[];
+  readonly privileges: readonly string[];
   readonly warning?: string;
-  readonly extends?: string | null;
-  readonly coverage?: Coverage | null;
+  readonly extends: string | null;
+  readonly coverage: Coverage | null;
 }
 
 export interface RequestList {
@@ -73,7 +73,7 @@ export function describeStatus({ status, approvers, requestedAt, expiresAt, deci
 }
 
 /** Lists the nodes named in a request. For a request by labels or by rule, lists the nodes that currently match. */
-export function describeNodes({ targets = [], coverage, target }: Request): string {
+export function describeNodes({ targets, coverage, target }: Request): string {
   if (targets.length > 0) return targets.join(', ');
   if (!coverage) return target;
   const { nodeCount, examples } = coverage;

@@ -5,7 +5,7 @@ const MAX_ROWS = 20;
 /** Lists the nodes that the user can request and that match the search text. */
 export function RequestableNodes({ search }: { readonly search: string }) {
   const words = search.toLowerCase().split(/\s+/);
-  const nodes = accessSummary.value.requestable.filter(({ name, ports, labels = [] }) =>
+  const nodes = accessSummary.value.requestable.filter(({ name, ports, labels }) =>
     words.every(
       (word) =>
         name.includes(word) || ports.includes(word) || labels.some((label) => label.toLowerCase().includes(word)),
@@ -22,7 +22,7 @@ export function RequestableNodes({ search }: { readonly search: string }) {
         )}
       </header>
       <ul class="rows on-request">
-        {nodes.slice(0, MAX_ROWS).map(({ name, ports, privileges = [] }) => (
+        {nodes.slice(0, MAX_ROWS).map(({ name, ports, privileges }) => (
           <li key={name}>
             <b>{name}</b>
             <span class="ports">

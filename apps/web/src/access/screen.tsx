@@ -89,7 +89,7 @@ function Sections({ list, onChoose }: { readonly list: RequestList; readonly onC
 }
 
 function Summary({ request }: { readonly request: Request }) {
-  const { id, user, target, status, reason, comment, privileges = [] } = request;
+  const { id, user, target, status, reason, comment, privileges } = request;
   return (
     <div>
       <p>

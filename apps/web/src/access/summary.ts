@@ -10,9 +10,9 @@ export interface NodeOnRequest {
   readonly ports: readonly string[];
   readonly maxDuration: string;
   /** The node's labels as `key=value`. */
-  readonly labels?: readonly string[];
+  readonly labels: readonly string[];
   /** The accounts, roles or groups that an approval adds. */
-  readonly privileges?: readonly string[];
+  readonly privileges: readonly string[];
 }
 
 interface Summary {
@@ -20,12 +20,12 @@ interface Summary {
   readonly pending: number;
   readonly requestable: readonly NodeOnRequest[];
   /** The rules that the user can request. */
-  readonly rules?: readonly { readonly name: string; readonly labels: string; readonly maxDuration: string }[];
+  readonly rules: readonly { readonly name: string; readonly labels: string; readonly maxDuration: string }[];
   /** The user's approved requests. */
-  readonly approved?: readonly { readonly id: string; readonly target: string; readonly expiresAt: string }[];
+  readonly approved: readonly { readonly id: string; readonly target: string; readonly expiresAt: string }[];
 }
 
-const EMPTY: Summary = { pending: 0, requestable: [] };
+const EMPTY: Summary = { pending: 0, requestable: [], rules: [], approved: [] };
 const REFRESH_MS = 15_000;
 
 export const accessSummary = signal(EMPTY);

@@ -62,8 +62,8 @@ function NoConnections() {
   return (
     <Empty title="No open connections">
       <p>
-        {(session.value?.mayAudit ?? session.value?.isAdmin) ? 'All users’' : 'Your'} terminals, port forwards and other
-        connections appear here while they are open.
+        {mayAudit() ? 'All users’' : 'Your'} terminals, port forwards and other connections appear here while they are
+        open.
       </p>
     </Empty>
   );
