@@ -31,7 +31,6 @@ export type { KnownNames } from './file/warnings.ts';
 export { resolveRequest } from './rules/approvals.ts';
 export type { Approval, RequestPart } from './rules/approvals.ts';
 export {
-  AGENT_RECORDING,
   APP_RULES,
   CAPABILITIES,
   STATEMENT_UPDATES,

@@ -30,7 +30,7 @@ export interface PolicyReviewContext {
     readonly details?: { readonly publications: readonly Omit<PublicationSummary, 'user'>[] } | undefined;
   }[];
   readonly identities: readonly { readonly identity: string; readonly state: string }[];
-  /** The trusted labels. Absent if the registry predates labels. */
+  /** The trusted labels. Absent if they could not be read. */
   readonly labels?: SiteLabelMap | undefined;
   /** The host names of the apps that have an OpenID client. */
   readonly openIdClients?: readonly string[];

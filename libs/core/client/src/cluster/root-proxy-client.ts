@@ -203,7 +203,7 @@ export async function isLoginRefused(
   }
 }
 
-/** Returns the remedy for a login that was refused with this code. Older releases send no code. */
+/** Returns the remedy for a login that was refused with this code. */
 export function refusedLoginRemedy(code: string | undefined): string {
   return code === 'deactivated'
     ? 'your account is disabled or was removed, so ask an administrator'

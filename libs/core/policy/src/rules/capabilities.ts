@@ -33,8 +33,8 @@ export const RULE_REQUIREMENTS = 'rule-requirements';
 /** The component encrypts recordings to the policy's recipients. Record rules require this if recipients are set. */
 export const RECORDING_RECIPIENTS = 'recording-recipients';
 
-/** The agent records SSH sessions. */
-export const AGENT_RECORDING = 'agent-recording';
+/** The agent records SSH sessions. Root proxies of 0.8 read this. */
+const AGENT_RECORDING = 'agent-recording';
 
 /** The agent reads revocation lists, and statements that are sent as patches. */
 export const STATEMENT_UPDATES = 'statement-updates';

@@ -22,7 +22,7 @@ export function narrowRules(
   rules: readonly Rule[],
   scope: DelegatedTarget | undefined,
 ): Rule[] {
-  // Grant nothing without `userLogins`: the policy is then in the older format, which also omits `delegate: false`.
+  // Grant nothing without `userLogins`, which a leaf policy at the size limit omits.
   if (scope === undefined || userLogins === undefined) return [];
   const keep = (names: readonly string[]): string[] => names.filter((name) => scope.privileges.includes(name));
   const own = [user, ...(userLogins.get(user) ?? [])];

@@ -6,8 +6,8 @@ import { KUBERNETES_NODE } from './kubernetes.ts';
 
 const REQUEST = { ...ALICE_AT_WEB, aliases: [], isRecorded: false, isSealed: false };
 const KNOWN = { userLogins: new Map([['alice', ['ops']]]) };
-/** An older registry sends neither the users' accounts nor those of a rule with `mfa`. */
-const OLDER = {};
+/** A leaf policy at the size limit omits the users' accounts. */
+const OMITTED = {};
 
 test('a connection must meet every restriction, but only a denial withdraws access', () => {
   for (const [effect, connection, expected] of [
@@ -28,7 +28,7 @@ test('a grant lists its privileges and approved requests by the rules that gave 
   for (const [rules, logins, target, expected] of [
     [[{}, { logins: ['ops', 'git'] }], KNOWN, {}, 'alice:r0 git:r1 ops:r0,r1'],
     [[{ mfaMs: 1 }], KNOWN, {}, 'alice:r0 ops:r0'],
-    [[{ mfaMs: 1 }, {}, { mfaMs: 1, logins: ['git'] }], OLDER, {}, 'alice:r1 git:r2 unknown:r0'],
+    [[{ mfaMs: 1 }, {}, { mfaMs: 1, logins: ['git'] }], OMITTED, {}, 'alice:r1 git:r2 unknown:r0'],
     [[{}, { kubernetesGroups: ['view'] }], KNOWN, { node: KUBERNETES_NODE, port: 443 }, 'view:r1'],
     [[{ databaseRoles: ['read'] }, { databaseRoles: ['write'] }], KNOWN, { isDatabase: true }, 'read:r0 write:r1'],
   ] as const) {
@@ -51,11 +51,11 @@ test('a privilege lasts while a rule grants it, or while its own rule may still 
     [[{ untilMs: 5 }, { untilMs: 7 }, { logins: ['git'] }], KNOWN, { name: 'ops' }, 7],
     [[{}], KNOWN, { name: 'root' }, 0],
     [[{}], KNOWN, { name: undefined }, Infinity],
-    [[{}], OLDER, { name: 'ops' }, Infinity],
-    [[{ mfaMs: 1 }], OLDER, { name: 'root' }, Infinity],
-    [[{ name: 'other' }], OLDER, { name: 'ops' }, 0],
-    [[{ logins: ['git'] }], OLDER, { name: 'ops' }, 0],
-    [[{}], OLDER, { kind: 'kubernetes-group', name: 'view' }, 0],
+    [[{}], OMITTED, { name: 'ops' }, Infinity],
+    [[{ mfaMs: 1 }], OMITTED, { name: 'root' }, Infinity],
+    [[{ name: 'other' }], OMITTED, { name: 'ops' }, 0],
+    [[{ logins: ['git'] }], OMITTED, { name: 'ops' }, 0],
+    [[{}], OMITTED, { kind: 'kubernetes-group', name: 'view' }, 0],
     [readers, KNOWN, { ...role, databases: ['shop', 'hr'] }, 5],
     [readers, KNOWN, role, 0],
   ] as const) {

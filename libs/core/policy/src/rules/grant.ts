@@ -77,7 +77,7 @@ export function evaluateGrant(policy: Policy, request: GrantRequest, nowMs: numb
     return { ...grant, rules, untilMs: Math.max(...rules.map(({ untilMs = Infinity }) => untilMs)) };
   const detail =
     policy.userLogins === undefined
-      ? `site ${request.leaf} cannot accept delegated logins, because a server runs an earlier release or the site's policy is at the size limit`
+      ? `site ${request.leaf} cannot accept delegated logins, because its policy is at the size limit`
       : `no rule that may be delegated gives ${user} this access to ${formatTarget(request)}`;
   return { kind: 'denied', reason: 'policy', detail, ...findScopeDenial(delegation, request), isWithdrawn: true };
 }
@@ -111,7 +111,7 @@ export function listGrantRequests({ rules }: Grant): readonly string[] {
  */
 export interface Privilege {
   readonly kind: 'account' | 'kubernetes-group' | 'database-role';
-  /** The account, group or role name. Undefined if an older registry sent the rule without its account names. */
+  /** The account, group or role name. Undefined if the policy omits the accounts of users. */
   readonly name: string | undefined;
   /** The names or patterns of the databases in which a role must remain granted. Defaults to all. */
   readonly databases?: readonly string[];
@@ -163,7 +163,7 @@ export function findPrivilegeExpiry(policy: Policy, user: string, { rules }: Gra
   return Math.max(0, ...rules.filter(isGranting).map(({ untilMs = Infinity }) => untilMs));
 }
 
-/** Returns the accounts or groups that a rule grants, or undefined if an older policy format omitted them. */
+/** Returns the accounts or groups that a rule grants, or undefined for a rule with `mfa` whose accounts are unknown. */
 function listNames(policy: Policy, user: string, rule: Rule, kind: Privilege['kind']): readonly string[] | undefined {
   if (kind === 'kubernetes-group') return rule.kubernetesGroups ?? [];
   if (policy.userLogins === undefined && rule.mfaMs !== undefined && rule.logins === undefined) return undefined;

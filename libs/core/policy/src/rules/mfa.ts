@@ -5,7 +5,7 @@ import { formatAccessDuration } from './expiry.ts';
 import { matchesSubject, resolvePrincipals } from './principals.ts';
 import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';
 
-/** Prefix of every denial that verifying a second factor would resolve. Older clients match it, so it must not change. */
+/** Prefix of every denial that verifying a second factor would resolve. The web UI matches it, so it must not change. */
 const MFA_DENIAL = 'second factor required';
 /** The remedy at the end of a second-factor denial. Access paths without the CLI replace it with their own remedy. */
 export const MFA_REMEDY = 'run: xylem mfa verify';
