@@ -19,8 +19,8 @@ import { outdatedServerError } from '@xylem/client/cluster/status-error';
 import { selectSharingClient } from '../../shared/admin/local-admin.ts';
 import { awaitCertificate } from './certificate.ts';
 import { checkApp } from './checks.ts';
-import { createCommandAdder } from './app-command.ts';
-import { readHost } from './app-host.ts';
+import { createCommandAdder } from './subcommand.ts';
+import { readHost } from './host-argument.ts';
 import { addHttp2Command, suggestHttp2 } from './http2.ts';
 import { addOpenIdCommand } from './openid.ts';
 import {

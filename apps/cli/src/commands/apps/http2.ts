@@ -9,8 +9,8 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { Argument } from 'commander';
 import type { Command } from 'commander';
-import { createCommandAdder } from './app-command.ts';
-import { readHost } from './app-host.ts';
+import { createCommandAdder } from './subcommand.ts';
+import { readHost } from './host-argument.ts';
 
 export function addHttp2Command(apps: Command, terminal: Terminal): void {
   const add = createCommandAdder(apps, terminal);

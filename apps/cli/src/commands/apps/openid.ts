@@ -9,8 +9,8 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { checkIssuer } from './checks.ts';
-import { createCommandAdder } from './app-command.ts';
-import { readHost } from './app-host.ts';
+import { createCommandAdder } from './subcommand.ts';
+import { readHost } from './host-argument.ts';
 import { warningLines } from '../../shared/output/warnings.ts';
 
 interface ClientFlags extends JsonFlag {

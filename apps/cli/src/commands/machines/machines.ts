@@ -15,8 +15,8 @@ import { setMachine } from './set.ts';
 import { addDecisionCommands } from './approve.ts';
 import { addSitesCommands } from './sites.ts';
 import { addDevicesCommands, addForgetCommand, listDevices } from './devices.ts';
-import { addAgentsCommands, listAgents } from './agents.ts';
-import { addLabelsCommands, listLabels } from './labels.ts';
+import { addAgentsCommands, listAgents } from './ls-upgrades.ts';
+import { addLabelsCommands, listLabels } from './ls-labels.ts';
 
 /** The options with which `xylem machines ls` lists something other than machines. */
 interface ViewFlags {

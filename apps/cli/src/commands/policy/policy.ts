@@ -18,7 +18,7 @@ import { readInputFile } from '@xylem/client/terminal/text-file';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { checkPolicy } from './check.ts';
 import { diffPolicy } from './diff.ts';
-import { addPolicyEditCommands } from './edits.ts';
+import { addPolicyEditCommands } from './grant.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { findBlankPolicyProblem } from '@xylem/policy';
 import { DEFAULT_MAX_REMOVALS } from '@xylem/policy/review';

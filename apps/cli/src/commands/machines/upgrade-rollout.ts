@@ -7,7 +7,7 @@ import { formatAccessDuration } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
-import type { AgentRelease } from './agent-release.ts';
+import type { AgentRelease } from './upgrade-release.ts';
 
 /** Access to the registry and the root proxies. Agents are named as `site/agent`. */
 export interface RolloutClient {

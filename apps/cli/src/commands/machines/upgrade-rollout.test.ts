@@ -6,9 +6,9 @@ import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { tunnel } from '@xylem/wire';
 import type { upgrade } from '@xylem/wire/upgrade';
-import { readAgentRelease } from './agent-release.ts';
-import { planUpgradeWaves, rollOutUpgrade } from './agent-rollout.ts';
-import type { RolloutClient } from './agent-rollout.ts';
+import { readAgentRelease } from './upgrade-release.ts';
+import { planUpgradeWaves, rollOutUpgrade } from './upgrade-rollout.ts';
+import type { RolloutClient } from './upgrade-rollout.ts';
 
 test('the first wave has one agent, and no wave has two agents of a site', () => {
   const waves = planUpgradeWaves(['a/1', 'a/2', 'a/3', 'b/1', 'c/1', 'd/1'], 3);
