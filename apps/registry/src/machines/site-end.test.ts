@@ -7,6 +7,7 @@ import { TOKENS_PREFIX, decodeIdentity, identityKey, signRequest } from '@xylem/
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { removedSiteKey } from '../certificates/identities/site-removals.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import { enrol, makeToken } from '../testing/enrolment.ts';
 import { openRestoreBench } from '../testing/restore-bench.ts';
 import type { BenchRegistry } from '../testing/restore-bench.ts';
@@ -21,6 +22,10 @@ apps: ${apps}
 rules:
   - { name: all, allow: [ada], sites: ['*'], nodes: [web], publish: [20000-20099] }
   - { name: ask, allow: [ada], sites: ['*'], nodes: [db], requestable: { approvers: [bob], maxDuration: 2h } }`;
+
+async function isRevoked(store: RegistryStore, identity: string): Promise<boolean> {
+  return (await store.read(identityKey(identity), decodeIdentity)).record?.revoked !== undefined;
+}
 
 async function join(t: TestContext, { registry }: BenchRegistry, name: string, token = {}) {
   const options = { role: 'agent', leaf: 'shop', name, ...token } as const;
@@ -196,13 +201,13 @@ for (const [way, giveUp, expected] of [
   [
     'the expiry of its ephemeral device',
     async ({ r1 }, t) => {
-      const { store, identities } = r1.registry.services;
+      const { store } = r1.registry.services;
       const names = { id: 'd', token: '', key: '', leaf: 'shop', agent: 'nas', address: '', replacementBy: '' };
       const facts = { state: 'joined', isShared: false, isReflashed: false, hardware: [], requestedAtMs: 0 };
       const value = JSON.stringify({ ...names, ...facts, ephemeralMs: 1 });
       t.mock.method(Absences.prototype, 'exceeds', () => true);
       await store.commit({ compares: [], steps: [{ type: 'put', key: fleetDeviceKey('d'), value, lease: 0n }] });
-      await eventually(() => identities.isRevoked('leaf/shop/agent/nas'));
+      await eventually(() => isRevoked(store, 'leaf/shop/agent/nas'));
     },
     // Its SSH servers are gone with it, and a record of each such site would never expire.
     ['SSH key', 'workload rule', ...OF_APP],
@@ -247,7 +252,7 @@ test('a site proxy is revoked if it joined before an earlier release removed its
     await services.store.commit({ compares: [], steps: [put] });
     await eventually(services.store.mirror.trackOwnWrites());
     await revokeOutlivedSiteProxies(services, 'registry/r1');
-    assert.equal(await services.identities.isRevoked('proxy/attic'), expected, String(afterMs));
+    assert.equal(await isRevoked(services.store, 'proxy/attic'), expected, String(afterMs));
   }
 });
 

@@ -85,12 +85,6 @@ export class IdentityStore {
     );
   }
 
-  async isRevoked(identity: string): Promise<boolean> {
-    this.#check(identity);
-    const { record } = await this.#deps.store.read(identityKey(identity), decodeIdentity);
-    return record?.revoked !== undefined;
-  }
-
   #check(identity: string): void {
     const { domain } = this.#deps;
     const parsed = parseIdentity([`spiffe://${domain}/${identity}`], domain);
