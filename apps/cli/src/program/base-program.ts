@@ -1,7 +1,7 @@
 /** The setup that every command tree needs, whichever commands it contains. */
 import { VERSION } from '@xylem/service/version';
 import { Command, CommanderError, Help } from 'commander';
-import type { Option } from 'commander';
+import type { HelpConfiguration, Option } from 'commander';
 import * as z from 'zod';
 import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -14,6 +14,13 @@ import { addPartialOption } from './partial-option.ts';
 import { addTransportOption } from './transport-option.ts';
 
 export type AddCommand = (program: Command, terminal: Terminal, features: readonly CliFeature[]) => void;
+
+/** A list of commands has each name and the first clause of its description. A command's own help has the rest. */
+export const HELP: HelpConfiguration = {
+  visibleOptions: listOwnOptions,
+  subcommandTerm: (command) => command.name(),
+  subcommandDescription: (command) => command.description().replace(/; .*/s, ''),
+};
 
 /** Builds a partial command tree. `add` registers one core command, or by default the features' commands. */
 export function createPartialProgram(
@@ -41,14 +48,14 @@ export function createBaseProgram(terminal: Terminal): Command {
       writeErr: (text) => terminal.note(text),
       outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
     })
-    .configureHelp({ visibleOptions: listOwnOptions })
+    .configureHelp(HELP)
     .addHelpText('afterAll', ({ command }) => pointToConnectionHelp(command))
     .enablePositionalOptions()
     .exitOverride();
 }
 
 /** Returns the options that a command's help describes. */
-export function listOwnOptions(command: Command): Option[] {
+function listOwnOptions(command: Command): Option[] {
   return new Help().visibleOptions(command).filter(({ helpGroupHeading }) => helpGroupHeading !== CONNECTION_GROUP);
 }
 

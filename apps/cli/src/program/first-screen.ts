@@ -1,6 +1,6 @@
 /** The short help that `xylem --help` prints, and the full list that `xylem help --all` prints. */
 import type { Command } from 'commander';
-import { listOwnOptions } from './base-program.ts';
+import { HELP } from './base-program.ts';
 import { formatConnectionHelp } from './connection-help.ts';
 
 /** The commands that most users need, with summaries that fit on one line. */
@@ -59,6 +59,6 @@ export function useFirstScreen(program: Command): Command {
 /** Makes the program's help list every command and option. */
 export function useFullHelp(program: Command): Command {
   return program
-    .configureHelp({ visibleOptions: listOwnOptions })
+    .configureHelp(HELP)
     .addHelpText('after', () => `\n${formatConnectionHelp(program)}\n${FULL_HELP_FOOTER}`);
 }

@@ -137,6 +137,22 @@ it('help and completion show machines, but not sites, devices, agents or labels'
   }
 });
 
+it('every list of commands or options fits 80 columns, and shows --site but not --leaf', () => {
+  const program = createProgram({ out: () => undefined, note: () => undefined, color: false }, FEATURES);
+  for (const command of flatten(program)) {
+    const help = command.configureOutput({ getOutHelpWidth: () => 80 }).helpInformation();
+    const wide = help.split('\n').filter((line) => line.startsWith('  ') && line.length > 80);
+    assert.deepEqual(wide, [], command.name());
+    assert.doesNotMatch(help, /--leaf/);
+  }
+});
+
+it('the help of xylem machines fits a terminal of 80 by 24', async () => {
+  const { out } = await runCommand(['machines', '--help']);
+  const lines = out.trimEnd().split('\n');
+  assert.ok(lines.length < 24 && lines.every(({ length }) => length <= 80), out);
+});
+
 it('the code of every command is in a folder and a file of its name', () => {
   const program = createProgram({ out: () => undefined, note: () => undefined, color: false }, []);
   const names = program

@@ -35,7 +35,7 @@ export function addDevicesCommands(devices: Command, terminal: Terminal): void {
 export function addForgetCommand(parent: Command, name: string, terminal: Terminal): void {
   withAdminOptions(parent.command(`${name} <device...>`))
     .description(
-      'remove devices that have not joined, or were revoked, from the list; a device that is still waiting will ask again and reappear',
+      'remove revoked devices, or those not yet joined, from the list; a device that is still waiting will ask again and reappear',
     )
     .option(...JSON_OPTION)
     .action(async (ids: readonly string[], _: unknown, self: Command) => {

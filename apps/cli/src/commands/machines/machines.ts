@@ -26,10 +26,9 @@ interface ViewFlags {
 }
 
 const HELP_FOOTER = `
-A machine runs one agent and is named site/agent, such as berlin/a1. To add one, create a token with
-xylem tokens add --site berlin, and run xylem join on the machine.
-
-These commands are for administrators. xylem ls lists the nodes that you can reach.`;
+A machine runs one agent and is named site/agent, such as berlin/a1. To add one,
+run xylem tokens add --site berlin, and then xylem join on the machine.
+These commands are for administrators. xylem ls lists the nodes you can reach.`;
 
 function view(flag: string, description: string, ...conflicts: string[]): Option {
   return new Option(flag, description).conflicts(conflicts);
@@ -39,7 +38,7 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
   const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
   machines.addHelpText('after', HELP_FOOTER);
   withAdminOptions(machines.command('ls [site[/agent]...]'))
-    .description('list machines with their state, version, nodes and labels, and the devices that wait for approval')
+    .description('list machines and waiting devices; shows their state, version, nodes and labels')
     .option(...LABEL_OPTION, append)
     .option('--pending', 'list only the devices that are waiting for approval')
     .addOption(
@@ -85,7 +84,7 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .action((name: string, _: unknown, self: Command) => setMachine(name, self, terminal));
   withLabelUpdateOptions(machines.command('label <site-or-node> [key=value...]'))
-    .description('set or remove labels of a site, such as berlin, or of a node, such as web.berlin')
+    .description('set or remove labels; give a site, such as berlin, or a node, such as web.berlin')
     .option('--remove <key>', 'remove the label with this key (repeatable)', append)
     .action((name: string, pairs: readonly string[], _: unknown, self: Command) =>
       labelMachine(name, pairs, self, terminal),
@@ -93,7 +92,7 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
   addUpgradeCommand(machines, terminal);
   addReplaceCommands(machines, terminal);
   withAdminOptions(machines.command('rm <site[/agent]>'))
-    .description('revoke a machine, or a site with all its machines and join tokens, and list what still refers to it')
+    .description('revoke a machine, or a site with all its machines and join tokens; lists what still refers to it')
     .option('--force', 'revoke a site/agent that the registry does not know, for example after a restore')
     .option('--yes', 'do not ask for confirmation')
     .option(...JSON_OPTION)

@@ -145,9 +145,9 @@ export function addReplaceCommands(machines: Command, terminal: Terminal): void 
       withRegistry(adminFlags(command), (registry) => prepareJoin(registry, command.args, command.opts(), terminal)),
     );
   };
-  add('replace <machine>', "print the join token with which new hardware takes over a machine's name");
+  add('replace <machine>', "print the join token that gives a machine's name to new hardware");
   add(
     'rename <machine> <site[/agent]>',
-    "print the join token that renames a machine, after checking that the same policy rules apply and copying the site's labels",
+    "print the join token that renames a machine; first checks that the same policy rules apply, and copies the site's labels",
   ).option('--force', 'continue even if the new name changes which policy rules or labels apply to the machine');
 }

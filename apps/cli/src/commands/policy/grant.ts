@@ -1,4 +1,4 @@
-/** The subcommands of `xylem policy` that need no editor. */
+/** `xylem policy grant`, `revoke`, `role` and `ls`, which work on single entries of the policy. */
 import { escapeUnprintable } from '@xylem/base';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';

@@ -59,7 +59,7 @@ function addSiteAlias(command: Command): void {
     command.setOptionValueWithSource('leaf', normalizeName(text), 'cli');
     return text;
   });
-  leaf.description = 'alias for --site';
+  leaf.hideHelp();
 }
 
 function addTimeoutAlias(command: Command): void {
