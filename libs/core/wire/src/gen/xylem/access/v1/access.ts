@@ -45,7 +45,7 @@ export interface ListNodesResponse {
   requestable?:
     | RequestableNodes
     | undefined;
-  /** `labels` omits the labels that older clients reject. These complete entries replace those of the affected sites. */
+  /** Sent only by root proxies of 0.8, which leave some labels out of `labels`. An entry replaces that of its site there. */
   extendedLabels?:
     | SiteLabelsList
     | undefined;
@@ -157,7 +157,7 @@ export interface RequestableNode {
   databaseProtocol?:
     | string
     | undefined;
-  /** The further labels that older clients would reject in `labels`. */
+  /** Sent only by servers of 0.8, which leave these labels out of `labels`. */
   extendedLabels?:
     | LabelList
     | undefined;
@@ -236,7 +236,10 @@ export interface GetStatusResponse {
   waitingRequests?:
     | number
     | undefined;
-  /** Only administrators and auditors receive it. Absent if no registry responds. */
+  /**
+   * Only administrators and auditors receive it. Absent if no registry responds.
+   * `xylem doctor --upgrade` takes its absence to mean a server below the support window, so it is sent even if empty.
+   */
   changes?:
     | MeshChanges
     | undefined;

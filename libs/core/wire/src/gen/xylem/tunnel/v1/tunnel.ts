@@ -276,7 +276,7 @@ export interface Node {
   databaseProtocol?:
     | string
     | undefined;
-  /** The self-reported labels that readers without the capability `extended-names` would reject in `reported_labels`. */
+  /** Sent only by releases up to 0.8, which leave these labels out of `reported_labels`. */
   extendedLabels?:
     | LabelList
     | undefined;
