@@ -128,7 +128,7 @@ export interface SessionResponse {
     /** Trusted labels. All of them are sent before the first `security`, and after that only the changes. */
     { $case: "labels"; value: LabelUpdate }
     | //
-    /** Sent only if the hello had `answers_api_calls`. */
+    /** Never sent to a site proxy. */
     { $case: "apiCall"; value: ApiCall }
     | //
     /** Asks the root proxy to return this message. */
@@ -178,7 +178,7 @@ export interface ProxyHello {
   locatesSites?:
     | boolean
     | undefined;
-  /** The root proxy answers `api_call`. */
+  /** The root proxy answers `api_call`. Registries of 0.8 send it only if this is set. */
   answersApiCalls?:
     | boolean
     | undefined;
