@@ -44,7 +44,7 @@ function readHelp(page: string): ReadonlyMap<string, ReadonlySet<string>> {
   const sections = new Map(page.split(/^## /m).map((text) => [text.slice(0, text.indexOf('\n')).toLowerCase(), text]));
   return new Map(
     [...sections].map(([title, text]) => {
-      const links = text.matchAll(/^Also takes the \[.*?\]\(#([\w-]+)\)/gm);
+      const links = text.matchAll(/^Also takes \[.*?\]\(#([\w-]+)\)/gm);
       const shared = Array.from(links, ([, anchor = '']) => sections.get(anchor.replaceAll('-', ' ')) ?? '');
       return [title, listWords([text, ...shared].join('\n'))];
     }),

@@ -52,7 +52,7 @@ for (const [removed, text, isAccepted] of [
 const MANUAL = new Map([
   [
     'docs/reference/cli.md',
-    '## Shared options\n`--root <address>`\n## xylem ls\n  --json\nAlso takes the [options](#shared-options).\n## xylem up\n',
+    '## Shared options\n`--root <address>`\n## xylem ls\n  --json\nAlso takes [options](#shared-options).\n## xylem up\n',
   ],
   ['docs/use.md', 'Run `xylem up --quiet`, and set XYLEM_A.\n`xylem_a` counts.\n`old.key` is deprecated.'],
   ['docs/reference/compatibility.md', '`xylem agent` and XYLEM_B'],
