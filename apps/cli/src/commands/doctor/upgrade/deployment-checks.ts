@@ -61,8 +61,8 @@ const WINDOW: readonly Check[] = [
     // Only a supported root proxy and registry together report `changes`.
     find: ({ status }) =>
       status.changes ? [] : [`root proxy ${status.answeredBy} or registry ${status.control?.registry}`],
-    effect: `a service that is older than ${SUPPORT_WINDOW.servers} cannot run beside this release`,
-    remedy: `first upgrade to ${SUPPORT_WINDOW.servers}, or stop all registries and root proxies before you upgrade one`,
+    effect: `the registry did not answer, or a service is older than ${SUPPORT_WINDOW.servers} and cannot run beside this release`,
+    remedy: `check xylem status; then upgrade to ${SUPPORT_WINDOW.servers} first, or stop all registries and root proxies before you upgrade one`,
   },
   {
     state: 'warn',
