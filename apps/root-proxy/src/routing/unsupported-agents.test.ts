@@ -24,15 +24,18 @@ const AGENTS = {
 const SESSION = { who: { $case: 'session' } };
 
 for (const [what, request, expected] of [
-  ['an administrator', {}, 'supported,unsupported'],
+  ["an administrator's SSH", {}, 'supported,unsupported'],
+  ["an administrator's xylem ssh", { port: 2_200, userRequest: { wantsHostKey: true } }, 'supported,unsupported'],
   ["an administrator's web terminal", { userRequest: { ...SESSION, wantsHostKey: true } }, 'supported,unsupported'],
+  ["an administrator's resumed connection", { port: 2_200, resume: { agent: 'a1' } }, 'supported,unsupported'],
+  ["an administrator's forward", { port: 80 }, 'supported'],
   ['an ordinary user', { user: 'alice' }, 'supported'],
   ["an administrator's delegated login", { delegation: { name: 'bot' } }, 'supported'],
   ["a visitor of an administrator's publication", { login: publicationLoginId('8080') }, 'supported'],
   ['an administrator in a web app', { userRequest: { ...SESSION, app: 'wiki.test' } }, 'supported'],
 ] as const)
   test(`${what} is served by these agents: ${expected}`, () => {
-    const dial = { user: 'ada', userRequest: {}, ...request };
+    const dial = { user: 'ada', port: 22, userRequest: {}, ...request };
     const isServing = ([, capabilities]) =>
       !findAgentRefusal({ leaf: 'berlin', agent: 'a1', capabilities }, dial, { isAdmin: (user) => user === 'ada' });
     assert.equal(
@@ -45,7 +48,12 @@ for (const [what, request, expected] of [
   });
 
 describe('a deployment with an unsupported agent', () => {
-  const OLD = { software: '0.6.0', capabilities: { names: [RULE_REQUIREMENTS] } };
+  const OLD = {
+    software: '0.6.0',
+    capabilities: { names: [RULE_REQUIREMENTS] },
+    nodes: [{ name: 'web', ports: [22, 80], machine: '' }],
+  };
+  const APPS = "apps: { old.test: 'web.rome:80', offline.test: 'wiki.rome:80' }";
   let world: World;
   let holder: WorldProxy;
   let entry: WorldProxy;
@@ -57,7 +65,7 @@ describe('a deployment with an unsupported agent', () => {
   };
 
   before(async () => {
-    world = await World.create(undefined, `admins: [ada]${OPEN_POLICY}`);
+    world = await World.create(undefined, `admins: [ada]\n${APPS}${OPEN_POLICY}`);
     await world.echoNode('web');
     [holder, entry] = [await world.proxy('p1'), await world.proxy('p2', WITHOUT_TUNNELS)];
     await eventually('the policy is known', () => (entry.status().policyVersion ?? 0) > 0);
@@ -77,7 +85,7 @@ describe('a deployment with an unsupported agent', () => {
         }, /^agent-too-old: agent berlin\/old is older than .*; an administrator must upgrade it over SSH/);
   });
 
-  test('only administrators are shown its nodes, and the root proxy warns once', async (t) => {
+  test('only administrators are shown its nodes, nobody its apps, and the root proxy warns once', async (t) => {
     (await attachOld(t, 'rome')).channel.close();
     await eventually('the tunnel has closed', () => holder.status().root.tunnels.every(({ leaf }) => leaf !== 'rome'));
     await attachOld(t, 'rome');
@@ -88,8 +96,10 @@ describe('a deployment with an unsupported agent', () => {
       const tls = await world.credentials.source({ kind: 'user', user });
       const channel = new GrpcChannel({ address: `127.0.0.1:${holder.ports.public}`, tls, serverName: DOMAIN });
       t.after(() => channel.close());
+      const { leaves, apps } = await channel.unary(AccessService.listNodes, { leaf: '' }, WAIT_MS);
+      assert.equal(apps?.entries.map(({ host }) => host).join(), 'offline.test');
       const lists = [
-        (await channel.unary(AccessService.listNodes, { leaf: '' }, WAIT_MS)).leaves,
+        leaves,
         (await channel.unary(AccessService.listMachines, {}, WAIT_MS)).machines,
         (await channel.unary(AccessService.getStatus, {}, WAIT_MS)).proxies.flatMap(({ tunnels }) => tunnels),
       ];
@@ -127,10 +137,13 @@ describe('a deployment with an unsupported agent', () => {
       }, / 200 /);
   });
 
-  test("an administrator's connection is carried until the user is no longer an administrator", async (t) => {
+  test("an administrator's SSH is carried until the user is no longer an administrator", async (t) => {
     const old = await attachOld(t, 'tokyo');
     void old.asked().then((dial) => old.connects(dial));
-    const { client, head } = await connectThrough(holder, 'web.tokyo:80', holder.token('ada'));
+    const forward = await connectThrough(holder, 'web.tokyo:80', holder.token('ada'));
+    forward.client.socket.destroy();
+    assert.match(forward.head, / 403 /);
+    const { client, head } = await connectThrough(holder, 'web.tokyo:22', holder.token('ada'));
     assert.match(head, / 200 /);
     const administrator = await Administrator.of(world);
     t.after(() => administrator.close());

@@ -2,13 +2,17 @@
  * Decides whom an agent below the support window serves. Such an agent cannot enforce every rule, so it carries only
  * what an administrator needs to upgrade it. Attaching, renewal and remote upgrades are not dials, and always work.
  */
-import { SUPPORT_WINDOW } from '@xylem/base';
+import { isNetworkHost, SUPPORT_WINDOW } from '@xylem/base';
 import { APP_RULES, findDialledApp, RULE_REQUIREMENTS } from '@xylem/policy';
 import type { Denial } from '@xylem/policy';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
+import { isUnsupportedAgent } from '@xylem/status/upgrades';
+import type { access } from '@xylem/wire/access';
 import type { AcceptedHello } from '../tunnels/hello.ts';
 import { principalOf } from './quotas.ts';
+
+const SSH_PORT = 22;
 
 type Agent = Pick<AcceptedHello, 'leaf' | 'agent' | 'capabilities'>;
 
@@ -16,7 +20,7 @@ type Agent = Pick<AcceptedHello, 'leaf' | 'agent' | 'capabilities'>;
 export function describeUnsupportedAgent({ leaf, agent, capabilities }: Agent): string | undefined {
   if (capabilities?.names.includes(APP_RULES) === true) return undefined;
   const [served, way] = capabilities?.names.includes(RULE_REQUIREMENTS)
-    ? ['only administrators, and no web app, publication or delegated login', 'over SSH']
+    ? ["only administrators' SSH, and no web app, publication or delegated login", 'over SSH']
     : ['nobody', 'on its machine'];
   return `agent ${leaf}/${agent} is older than ${SUPPORT_WINDOW.agents} and cannot enforce the policy, so it serves ${served}; an administrator must upgrade it ${way}, or with: xylem machines upgrade ${leaf}/${agent}`;
 }
@@ -34,6 +38,16 @@ export function findAgentRefusal(
     request.delegation === undefined &&
     !principalOf(request).isAnonymous &&
     findDialledApp(request.userRequest) === undefined;
+  // Other connections could reach an app's closed port under the name of a second node. A resume opens nothing new.
+  const isSsh = request.port === SSH_PORT || request.userRequest.wantsHostKey === true || request.resume !== undefined;
   const readsPolicy = agent.capabilities?.names.includes(RULE_REQUIREMENTS) === true;
-  return readsPolicy && isOwnDial && authorizer.isAdmin(request.user) ? undefined : { reason: 'agent-too-old', detail };
+  const isServed = readsPolicy && isOwnDial && isSsh && authorizer.isAdmin(request.user);
+  return isServed ? undefined : { reason: 'agent-too-old', detail };
+}
+
+/** Whether connected agents offer a node or address, but only ones below the support window. */
+export function hasOnlyUnsupportedAgents(siteTunnels: readonly access.TunnelStatus[], node: string): boolean {
+  const listing = siteTunnels.filter(({ nodes }) => nodes.some(({ name }) => name === node));
+  const serving = listing.length > 0 || !isNetworkHost(node) ? listing : siteTunnels.filter(({ networks }) => networks);
+  return serving.length > 0 && serving.every(({ software = '' }) => isUnsupportedAgent(software));
 }

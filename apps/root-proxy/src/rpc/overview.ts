@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
-import { errorMessage, isName } from '@xylem/base';
+import { errorMessage, isName, parseTarget } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { RegistryView, RootTunnelStatus } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
@@ -20,6 +20,7 @@ import type { registry } from '@xylem/wire/registry';
 import { truncateAgents, fitsInResponse, truncateStatuses } from './response-size.ts';
 import { now } from '@xylem/proxy/clock';
 import type { DialRouter } from '../routing/router.ts';
+import { hasOnlyUnsupportedAgents } from '../routing/unsupported-agents.ts';
 import { describeSilentPeers } from '../peers/peers.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import type { FileCertificateStatus } from '../auth/web-certificate.ts';
@@ -270,6 +271,19 @@ export class DeploymentOverview {
       Status.RESOURCE_EXHAUSTED,
       'the node list is too large for one response; request a single site',
     );
+  }
+
+  /** Leaves out the apps that nobody can open, because only agents below the support window offer their upstreams. */
+  async omitUnservedApps<App extends { readonly address: string }>(apps: readonly App[], leaf: string): Promise<App[]> {
+    const all = apps.length === 0 ? [] : await this.#all(leaf);
+    const bySite = Map.groupBy(
+      all.flatMap(({ tunnels }) => tunnels),
+      (status) => status.leaf,
+    );
+    return apps.filter(({ address }) => {
+      const parsed = parseTarget(address, 'optional');
+      return !parsed.ok || !hasOnlyUnsupportedAgents(bySite.get(parsed.target.leaf) ?? [], parsed.target.node);
+    });
   }
 
   findHolders(leaf: string): Pick<access.FindPathResponse, 'holders' | 'isOnAll'> {

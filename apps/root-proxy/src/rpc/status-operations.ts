@@ -34,10 +34,12 @@ export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
     caller: 'user',
     acceptsDelegation: true,
     handle: async ({ leaf, includeRequestable }, { overview, authorizer, apps, caller: { user, delegation } }) => {
-      const all = await overview.nodes(leaf, delegation !== undefined || !authorizer.mayAudit(user));
+      // Both calls share one query of the peers. A delegated login cannot sign in to an app.
+      const [all, entries] = await Promise.all([
+        overview.nodes(leaf, delegation !== undefined || !authorizer.mayAudit(user)),
+        overview.omitUnservedApps(delegation === undefined ? apps.of(user) : [], leaf),
+      ]);
       const nodes = withListedLabels(new VisibleNodes(authorizer, user, delegation).list(all, leaf), authorizer.labels);
-      // A delegated login cannot sign in to an app.
-      const entries = delegation === undefined ? [...apps.of(user)] : [];
       const listed = entries.length === 0 ? nodes : { ...nodes, apps: { entries } };
       if (includeRequestable !== true) return listed;
       if (delegation !== undefined) return withRequestableNodes(listed, undefined, user, authorizer);
