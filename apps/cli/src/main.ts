@@ -37,7 +37,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === '--version') return print(`${VERSION}\n`);
   const words = [command, ...rest];
   const at = findCommandIndex(words);
-  const removal = describeRemoval(words.slice(at), process.env);
+  const removal = describeRemoval(words.slice(at));
   if (removal !== undefined) {
     const { CommandError, STATUS } = await import('@xylem/client/terminal/exit');
     return fail(new CommandError(STATUS.usage, removal));

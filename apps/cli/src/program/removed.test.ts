@@ -3,23 +3,20 @@ import { test } from 'node:test';
 import { runCommand } from '../testing/run.ts';
 import { describeRemoval } from './removed.ts';
 
-for (const [line, env, remedy] of [
-  ['agent join --token-file -', {}, /"xylem agent join" was removed; use xylem join$/],
-  ['root-proxy join', {}, /use xylem join$/],
-  ['registry join', {}, /start it on the shared store$/],
-  ['identities unlock user/alice', {}, /xylem users enable/],
-  ['ssh-login alice@web.berlin:22', {}, /xylem ssh-config --install$/],
-  ['login --access a:1', {}, /use --root/],
-  ['login --access=a:1', {}, /use --root/],
-  ['export', { XYLEM_EXPORT_PARTIAL: '1' }, /use xylem export --partial$/],
-  ['export', { XYLEM_EXPORT_PARTIAL: '' }, undefined],
-  ['apply', { XYLEM_EXPORT_PARTIAL: '1' }, undefined],
-  ['login --root a:1', {}, undefined],
-  ['root-proxy --id join', {}, undefined],
-  ['ssh web.berlin login --access', {}, undefined],
+for (const [line, remedy] of [
+  ['agent join --token-file -', /"xylem agent join" was removed; use xylem join$/],
+  ['root-proxy join', /use xylem join$/],
+  ['registry join', /start it on the shared store$/],
+  ['identities unlock user/alice', /xylem users enable/],
+  ['ssh-login alice@web.berlin:22', /xylem ssh-config --install$/],
+  ['login --access a:1', /use --root/],
+  ['login --access=a:1', /use --root/],
+  ['login --root a:1', undefined],
+  ['root-proxy --id join', undefined],
+  ['ssh web.berlin login --access', undefined],
 ] as const)
-  test(`xylem ${line} with ${JSON.stringify(env)} ${remedy ? 'names its replacement' : 'runs'}`, () => {
-    assert.match(describeRemoval(line.split(' '), env) ?? '', remedy ?? /^$/);
+  test(`xylem ${line} ${remedy ? 'names its replacement' : 'runs'}`, () => {
+    assert.match(describeRemoval(line.split(' ')) ?? '', remedy ?? /^$/);
   });
 
 for (const [line, remedy] of [

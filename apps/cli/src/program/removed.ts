@@ -1,8 +1,5 @@
-/**
- * Removed commands, options and variables, with their replacements. An option or variable follows the command that took
- * it.
- */
-const REMOVED: readonly (readonly [command: string, input: string, remedy: string])[] = [
+/** Removed commands and options, with their replacements. An option follows the command that took it. */
+const REMOVED: readonly (readonly [command: string, option: string, remedy: string])[] = [
   ['agent join', '', 'use xylem join'],
   ['root-proxy join', '', 'use xylem join'],
   ['registry join', '', 'a registry needs no join, so start it on the shared store'],
@@ -13,16 +10,15 @@ const REMOVED: readonly (readonly [command: string, input: string, remedy: strin
   ],
   ['ssh-login', '', 'replace the entries in your SSH configuration that run it: xylem ssh-config --install'],
   ['login', '--access', 'use --root with the address of a root proxy'],
-  ['export', '$XYLEM_EXPORT_PARTIAL', 'unset the variable, and use xylem export --partial'],
 ];
 
 /** Returns the error for a command line that uses a removed name. `words` start with the command. */
-export function describeRemoval(words: readonly string[], env: NodeJS.ProcessEnv): string | undefined {
-  for (const [command, input, remedy] of REMOVED) {
+export function describeRemoval(words: readonly string[]): string | undefined {
+  for (const [command, option, remedy] of REMOVED) {
     if (!command.split(' ').every((word, index) => words[index] === word)) continue;
-    if (input === '') return `the command "xylem ${command}" was removed; ${remedy}`;
-    const isUsed = input.startsWith('$') ? env[input.slice(1)] : words.some((word) => word.split('=')[0] === input);
-    if (isUsed) return `xylem ${command} no longer takes ${input}; ${remedy}`;
+    if (option === '') return `the command "xylem ${command}" was removed; ${remedy}`;
+    if (words.some((word) => word.split('=')[0] === option))
+      return `xylem ${command} no longer takes ${option}; ${remedy}`;
   }
   return undefined;
 }

@@ -77,10 +77,10 @@ test('removals by xylem apply', async (t) => {
     assert.match(output, /no answer within 30 s, so nothing was changed.* icanon .* echo /s);
   });
 
-  await t.test('only --partial makes an export partial', async () => {
-    assert.match(await type('xylem export'), /complete: true/);
-    assert.match(await type('xylem export --partial'), /name: u4\s+status 0/);
-    assert.match(await type('XYLEM_EXPORT_PARTIAL=1 xylem export'), /use xylem export --partial\s+status 2/);
+  await t.test('--partial overrides XYLEM_EXPORT_PARTIAL, which must be a boolean', async () => {
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export'), /complete: true/);
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export --partial'), /name: u4\s+status 0/);
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=ture xylem export'), /PARTIAL "ture"; use 1 or 0\s+status 2/);
   });
 
   await t.test("the tutorial's cure for a lost password keeps publications, and a reset asks", async () => {

@@ -3,6 +3,7 @@ import { ResourceService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { withAdminOptions } from '@xylem/client/options/common';
+import { isExportPartial } from '@xylem/client/profiles/config';
 import { writeResourceFiles } from '../../shared/resources/files.ts';
 import { formatLines } from '../../shared/resources/format-plan.ts';
 import { EXAMPLE, call, printWarnings } from '../../shared/resources/plan.ts';
@@ -22,10 +23,10 @@ export function addExportCommand(program: Command, terminal: Terminal): void {
     .option('--owner <name>', 'export only the resources of this owner')
     .option(
       '--partial',
-      'omit the Deployment document; the files can then be applied to any deployment, and xylem apply removes resources that are not in the files only with --prune',
+      'omit the Deployment document; the files can then be applied to any deployment, and xylem apply removes resources that are not in the files only with --prune (default: XYLEM_EXPORT_PARTIAL)',
     )
     .addHelpText('after', EXAMPLE)
-    .action(async ({ out, owner = '', partial = false }: ExportFlags, self: Command) => {
+    .action(async ({ out, owner = '', partial = isExportPartial() }: ExportFlags, self: Command) => {
       const { files, warnings } = await call(self, ({ channel, deadlineMs }) =>
         channel.unary(ResourceService.exportResources, { owner, declareDeployment: !partial }, deadlineMs),
       );

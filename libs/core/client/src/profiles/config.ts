@@ -221,6 +221,14 @@ export function adminEnvironment(): {
   };
 }
 
+/** Reads XYLEM_EXPORT_PARTIAL. Throws a CommandError if it is not a boolean. */
+export function isExportPartial(): boolean {
+  const text = variable('XYLEM_EXPORT_PARTIAL') ?? '0';
+  const value = z.stringbool().safeParse(text.trim()).data;
+  if (value !== undefined) return value;
+  throw new CommandError(STATUS.usage, `invalid XYLEM_EXPORT_PARTIAL ${JSON.stringify(text)}; use 1 or 0`);
+}
+
 /** Reports whether this is a CI job. Some CI services give jobs a terminal, although nobody can answer a prompt. */
 export function isCiJob(): boolean {
   return z.stringbool().safeParse(variable('CI') ?? '0').data !== false;

@@ -57,7 +57,13 @@ export type ConfigResult<Config> =
 
 const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 /** Variables of the CLI that are not configuration keys. A service may be started from a shell that exports them. */
-const CLI_VARIABLES = ['XYLEM_PROFILE', 'XYLEM_ALLOW_PARTIAL', 'XYLEM_NO_RESIDENT', 'XYLEM_JOIN_TOKEN'];
+const CLI_VARIABLES = [
+  'XYLEM_PROFILE',
+  'XYLEM_ALLOW_PARTIAL',
+  'XYLEM_EXPORT_PARTIAL',
+  'XYLEM_NO_RESIDENT',
+  'XYLEM_JOIN_TOKEN',
+];
 const CONFIG_FLAG = '--config';
 /** Maximum size of a configuration file: several times the longest node list that an agent can offer. */
 export const MAX_CONFIG_BYTES = 16 * 1_048_576;
