@@ -46,7 +46,12 @@ export function createBaseProgram(terminal: Terminal): Command {
     .configureOutput({
       writeOut: (text) => terminal.out(text),
       writeErr: (text) => terminal.note(text),
-      outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
+      outputError: (text, write) =>
+        write(
+          text
+            .replace(/^error: /, 'xylem: ')
+            .replace("option '--version'", '$&; for the version, run: xylem --version'),
+        ),
     })
     .configureHelp(HELP)
     .addHelpText('afterAll', ({ command }) => pointToConnectionHelp(command))
@@ -82,18 +87,34 @@ export function finishProgram(program: Command): Command {
   addTransportOption(program);
   addPartialOption(program);
   normalizeInput(program);
+  addNounOptions(program);
   pointToHelp(program, 'xylem');
   return program;
 }
 
 /** Lets every command that uses a login take all connection options after its name, as well as before it. */
 function completeConnectionOptions(command: Command): void {
-  const has = (flag: string | undefined): boolean => command.options.some(({ long }) => long === flag);
-  if (has('--profile') && has('--identity-dir')) {
+  if (hasOption(command, '--profile') && hasOption(command, '--identity-dir')) {
     for (const option of withConnectionOptions(new Command()).options)
-      if (!has(option.long)) command.addOption(option.hideHelp());
+      if (!hasOption(command, option.long)) command.addOption(option.hideHelp());
   }
   for (const subcommand of command.commands) completeConnectionOptions(subcommand);
+}
+
+/** Lets a noun whose verbs use a login take the program's connection options before the verb. */
+function addNounOptions(program: Command): void {
+  for (const noun of program.commands) {
+    if (!noun.commands.some((verb) => hasOption(verb, '--identity-dir'))) continue;
+    for (const { flags, long, parseArg, helpGroupHeading } of program.options) {
+      if (helpGroupHeading !== CONNECTION_GROUP || hasOption(noun, long)) continue;
+      const option = noun.createOption(flags).hideHelp();
+      noun.addOption(parseArg === undefined ? option : option.argParser(parseArg));
+    }
+  }
+}
+
+function hasOption({ options }: Command, flag: string | undefined): boolean {
+  return options.some(({ long }) => long === flag);
 }
 
 /** Makes usage errors suggest the help of the command at `path`, such as "xylem tokens add". */

@@ -4,6 +4,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Command } from 'commander';
+import { connectionFlags } from '@xylem/client/options/common';
 import { readForward } from '../commands/forward/forward.ts';
 import { createProgram } from './program.ts';
 import { FEATURES } from '../testing/run.ts';
@@ -47,6 +48,15 @@ test('timeouts take a unit', async () => {
   assert.equal((await parse(['ls'], '--timeout-ms', '2s'))['timeoutMs'], '2000');
   assert.equal((await parse(['users', 'ls'], '--timeout', '2s'))['timeoutMs'], '2000');
   await assert.rejects(parse(['ls'], '--timeout', '30'), /invalid --timeout "30"; write a number with a unit/);
+});
+
+test('connection options may stand between a noun and its verb', async () => {
+  const program = createProgram({ out: assert.fail, note: assert.fail, color: false, rows: undefined }, FEATURES);
+  const verb = program.commands.find((each) => each.name() === 'users')?.commands.find((each) => each.name() === 'ls');
+  verb.action(() => undefined);
+  await program.parseAsync('users --timeout 5s --root a --root b --transport direct ls'.split(' '), { from: 'user' });
+  const { timeoutMs, root, transport } = connectionFlags(verb);
+  assert.deepEqual([timeoutMs, root, transport], ['5000', ['a:7200', 'b:7200'], 'direct']);
 });
 
 test('the local port of a forward may name its protocol', () => {

@@ -21,6 +21,7 @@ for (const [line, remedy] of [
 
 for (const [line, remedy] of [
   ['identities revoke registry/r2', /remove its access to the store, then run xylem ca rotate/],
+  ['users ls --version', /run: xylem --version/],
   ['tokens add --role registry', /a registry needs no token/],
 ] as const)
   test(`xylem ${line} is refused with the remedy`, async () => {
