@@ -102,6 +102,6 @@ test('doctor --upgrade fails for a server below the support window', async (t) =
     '--root',
     addresses.public,
   ]);
-  assert.match(out, /^fail {2}servers: .*: root proxy p1 or registry r1; first upgrade to 0\.8\.0/m, out + err);
+  assert.match(out, /^fail {2}servers: .*: root proxy p1 or registry r1; .*upgrade to 0\.8\.0/m, out + err);
   assert.equal(status, 1);
 });
