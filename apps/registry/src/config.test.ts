@@ -48,6 +48,6 @@ test('A31: etcd without mTLS is rejected unless explicitly allowed', () => {
 test('the removed store.listen key is rejected with a remedy', () => {
   assert.match(
     refusal(...EMBEDDED, '--store-listen', '127.0.0.1:2379'),
-    /store\.listen .* no longer accepts connections; remove the key.*\(--store-listen\)/,
+    /store\.listen .* accepts no connections; remove the key.*\(--store-listen\)/,
   );
 });

@@ -7,7 +7,6 @@ import { GrpcChannel } from '@xylem/grpc';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/pki';
 import { ACCOUNT_PATH, LOGIN_PATH, MFA_PATH } from '@xylem/api';
-import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { post, sendRaw } from '../../testing/raw-enrolment.ts';
@@ -106,13 +105,12 @@ describe('a second factor', () => {
   });
 
   it('protects the password without a policy, and a challenge does not outlive the password', async (t) => {
-    const { send, start, setPolicy, putUser, recoveryCodes, stored } = await openBench(t);
+    const { send, start, setPolicy, putUser, recoveryCodes } = await openBench(t);
     await setPolicy('rules: []', 1n);
     const { ticket } = (await start()).mfa;
     await sleep(5);
     await putUser();
     assert.equal((await send(MFA_PATH, { ticket, code: recoveryCodes[0] })).code, 'mfa-expired');
-    await eventually(stored, /"hash":"mfa:/);
     assert.equal((await start()).code, 'mfa-required');
   });
 

@@ -166,7 +166,7 @@ it('returns 503 while the store is unreachable, and accepts the same join once i
   assert.equal((await sendRaw(registry, post('/v1/join', body))).status, 200);
 });
 
-test('a token is refused if its sources are in the reserved field, instead of working from anywhere', async (t) => {
+it('a token is refused if its sources are in the reserved field, instead of working from anywhere', async (t) => {
   const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
   const request = AdminService.addToken.requestDeserialize(Buffer.from('\x2a\x0a10.0.0.0/8'));
