@@ -133,6 +133,7 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
   deployment.sessionsSince = new Date();
   deployment.openId.signers.clear();
   if (state.uplink !== 'up') await deployment.setUplink('up');
+  if (state.hasOldAgent) await deployment.startAgent('berlin');
   await deployment.browser.reset();
   await deployment.nodes.machine.deleteCreatedAccounts();
   for (const host of state.withdrawn) await deployment.offer(host, true);
@@ -391,7 +392,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   distrustCa,
   restartRegistry: (deployment, { isBrief }) => deployment.startRegistry(isBrief),
   restartProxy: (deployment) => deployment.startProxies(),
-  restartAgent: (deployment) => deployment.startAgent('berlin'),
+  restartAgent: (deployment, { isOld }) => deployment.startAgent('berlin', isOld),
   handOverAgent: (deployment) => deployment.handOverAgent(),
   /** The embedded store starts each lease again when it is opened, so the wait counts from the last restart. */
   lapse({ registry }, _, { isBrief }) {

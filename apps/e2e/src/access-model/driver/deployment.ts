@@ -8,7 +8,13 @@ import { join } from 'node:path';
 import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 import { DOMAIN } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
-import { LocalOidcProvider, LocalWorkloadIssuer, freeAddress } from '@xylem/testkit';
+import {
+  LocalOidcProvider,
+  LocalWorkloadIssuer,
+  findRelease,
+  freeAddress,
+  shippedReleaseCommand,
+} from '@xylem/testkit';
 import { readHostPort } from '@xylem/net';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { Secret } from '@xylem/pki';
@@ -273,11 +279,15 @@ export class ModelDeployment {
     await launch(this.#parts.home, this.#running, { name, app: 'root-proxy', config });
   }
 
-  async startAgent(site: Site): Promise<void> {
+  async startAgent(site: Site, isOld = false): Promise<void> {
+    // An old agent refuses to start with a variable that it does not know.
+    const xylem = isOld
+      ? (['env', '-u', 'XYLEM_ALLOW_PARTIAL', ...(await shippedReleaseCommand(findRelease('0.6')))] as const)
+      : undefined;
     await this.stopAgent(site);
     const config = { ...(await this.#describeAgent(site)), ops: { listen: await freeAddress() } };
     const own = site === 'berlin' && { handoverSocket: this.#handoverSocket, wrapper: this.nodes.machine.wrapper };
-    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config, ...own });
+    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config, xylem, ...own });
   }
 
   /** Edits the configuration file of berlin's running agent. */

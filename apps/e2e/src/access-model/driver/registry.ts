@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN, Service, serviceCommand, waitReady } from '@xylem/harness';
-import type { ServiceSpec } from '@xylem/harness';
+import type { Command, ServiceSpec } from '@xylem/harness';
 import { freeAddress } from '@xylem/testkit';
 import { fileTlsSource, parseFullJoinToken } from '@xylem/pki';
 import { joinByToken } from '@xylem/api';
@@ -29,18 +29,20 @@ export interface LaunchOptions {
   /** A command that runs the service, such as `fakeClockWrapper`. */
   readonly wrapper?: readonly string[];
   readonly handoverSocket?: ServiceSpec['handoverSocket'];
+  /** Replaces the `xylem` under test. */
+  readonly xylem?: Command | undefined;
 }
 
 /** Starts a service, and adds it to `running` before it waits for the service to be ready. */
 export async function launch(
   { directory, environment: env }: ServiceHome,
   running: Map<string, Service>,
-  { name, app, config, wrapper = [], handoverSocket }: LaunchOptions,
+  { name, app, config, wrapper = [], handoverSocket, xylem }: LaunchOptions,
 ): Promise<void> {
   const base = join(directory, name);
   const settings = { domain: DOMAIN, audit: { file: `${base}.audit` }, ...config };
   writeFileSync(`${base}.yaml`, stringify(settings), { mode: 0o600 });
-  const [command = '', ...args] = [...wrapper, ...serviceCommand(app, `${base}.yaml`)];
+  const [command = '', ...args] = [...wrapper, ...serviceCommand(app, `${base}.yaml`, xylem)];
   const service = new Service({ name, command, args, env, logFile: `${base}.log`, handoverSocket }, () => undefined);
   running.set(name, service);
   await waitReady(service, config.ops.listen);

@@ -541,8 +541,8 @@ const DEPLOYMENT_EFFECTS = {
       for (const login of state.logins.values()) login.hasOldLink = true;
     },
   },
-  restartAgent: { succeeds: always, apply: nothing },
-  handOverAgent: { succeeds: always, apply: nothing },
+  restartAgent: { succeeds: always, apply: (state, { isOld = false }) => void (state.hasOldAgent = isOld) },
+  handOverAgent: { succeeds: ({ hasOldAgent }) => when(!hasOldAgent), apply: nothing },
   lapse: {
     succeeds: (state) => when(state.wasBrief),
     apply(state) {

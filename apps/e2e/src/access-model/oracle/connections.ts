@@ -168,7 +168,13 @@ function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection)
   return openOnly?.some((each) => each === host) !== false && lockedTo?.some((key) => key === signedWith) !== false;
 }
 
-/** Whether the policy and the site's owner allow the connection. */
+/** "The support window" in docs/reference/compatibility.md. */
+function isServedByAgent(state: State, user: User, { path, target }: Connection): Verdict {
+  if (!state.hasOldAgent || HOSTS[hostOf(target)].site !== 'berlin') return true;
+  return PATHS[path].by !== 'anyone' && !isWebApp(path) && user.scope === undefined && isAdministrator(state, user);
+}
+
+/** Whether the policy, the site's owner and the agent's release allow the connection. */
 function permits(whole: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
   const state = viewFromApp(whole, connection.app);
   const { path, target, needs, database, channel, isRecorded, isSealed } = connection;
@@ -176,6 +182,7 @@ function permits(whole: State, user: User, connection: Connection, factor: Dial[
   const granted = entitlements(state, user, dialled, database);
   return all(
     isAdmittedByOwner(state, connection),
+    isServedByAgent(state, user, connection),
     mayDial(state, user, dialled, { isSealed, isRecorded, factor }),
     user.signOn?.age === 'brief' ? undefined : needs.every((need) => granted.includes(need)),
     database === undefined || needs.length > 0,
@@ -216,7 +223,8 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   if (path === 'gateway-local') {
     // If the forward is refused, the gateway may still reach the port through the agent.
     const direct = mayDial(state, user, target, { isSealed: false, isRecorded: false, factor });
-    return verdict === false && direct !== false && isAdmittedByOwner(state, connection) ? undefined : verdict;
+    const mayPass = all(direct, isAdmittedByOwner(state, connection), isServedByAgent(state, user, connection));
+    return verdict === false && mayPass !== false ? undefined : verdict;
   }
   if (path !== 'terminal-reattach' && path !== 'terminal-watch') return verdict;
   const shared = state.connections.get(terminal);

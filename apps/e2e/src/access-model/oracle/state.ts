@@ -280,6 +280,8 @@ export interface State {
   labels: Record<Labelled, Labels>;
   /** The hosts that their agent does not offer now. */
   readonly withdrawn: Set<Host>;
+  /** Whether berlin's agent is below the support window. */
+  hasOldAgent: boolean;
   /** By login name. */
   readonly unixAccounts: Map<string, UnixAccount>;
   /** Since the last check of the audit log. */
@@ -325,6 +327,7 @@ export function createState(): State {
     signingKey: 1,
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
     withdrawn: new Set(),
+    hasOldAgent: false,
     unixAccounts: new Map(),
     sessions: [],
     recorded: new Map(),

@@ -192,7 +192,8 @@ export interface Actions {
   distrustCa: object;
   restartRegistry: { readonly isBrief: boolean };
   restartProxy: object;
-  restartAgent: object;
+  /** Restarts berlin's agent as the current release, or with `isOld` as one below the support window. */
+  restartAgent: { readonly isOld?: true };
   /** Restarts berlin's agent as systemd does, so that it hands its connections to the next process. */
   handOverAgent: object;
   /** Waits until everything that the registry issued with brief lifetimes has expired. */

@@ -96,7 +96,36 @@ function restrictSite(isIncluded: (attempt: Attempt) => boolean, ...more: readon
   ];
 }
 
+/** Tries the quick paths and `xylem ssh` as an administrator and as an ordinary user, before and after an upgrade. */
+function upgradeOldAgent(): readonly Step[] {
+  const attempts = [
+    ...[...everyPath(false), ...everyPath(false, BOB).filter(({ as }) => as === BOB)].filter(
+      ({ open: path }) => path === 'ssh' || !PATHS[path].isSlow,
+    ),
+    open('published-app', 'link', 'web:http'),
+    open('proxy-socks', 'alice/script', 'web:echo'),
+    open('http-connect', BOB, 'app:echo'),
+  ];
+  return [
+    policy([EVERYTHING], { admins: ['alice', 'bob'] }),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    { do: 'addSshKey', user: 'alice', login: ALICE },
+    ...PREPARE_PATHS,
+    { do: 'publish', login: ALICE, place: 'published-app', target: 'web:http', key: 'link' },
+    { do: 'delegate', login: ALICE, to: 'alice/script', target: 'web:echo' },
+    { do: 'restartAgent', isOld: true },
+    echo(ALICE, 'administrator'),
+    echo(BOB, 'demoted'),
+    policy([EVERYTHING], { admins: ['alice'] }),
+    ...attempts,
+    { do: 'restartAgent' },
+    ...attempts,
+  ];
+}
+
 const PATH_OPENINGS = {
+  'old-agent': upgradeOldAgent(),
   spellings: respell(({ open: path }) => !PATHS[path].isSlow),
   'site-owner': restrictSite(({ open: path }) => path === 'ssh' || !PATHS[path].isSlow),
   'every-path': [
