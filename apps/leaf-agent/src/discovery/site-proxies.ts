@@ -1,6 +1,7 @@
 import { AgentRunner, DialFence, GreedyDiscovery, defaultSiteConfig } from '@xylem/discovery';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, SiteList } from '@xylem/discovery';
-import { BoundedMap, isTunnelId } from '@xylem/base';
+import { isTunnelId } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { DialId, ProxyId, TunnelId } from '@xylem/base';
 import type { TlsSource } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';

@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { status as Status } from '@grpc/grpc-js';
-import { BoundedMap, RateQuota } from '@xylem/base';
+import { RateQuota } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { StatusError } from '@xylem/grpc';
 import type { registry as wire } from '@xylem/wire/registry';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';

@@ -1,5 +1,6 @@
 /** Sends and forwards early data, and recovers dials whose route was lost after early data had been sent. */
-import { BoundedMap, formatTarget } from '@xylem/base';
+import { formatTarget } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { recoverDial, sendEarlyData } from '@xylem/connection';
 import type { EarlyDataSource, Lane } from '@xylem/connection';

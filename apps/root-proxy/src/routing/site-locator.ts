@@ -1,6 +1,7 @@
 /** Finds the peers through which a target can be reached, and answers the Locate calls of peers. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { BoundedMap, formatTarget } from '@xylem/base';
+import { formatTarget } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { ClaimingProxy, RegistryView } from '@xylem/discovery';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';

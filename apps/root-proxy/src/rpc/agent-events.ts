@@ -1,7 +1,8 @@
 import { status } from '@grpc/grpc-js';
 import { acceptAgentEvent, MAX_AGENT_EVENTS_PER_CALL } from '@xylem/audit';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { BoundedMap, RateQuota } from '@xylem/base';
+import { RateQuota } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';

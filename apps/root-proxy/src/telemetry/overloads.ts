@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { now } from '@xylem/proxy/clock';
 import type { access } from '@xylem/wire/access';
 

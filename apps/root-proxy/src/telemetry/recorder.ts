@@ -1,4 +1,5 @@
-import { BoundedMap, errorMessage, formatTarget, formatPort } from '@xylem/base';
+import { errorMessage, formatTarget, formatPort } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/discovery';
 import { publicationLoginId } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';

@@ -7,7 +7,6 @@
 export { formatAccessChange, formatAccessDiffLimits, formatAffectedUsers } from './access-change.ts';
 export { assert, unreachable } from './assert.ts';
 export { backoffMs, earliest, equalJitterMs, fullJitterMs, nextBackoffMs, randomDelayMs } from './backoff.ts';
-export { BoundedMap } from './bounded-map.ts';
 export { BUSY_RETRY_MS, busyPauseMs, isBusyResponse } from './busy.ts';
 export { CloserStack } from './closer-stack.ts';
 export { OUTDATED_SERVER_REMEDY, SUPPORT_WINDOW } from './support-window.ts';

@@ -5,7 +5,6 @@
  * A network host takes the place of the node name in a target. It is a DNS name, or an IP address that is written as one
  * DNS label (`10-1-0-5`, `fd00--5`).
  */
-import { BoundedMap } from './bounded-map.ts';
 import { foldCase, isName, foldHostName, isDnsLabel } from './ids.ts';
 
 /** An IP subnet. A single address is a subnet whose prefix is as long as the address. */
@@ -29,7 +28,9 @@ const IPV6_LABEL = /^(?:[0-9a-f]{4}|0|64)-[0-9a-f-]+$/;
 /** Resolvers and URL parsers read a name whose last label is a number as an IPv4 address, such as `0x7f.1`. */
 const NUMERIC_LAST_LABEL = /(?:^|\.)(?:[0-9]+|0x[0-9a-f]*)$/;
 const IPV4_MAPPED = 0xff_ffn;
-const parsedSubnets = new BoundedMap<string, Subnet>(16_384);
+/** Emptied when it is full, because `BoundedMap` would add 6 KB to the first screen of the web UI. */
+const parsedSubnets = new Map<string, Subnet>();
+const MAX_PARSED_SUBNETS = 16_384;
 
 /**
  * Parses an IP address or CIDR. IPv4-mapped IPv6 becomes IPv4, so that each address has one representation. Returns
@@ -172,6 +173,7 @@ function getSubnet(pattern: string): Subnet | undefined {
   const known = parsedSubnets.get(pattern);
   if (known !== undefined) return known;
   const subnet = parseSubnet(pattern);
+  if (parsedSubnets.size >= MAX_PARSED_SUBNETS) parsedSubnets.clear();
   if (subnet !== undefined) parsedSubnets.set(pattern, subnet);
   return subnet;
 }

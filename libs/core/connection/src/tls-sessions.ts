@@ -6,7 +6,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from 'node:tls';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { pemToDer } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 

@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Resolver } from './dns/resolve.ts';
 import { withDeadline } from './deadline.ts';
 

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { connect } from 'node:tls';
 import type { ConnectionOptions } from 'node:tls';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { ConnectError } from './connect-error.ts';
 import { withDeadline } from './deadline.ts';
 

@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 /** How long an unresponsive endpoint stays at the end of the order. */
 const REMEMBER_MS = 60_000;
 const MAX_REMEMBERED = 256;

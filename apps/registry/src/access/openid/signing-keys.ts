@@ -6,7 +6,7 @@
 import { createPrivateKey, createPublicKey, generateKeyPair } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { promisify } from 'node:util';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { CookieCipher, deriveSecret, keyFingerprint } from '@xylem/pki';
 import type { JWK } from 'jose';
 import type { SshSecrets } from '../../certificates/ca/ssh-secrets.ts';

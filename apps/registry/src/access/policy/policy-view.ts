@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { redactPolicyText } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import type { ActivePolicy } from './active-policy.ts';

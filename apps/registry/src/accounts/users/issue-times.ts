@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { AUTHORITY_PREFIX, decodeRevocation, revocationKey } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import { decodeUserState, userStateKey } from '../../store/records/user-state-record.ts';

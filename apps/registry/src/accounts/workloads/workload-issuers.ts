@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { JSONWebKeySet } from 'jose';
 import * as z from 'zod';
 import type { WorkloadRuleRecord } from '../../store/records/workload-records.ts';

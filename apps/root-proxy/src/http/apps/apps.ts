@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { isIP } from 'node:net';
-import { formatTarget, parsePort, BoundedMap } from '@xylem/base';
+import { formatTarget, parsePort } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { availableMemoryBytes } from '@xylem/connection';
 import { HttpForwarder, Http2Exchange } from '@xylem/http-proxy';

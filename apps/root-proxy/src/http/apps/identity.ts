@@ -1,4 +1,5 @@
-import { parseJson, BoundedMap } from '@xylem/base';
+import { parseJson } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { HeaderField } from '@xylem/http-proxy';
 import type { WebApp } from '@xylem/policy';
 import * as z from 'zod';

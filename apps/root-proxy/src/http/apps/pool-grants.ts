@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { findMfaDenial } from '@xylem/policy';
 import type { MfaRequirement } from '@xylem/policy';

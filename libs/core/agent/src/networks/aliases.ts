@@ -1,7 +1,8 @@
 /**
  * Finds the restricted aliases of a dialled address: node names, and DNS names that appear literally in policy rules.
  */
-import { BoundedMap, formatAddressLabel, formatSubnetAddress, isUdp, parseSubnet, portNumber } from '@xylem/base';
+import { formatAddressLabel, formatSubnetAddress, isUdp, parseSubnet, portNumber } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Subnet } from '@xylem/base';
 import { listInterfaceAddresses } from '@xylem/net';
 import { findMfaRequirement, findRestrictingRule, isLoopbackLabel, listRestrictingRules } from '@xylem/policy';

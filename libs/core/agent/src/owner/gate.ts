@@ -6,7 +6,8 @@
 import { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { compareVersions } from '@xylem/base/versions';
-import { BoundedMap, foldCase } from '@xylem/base';
+import { foldCase } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { expandHome } from '@xylem/platform/home';
 import {
   createSiteProof,

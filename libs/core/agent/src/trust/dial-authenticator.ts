@@ -1,7 +1,8 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { publicationLoginId } from '@xylem/api';
-import { BoundedMap, CountQuota, formatTarget } from '@xylem/base';
+import { CountQuota, formatTarget } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Delegation } from '@xylem/base';
 import {
   CLOCK_TOLERANCE_MS,

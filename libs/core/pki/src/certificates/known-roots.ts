@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { certificateFingerprint } from './keys.ts';
 import { pemToDer } from './pem.ts';
 

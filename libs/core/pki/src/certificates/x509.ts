@@ -17,7 +17,7 @@ import {
   cryptoProvider,
 } from '@peculiar/x509';
 import type { X509Certificate } from '@peculiar/x509';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { isP256, CsrError } from './keys.ts';
 import { BACKDATE_MS } from './verified-certificate.ts';
 

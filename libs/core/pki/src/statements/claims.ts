@@ -3,7 +3,8 @@ import { decodeDistributedPolicy, encodeDistributedPolicy, POLICY_LIMITS } from 
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
-import { BoundedMap, isName } from '@xylem/base';
+import { isName } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type {
   AccessToken,
   AddressStatement,

@@ -1,7 +1,7 @@
 import type { IdentityProblem } from '../certificates/identity.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { CertificatePurpose, VerifiedCertificate } from '../certificates/verified-certificate.ts';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 
 interface CacheEntry {
   readonly certificate: VerifiedCertificate;

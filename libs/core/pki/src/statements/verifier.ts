@@ -1,7 +1,8 @@
 import { verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
-import { BoundedMap, parseJson } from '@xylem/base';
+import { parseJson } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { CLAIM_SCHEMAS } from './claims.ts';
 import type { StatementTimes } from './claims.ts';
 import { verifyRegistryKey } from './registry-key.ts';

@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { findStrayCharacter, removeByteOrderMarks, isBlankYaml } from '@xylem/base/yaml-characters';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';

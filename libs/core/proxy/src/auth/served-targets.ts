@@ -1,4 +1,4 @@
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { findSharedAppHost, decodeAppsWithOptions, indexIdentityHeaders, listRuleApps } from '@xylem/policy';
 import type { Policy, WebApp } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';

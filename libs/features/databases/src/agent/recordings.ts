@@ -3,7 +3,7 @@
  * application that opens a connection per query. Once a user has opened many connections, further connections therefore
  * share a recording.
  */
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { createRecordingId, StatementWriter } from '@xylem/recordings';
 import type { Recorder, RecordingHeader } from '@xylem/recordings';
 import type { AgentRecordings } from '@xylem/recordings/agent';

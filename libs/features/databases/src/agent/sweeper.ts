@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
-import { BoundedMap, errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
+import { errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { Target } from '@xylem/base';
 import { evaluateGrant } from '@xylem/policy';
 import type { Policy, TargetAlias } from '@xylem/policy';

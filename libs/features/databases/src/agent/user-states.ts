@@ -1,7 +1,8 @@
 /** Looks up users at the registry. The signed policy is not enough: it has no user IDs, and its revocations expire. */
 import type { AskRegistry } from '@xylem/agent/trust/account-states';
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
-import { BoundedMap, errorMessage } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { withDeadline } from '@xylem/net';
 import { readAccountStates } from '@xylem/pki';
 import type { AccountState } from '@xylem/pki';

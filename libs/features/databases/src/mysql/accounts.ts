@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { assertRoomForDelegate } from '../delegates.ts';
 import { describeFailedLogin } from '../trial-account.ts';
 import { DatabaseError } from '../types.ts';

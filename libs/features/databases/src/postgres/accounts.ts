@@ -1,6 +1,6 @@
 /** Creates, enables and disables personal accounts. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import * as z from 'zod';
 import { assertRoomForDelegate } from '../delegates.ts';
 import { DatabaseError } from '../types.ts';

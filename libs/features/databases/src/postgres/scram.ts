@@ -2,7 +2,7 @@
 import { createHmac, hash, pbkdf2, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { X509Certificate } from 'node:crypto';
 import { promisify } from 'node:util';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 
 const MECHANISM = 'SCRAM-SHA-256';
 const ITERATIONS = 4096;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { resetSocket } from '@xylem/connection';
 import { isNameAddress } from '../protocol/addresses.ts';
 import { HELPER_TIMEOUT_MS, MAX_LISTED_NAMES, MAX_PORT_LISTENERS, sendMessage } from '../protocol/messages.ts';

@@ -1,6 +1,7 @@
 /** Sends the segments of the agent's recordings to whichever root proxy can store them. */
 import type { OpenTunnel } from '@xylem/agent/feature';
-import { BoundedMap, errorMessage } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { StatusError } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import { MAX_BATCH_BYTES, SegmentsRefusedError } from '../index.ts';

@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 import { status } from '@grpc/grpc-js';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import { StatusError } from '@xylem/grpc';
 import { recordingIdOf } from '../../view.ts';
 import type { RecordingFile } from '../../view.ts';

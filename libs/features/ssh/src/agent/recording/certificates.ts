@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { requestRecordedSshCertificate } from '@xylem/api';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap } from '@xylem/base/bounded-map';
 import type { EnrolmentAddress, TlsMaterial } from '@xylem/pki';
 import type { NodeCertificate } from '../../index.ts';
 
