@@ -46,7 +46,7 @@ test('every page is listed once, in the contents of the manual or of the interna
 
 test('every page that a message, a comment or a chart names exists', () => {
   for (const file of listFiles(ROOT).filter((name) => !/\.test\.ts$|\.png$/.test(name))) {
-    for (const [, page = '', anchor] of read(file).matchAll(/(?<![\w/])(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
+    for (const [, page = '', anchor] of read(file).matchAll(/(?<![\w/:])(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
       assert.ok(existsSync(join(ROOT, page)), `${file} names ${page}, which does not exist`);
       assert.ok(anchor === undefined || headings(page).map(toAnchor).includes(anchor), `${page} lacks #${anchor}`);
     }
