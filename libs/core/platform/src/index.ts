@@ -4,6 +4,7 @@
  */
 export { isSystemAdministrator } from './accounts.ts';
 export { systemStateDirectory, userConfigDirectory, userStateDirectory } from './directories.ts';
+export { diskProblem } from './disk.ts';
 export {
   canUseSymlinks,
   makeDirectory,

@@ -3,7 +3,6 @@
  * two backends: an etcd cluster (`etcd/`), and an embedded store (`embedded/`) that persists an in-memory MVCC core
  * (`mvcc/`) to SQLite. This package also owns snapshots, restores and migration from the embedded store to etcd.
  */
-export { diskProblem } from './disk.ts';
 export { restoreEmbeddedStore } from './embedded/restore.ts';
 export { openEmbeddedStore } from './embedded/store.ts';
 export type { EtcdTls } from './etcd/endpoints.ts';

@@ -2,15 +2,21 @@ import type { AgentConfig } from '@xylem/agent/config';
 import { describeVolatileIdentity } from '@xylem/agent/persistence';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import type { Finding } from '@xylem/client/terminal/finding';
+import { diskProblem } from '@xylem/platform';
 import { readUnsaved } from '../../shared/host/site-unsaved.ts';
 import { readFiles, confirmState, describeSwitch, describeLock } from '../../shared/host/site-state.ts';
 
-/** Checks that the agent's directory persists, and describes the switch and the lock. */
+/** Checks that the agent's directory is writable and persists, and describes the switch and the lock. */
 export async function diagnoseSite(config: AgentConfig): Promise<readonly Finding[]> {
-  const [warning, findings] = [describeVolatileIdentity(config), await diagnoseRestrictions(config)];
-  return warning === undefined
-    ? findings
-    : [{ state: 'warn', what: 'directory', text: escapeUnprintable(warning) }, ...findings];
+  const { dir } = config.identity;
+  const findings: Finding[] = [];
+  const [disk, volatile] = [diskProblem(dir), describeVolatileIdentity(config)];
+  if (disk !== undefined) {
+    const text = `the disk that holds ${dir} ${disk}, so the agent cannot save its certificates or the site's log; free space on that disk or repair it`;
+    findings.push({ state: 'warn', what: 'directory', text: escapeUnprintable(text) });
+  }
+  if (volatile !== undefined) findings.push({ state: 'warn', what: 'directory', text: escapeUnprintable(volatile) });
+  return [...findings, ...(await diagnoseRestrictions(config))];
 }
 
 /** Returns no finding for a site that is neither closed nor locked. */

@@ -4,6 +4,7 @@ import { isSea } from 'node:sea';
 import { errorMessage, isName } from '@xylem/base';
 import { isPrivateAddress, parseHostPort } from '@xylem/net';
 import { readIdentityMetadata } from '@xylem/pki';
+import { diskProblem } from '@xylem/platform';
 import { runService } from '@xylem/service';
 import { isCredentialProblem, formatCaPin } from '@xylem/api';
 import { withRegistry } from '@xylem/client/admin/admin-client';
@@ -77,6 +78,7 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
   const files = serverFiles(directory);
   if (flags.registrySocket !== undefined) return serve(files, flags, note);
   const { quiet = false, yes = false } = flags;
+  if (!quiet && hasUnit(directory)) requireWritableDisk(directory);
   const move = await planMove(files, flags, flags.force);
   const isNew = !existsSync(files.admin) && !hasStoreFile(files);
   const password = isNew ? await checkFirstUser(flags) : undefined;
@@ -103,6 +105,17 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
   await withProgress('starting the server', startUnit(unit));
   note(`${unitName(directory)} is running and will start at boot\n`);
   await instruct();
+}
+
+/** The installed service runs on an unwritable disk, but its configuration cannot be saved or rolled back there. */
+function requireWritableDisk(directory: string): void {
+  const [problem, name] = [diskProblem(directory), unitName(directory)];
+  if (problem === undefined) return;
+  const remedy = `free space on that disk or repair it, or start the server as it is with: systemctl start ${name}`;
+  throw new CommandError(
+    STATUS.failed,
+    `cannot update ${name}: the disk that holds ${directory} ${problem}; ${remedy}`,
+  );
 }
 
 function hasStoreFile({ directory }: ServerFiles): boolean {

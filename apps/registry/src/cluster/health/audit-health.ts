@@ -1,5 +1,5 @@
 import { dirname } from 'node:path';
-import { diskProblem } from '@xylem/store';
+import { diskProblem } from '@xylem/platform';
 import type { RegistrySettings } from '../../config.ts';
 import { describeShortLog } from './restorable-log.ts';
 

@@ -25,7 +25,7 @@ const ROOT_PROXY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
   ['clock', 'root-proxy-warning'],
   ['membership', 'root-proxy-warning'],
 ]);
-const CONSEQUENCE = '; logins, joins, renewals and revocations fail until this is fixed';
+const CONSEQUENCE = '; logins, joins and revocations fail until this is fixed';
 
 function listWarnings(warnings: access.Warnings | undefined): readonly access.HealthProblem[] {
   const { entries = [], audit } = warnings ?? {};

@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { diskProblem } from '../disk.ts';
+import { diskProblem } from '@xylem/platform';
 import type { StoreHealth, StoreMaintenance } from '../record-store.ts';
 import { DISK_REMEDY } from './engine.ts';
 import type { EmbeddedEngine } from './engine.ts';

@@ -3,7 +3,7 @@ import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
-import { diskProblem } from '../disk.ts';
+import { diskProblem } from '@xylem/platform';
 import {
   StoreFileInUseError,
   checkHeader,
