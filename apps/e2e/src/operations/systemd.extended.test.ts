@@ -1,18 +1,19 @@
 /** Runs the packaged and the generated units, with all their restrictions, under a real systemd in a container. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { findSystemd257, runUnderSystemd } from '@xylem/e2e-kit/systemd';
+import { findRelease, shippedReleaseCommand } from '@xylem/testkit';
 import { checkServerAccounts } from './server-accounts.ts';
 
 /** Serves a Unix socket that only one group may use, like Docker's. It replies with its own path. */
 const SOCKET_SERVER = `
 const { chmodSync, chownSync } = require('node:fs');
 const [path, group] = process.argv.slice(2);
-require('node:net').createServer((socket) => socket.end('reached ' + path + '\\n')).listen(path, () => {
+require('node:net').createServer((socket) => socket.on('error', () => {}).end('reached ' + path + '\\n')).listen(path, () => {
   chownSync(path, 0, Number(group));
   chmodSync(path, 0o660);
 });
@@ -21,7 +22,7 @@ require('node:net').createServer((socket) => socket.end('reached ' + path + '\\n
 const PRELUDE = `
 set -o pipefail
 retry() { for _ in $(seq 100); do "$@" && return; sleep 0.5; done; return 1; }
-pid() { systemctl show --value --property=MainPID "$1"; }
+pid() { systemctl show --value --property=MainPID "$@"; }
 serve() { mkdir -p "$(dirname "$1")"; test-node /out/socket.cjs "$1" "$2" & retry test -S "$1"; }
 groupadd --gid 4701 engine
 groupadd --gid 4702 rootless
@@ -112,11 +113,80 @@ step 'same acme' --acme me@example.org
 step 'private' --private 127.0.0.1
 `;
 
-async function run(t: TestContext, script: string): Promise<string> {
+/** Puts every service's data on a file system that can be made read-only. */
+const OWN_DISK = `
+for directory in /var/lib /var/tmp; do mount -t tmpfs -o mode=755,size=1g tmpfs $directory; done
+remount() { for directory in /var/lib /var/tmp; do mount -o remount,$1 $directory; done; }
+reach() { xylem connect engine.berlin:80 < /dev/null; }
+says() { "\${@:2}" > /run/said 2>&1 || true; cat /run/said; grep -q "$1" /run/said; }
+`;
+
+const INSTALLED = `
+(umask 077; echo 'a long password' > /run/password)
+xylem server --user root --password-file /run/password --address 127.0.0.1 --yes 2>&1 | tee /run/instructions
+xylem login --root 127.0.0.1:7200 --pin $(grep -om 1 'sha256:[0-9a-f]*' /run/instructions) --user root --password-file /run/password
+xylem tokens add --site berlin | xylem join --node engine=unix:/run/engine.sock --yes
+retry reach
+units='xylem-server xylem-leaf-agent'
+agent=/var/lib/xylem/leaf-agent
+admin() { xylem "$@"; }
+`;
+
+/** Starts the units on a read-only disk, and repairs the disk while they run. */
+const READ_ONLY = `
+systemctl stop $units
+remount ro
+systemctl start $units
+retry reach
+before=$(pid $units)
+retry says '^fail  store: .*store.db is read-only' admin doctor
+says 'read-only.*repair' admin tokens add --site oslo
+if [ -d /var/lib/xylem/server ]; then
+  says '^warn  directory: .*leaf-agent is read-only' xylem doctor --dir $agent
+  says 'cannot update xylem-server.service: .* is read-only.*systemctl start' xylem server
+fi
+logged=$(cat $agent/site.log | wc -l)
+
+remount rw
+retry admin tokens add --site oslo
+retry xylem doctor
+agent_writes() { reach && test $(cat $agent/site.log | wc -l) -gt $logged; }
+retry agent_writes
+test "$before" = "$(pid $units)"
+`;
+
+/** The file system is writable here, so the mount's flag is an administrator's decision. */
+const BOUND_READ_ONLY = `
+systemctl stop $units
+remount bind,ro
+systemctl start $units
+retry reach
+retry says '^fail  store: .*store.db is read-only' admin doctor
+`;
+
+const UPGRADED = `
+cp /usr/local/bin/xylem /run/current
+install /out/released /usr/local/bin/xylem
+${INSTALLED}
+install /run/current /usr/local/bin/xylem
+systemctl restart $units
+retry reach
+systemctl stop $units
+remount ro
+if systemctl start xylem-server; then exit 1; fi
+systemctl stop xylem-server
+remount rw
+xylem server
+xylem join --update-service
+retry reach
+`;
+
+async function run(t: TestContext, script: string, { tree = '/', released = '' } = {}): Promise<string> {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-units-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   writeFileSync(join(directory, 'socket.cjs'), SOCKET_SERVER);
-  const log = await runUnderSystemd(directory, `${PRELUDE}${script}\necho finished`);
+  if (released !== '') copyFileSync(released, join(directory, 'released'));
+  const log = await runUnderSystemd(directory, `${PRELUDE}${script}\necho finished`, tree);
   assert.ok(log.includes('\nfinished\n'), log.slice(-4_000));
   return log;
 }
@@ -147,3 +217,17 @@ test('xylem server restarts its unit exactly when the configuration changed', as
 });
 
 test('a server gets separate accounts under systemd 257', async (t) => checkServerAccounts(t, await findSystemd257()));
+
+test('installed units start on a read-only disk, and write again after its repair', async (t) => {
+  await run(t, OWN_DISK + INSTALLED + READ_ONLY + BOUND_READ_ONLY, { tree: await findSystemd257() });
+});
+
+test('the packaged units start on a read-only disk, and write again after its repair', async (t) => {
+  const names = "units='xylem-registry xylem-root-proxy xylem-leaf-agent' agent=/var/lib/xylem-leaf-agent";
+  await run(t, OWN_DISK + PACKAGED + names + READ_ONLY);
+});
+
+test('the units of 0.8 survive a read-only disk once they are rewritten', async (t) => {
+  const [released] = await shippedReleaseCommand(findRelease('0.8'));
+  await run(t, OWN_DISK + UPGRADED + READ_ONLY, { released });
+});

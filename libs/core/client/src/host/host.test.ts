@@ -9,6 +9,7 @@ import { portProblem, writeConfig } from './service-directory.ts';
 import { buildPortPrompt, readNodes, readPorts } from './nodes.ts';
 import { renderHandoverSocket } from './handover-unit.ts';
 import { renderUnitFile } from './systemd.ts';
+import { renderWritableMounts } from './writable-mounts.ts';
 
 const run = promisify(execFile);
 
@@ -61,6 +62,15 @@ test(
     assert.equal(stderr, '');
   },
 );
+
+test('the packaged units make their mounts writable as the generated ones do', () => {
+  for (const name of ['xylem-registry', 'xylem-root-proxy', 'xylem-leaf-agent']) {
+    const packaged = readFileSync(join(import.meta.dirname, `../../../../../deploy/systemd/${name}.service`), 'utf8');
+    assert.ok(packaged.includes(renderWritableMounts(`/var/lib/${name}`)), name);
+    // With Type=simple, the command could run before the sandbox exists.
+    assert.match(packaged, /^Type=exec$/m);
+  }
+});
 
 test('parses --node values and reports invalid ones', () => {
   assert.deepEqual(readNodes(['web=127.0.0.1:22', 'web:80=10.0.0.5:8080']), [

@@ -13,6 +13,7 @@ import { lastGoodPath, readLastGood, restoreFiles, saveLastGood } from './last-g
 import { selfCommand } from './self-command.ts';
 import { REGISTRY_SOCKET_FLAG, endIdMapping, renderServerProcesses } from './server-unit.ts';
 import { renderAllocatorSetting } from './allocator.ts';
+import { renderWritableMounts } from './writable-mounts.ts';
 
 export interface Unit {
   /** Arguments for `xylem`. */
@@ -340,6 +341,7 @@ ${handover.unit}
 [Service]
 Type=exec
 ${processes}
+${renderWritableMounts(directory)}
 StateDirectory=xylem/${basename(directory)}
 WorkingDirectory=${directory}
 UMask=0077
