@@ -145,9 +145,39 @@ describe('the console', () => {
       .getByRole('listitem')
       .filter({ hasText: /Loses\s*group:dba/ })
       .waitFor();
-    await press('Replace');
+    await press('Replace anyway');
     await page.getByRole('option', { name: /^Version 3, tester/ }).waitFor({ state: 'attached' });
     assert.match((await deployment.administer('policy', 'get')).out, /# mine\n$/);
+  });
+
+  test('a policy that was cut short is applied only on purpose', async (t) => {
+    const rules = Array.from(
+      { length: 12 },
+      (_, n) => `  - name: team${n}\n    allow: [group:dba]\n    sites: [berlin]\n    nodes: ['web:${8_000 + n}']\n`,
+    );
+    const file = join(sshd.directory, 'long.yaml');
+    writeFileSync(file, POLICY + rules.join(''));
+    await deployment.administer('policy', 'set', file);
+    const readActive = async (): Promise<string> => (await deployment.administer('policy', 'get')).out;
+    const desktop = page.viewportSize() ?? assert.fail('the page has no viewport');
+    t.after(() => page.setViewportSize(desktop));
+    await page.setViewportSize({ width: 390, height: 780 });
+    await page.goto(`${address}/administration/policy`);
+    await setText(POLICY + rules.slice(0, 3).join(''));
+    await press('Review changes');
+    const warning = await page.getByRole('dialog').getByRole('alert').innerText();
+    assert.match(warning, /9 rules and apps fewer.*truncated\. Check that its end is not missing/);
+    assert.doesNotMatch(warning, /--|xylem |allowShorter/);
+    const replace = page.getByRole('button', { name: 'Replace anyway' });
+    const [button, dialog] = [await replace.boundingBox(), await page.getByRole('dialog').boundingBox()];
+    assert.ok(button && dialog && button.y + button.height < dialog.y + dialog.height, 'the button needs no scrolling');
+    await press('Cancel');
+    assert.match(await readActive(), /team11/);
+
+    await press('Review changes');
+    await replace.click();
+    await page.getByRole('button', { name: 'Review changes', disabled: true }).waitFor();
+    assert.match(await readActive(), /'web:8002'\]\n$/);
   });
 
   test('creates, renames and deletes a folder', async () => {

@@ -103,7 +103,7 @@ describe('the web UI', () => {
     await sshd.dispose();
   });
 
-  const confirm = (verb: string): Promise<void> =>
+  const confirm = (verb: string | RegExp): Promise<void> =>
     page.getByRole('dialog').last().getByRole('button', { name: verb, exact: true }).click();
 
   test('signs in with a password and reports an incorrect one', async () => {
@@ -484,7 +484,7 @@ describe('the web UI', () => {
     await page.keyboard.insertText(POLICY.replace('apps: {', "apps: { notes.localhost: 'wiki.berlin:80',") + rule);
     await press('Review changes');
     await page.getByText('Version 1 stays in the history').waitFor();
-    await confirm('Replace');
+    await confirm(/^Replace/);
     await page.getByRole('option', { name: /^Version 2, tester/ }).waitFor({ state: 'attached' });
     await press('Check access');
     await page.getByText(/Rule not-carol denies/).waitFor();

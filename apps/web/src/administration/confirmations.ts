@@ -108,7 +108,7 @@ export function userChangeConfirmation(
 export function policyChangeConfirmation(activeVersion: bigint, warnings: readonly string[]): Confirmation {
   return {
     title: 'Replace the active policy?',
-    verb: 'Replace',
+    verb: warnings.length > 0 ? 'Replace anyway' : 'Replace',
     warning: warnings.length > 0 ? warnings.join('\n') : undefined,
     consequences: [
       'The new policy applies to all users immediately. Open connections that it denies may be closed.',

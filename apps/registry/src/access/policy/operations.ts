@@ -58,7 +58,9 @@ export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
       const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
       if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
       const response = outcomeToWire(outcome);
-      return shrinkage === undefined ? response : { ...response, warnings: [shrinkage, ...response.warnings] };
+      if (shrinkage === undefined) return response;
+      const warning = `${shrinkage}; check that its end is not missing, and go on only if you mean to remove that many`;
+      return { ...response, warnings: [warning, ...response.warnings] };
     },
   }),
   operation(AdminService.editPolicy, {
