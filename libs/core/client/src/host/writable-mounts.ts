@@ -11,7 +11,7 @@
 export function renderWritableMounts(directory: string): string {
   const mounts = `^${directory.replace('/var/lib/', '/var/lib/(private/)?')}(/p1)? ro(,|$$)`;
   const processes = 'grep -ls "/%n$$" /proc/[0-9]*/cgroup | cut -d/ -f3 | grep -vx $$$$';
-  const remount = `findmnt -N $$pid -rno TARGET,FS-OPTIONS 2>/dev/null | grep -E "${mounts}" | cut -d" " -f1 | xargs -rn1 mount -nN $$pid -o remount,bind,rw`;
+  const remount = `findmnt -N $$pid -rno TARGET,FS-OPTIONS 2>/dev/null | grep -E "${mounts}" | cut -d" " -f1 | xargs -rn1 mount -inN $$pid -o remount,bind,rw`;
   // A process with threads, such as the one that jemalloc starts, cannot enter another mount namespace.
   return `# After a start on a read-only disk, the sandbox's mounts would stay read-only when the disk is repaired.
 ExecStartPost=-+/bin/sh -c 'unset LD_PRELOAD; [ -w ${directory} ] || for pid in $$(${processes}); do ${remount}; done'`;
