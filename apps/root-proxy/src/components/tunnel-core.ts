@@ -62,8 +62,8 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
   authorizer.overview.listAgentOffers = (leaf) => tunnelServer.inventory.listOffers(leaf);
-  tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
   tunnelServer.on('opened', ({ hello }) => {
+    dials.rememberLeaves([hello.leaf]);
     const detail = describeUnsupportedAgent(hello);
     if (detail !== undefined) recorder.agentUnsupported(detail);
   });
@@ -83,12 +83,11 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   );
   const hasBucket = context.storage !== undefined;
   const everyProxy = new EveryProxy({ peers, runner, link, callRegistry: (...call) => roster.callRegistry(...call) });
-  const addresses = config.registries;
   const roster: ClusterRoster = new ClusterRoster({
     proxy,
     domain,
     tls,
-    addresses,
+    addresses: config.registries,
     hasBucket,
     link,
     peers: everyProxy,

@@ -30,7 +30,7 @@ export async function fetchOwners(
 
 /** Whether the user is an auditor but not an administrator, and therefore has read-only access. */
 export function isAuditor(): boolean {
-  return session.value?.isAdmin === false && session.value.mayAudit === true;
+  return session.value?.isAdmin === false && session.value.mayAudit;
 }
 
 /** Explains that `xylem apply` manages a resource. `children` starts the advice, as in "To change the policy,". */

@@ -70,7 +70,7 @@ export function summarizeUpgrades(agents: readonly upgrade.ConnectedAgent[], ser
   const byVersion = Map.groupBy(agents, ({ version }) => version);
   const versions = Array.from(byVersion, ([version, list]) => [version, list.length] as const);
   versions.sort(([a], [b]) => compareVersions(b, a));
-  const [[newest = ''] = []] = versions;
+  const newest = versions[0]?.[0] ?? '';
   const target = compareVersions(newest, serverVersion) > 0 ? newest : serverVersion;
   const machines = agents.map((each) => describeAgent(each, target));
   machines.sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state) || ORDER.compare(a.leaf, b.leaf));

@@ -37,37 +37,7 @@ function view(flag: string, description: string, ...conflicts: string[]): Option
 export function addMachinesCommand(program: Command, terminal: Terminal): void {
   const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
   machines.addHelpText('after', HELP_FOOTER);
-  withAdminOptions(machines.command('ls [site[/agent]...]'))
-    .description('list machines and waiting devices; shows their state, version, nodes and labels')
-    .option(...LABEL_OPTION, append)
-    .option('--pending', 'list only the devices that are waiting for approval')
-    .addOption(
-      view('--devices', 'list instead every device that has presented a fleet token or asked to return', 'label'),
-    )
-    .addOption(
-      view(
-        '--all-labels',
-        'list instead the labels of sites and nodes, also where no machine is left',
-        'pending',
-        'devices',
-      ),
-    )
-    .addOption(
-      view('--upgrades', 'list instead whether each agent accepts remote upgrades', 'pending', 'devices', 'allLabels'),
-    )
-    .option(...JSON_OPTION)
-    .action((names: readonly string[], flags: ViewFlags, self: Command) => {
-      if (flags.upgrades === true) return listAgents(names, self, terminal);
-      if (flags.allLabels === true)
-        return listLabels(
-          names.map((name) => parseMachineName(name).leaf),
-          self,
-          terminal,
-        );
-      if (flags.devices !== true) return listMachines(names, self, terminal);
-      if (names.length > 0) self.error('error: --devices takes no names; to see one device: xylem machines show ID');
-      return listDevices(self, terminal);
-    });
+  addListCommand(machines, terminal);
   withAdminOptions(machines.command('show <machine>'))
     .description('describe one machine; give site/agent, a site that has one machine, or a device ID')
     .option(...JSON_OPTION)
@@ -107,4 +77,38 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
   addDevicesCommands(hidden('devices'), terminal);
   addAgentsCommands(hidden('agents'), terminal);
   addLabelsCommands(hidden('labels'), terminal);
+}
+
+function addListCommand(machines: Command, terminal: Terminal): void {
+  withAdminOptions(machines.command('ls [site[/agent]...]'))
+    .description('list machines and waiting devices; shows their state, version, nodes and labels')
+    .option(...LABEL_OPTION, append)
+    .option('--pending', 'list only the devices that are waiting for approval')
+    .addOption(
+      view('--devices', 'list instead every device that has presented a fleet token or asked to return', 'label'),
+    )
+    .addOption(
+      view(
+        '--all-labels',
+        'list instead the labels of sites and nodes, also where no machine is left',
+        'pending',
+        'devices',
+      ),
+    )
+    .addOption(
+      view('--upgrades', 'list instead whether each agent accepts remote upgrades', 'pending', 'devices', 'allLabels'),
+    )
+    .option(...JSON_OPTION)
+    .action((names: readonly string[], flags: ViewFlags, self: Command) => {
+      if (flags.upgrades === true) return listAgents(names, self, terminal);
+      if (flags.allLabels === true)
+        return listLabels(
+          names.map((name) => parseMachineName(name).leaf),
+          self,
+          terminal,
+        );
+      if (flags.devices !== true) return listMachines(names, self, terminal);
+      if (names.length > 0) self.error('error: --devices takes no names; to see one device: xylem machines show ID');
+      return listDevices(self, terminal);
+    });
 }

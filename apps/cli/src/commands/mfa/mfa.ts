@@ -68,7 +68,7 @@ export function addMfaCommands(program: Command, terminal: Terminal): void {
     .option('--password-file <file>', PASSWORD_FILE_HELP)
     .action(async (flags: MfaFlags, self: Command) => {
       const account = await change(self, 'remove-totp', flags);
-      const mustEnrol = account.mfa?.isRequired === true && account.passkeys.length === 0;
+      const mustEnrol = account.mfa.isRequired && account.passkeys.length === 0;
       note(
         `authenticator app removed, with your recovery codes${mustEnrol ? '; you must set up a new one at your next login' : ''}\n`,
       );

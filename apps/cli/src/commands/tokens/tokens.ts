@@ -1,7 +1,8 @@
 import { escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
-import { admin, AdminService } from '@xylem/wire/admin';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';

@@ -56,7 +56,7 @@ async function chooseKeepPublications(command: Command, name: string, terminal: 
   const answer = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
     channel.unary(AdminService.checkUserChange, { name, deactivate: false, groups: [] }, deadlineMs),
   );
-  if (answer.canKeepPublications !== true) throw outdatedServerError('nothing was changed');
+  if (!answer.canKeepPublications) throw outdatedServerError('nothing was changed');
   if (keepPublications === true || answer.publications.length === 0) return keepPublications === true;
   terminal.note(`${escapeUnprintable(`${name} has published: ${answer.publications.join('; ')}`)}\n`);
   const question = 'remove these for good, because a credential may have been stolen?';

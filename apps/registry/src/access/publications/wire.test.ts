@@ -26,8 +26,8 @@ test('a root proxy gets each restricted publication and key in the list for its 
     ['guest'],
   );
   assert.deepEqual(
-    [...encoded.keyedHosts, ...encoded.appKeys].flatMap(({ keys, pathKeys = [] }) =>
-      [...keys, ...pathKeys].map(({ name }) => name),
+    [...encoded.keyedHosts, ...encoded.appKeys].flatMap(({ keys, pathKeys }) =>
+      [...keys, ...(pathKeys ?? [])].map(({ name }) => name),
     ),
     ['guest', 'hook', 'link'],
   );

@@ -86,7 +86,7 @@ async function openBench(t: TestContext) {
 }
 
 test('A185: one request covers several nodes, labels or a rule, and never more than the rules allow', async (t) => {
-  const { store, events, active, requests, label, setPolicy, ask, reachable, decide } = await openBench(t);
+  const { events, active, requests, label, setPolicy, ask, reachable, decide } = await openBench(t);
 
   await t.test('each node keeps the conditions of its own rule', async () => {
     const [request, ...others] = await ask({ targets: ['web.b', 'web.a', 'cache.a', 'WEB.a'] });

@@ -233,7 +233,7 @@ async function accountToWire(services: Services, record: UserRecord): Promise<wi
     passkeyIds: passkeys.map(({ id }) => id),
     recoveryCodesLeft: mfa?.recoveryCodesLeft ?? 0,
     hasTotp: (mfa?.totpAddedAtMs ?? 0) > 0,
-    isMfaRequired: mfa?.isRequired === true,
+    isMfaRequired: mfa.isRequired,
   };
   const isAuditor = services.activePolicy.mayAudit(record.name) && !account.isAdmin;
   return { account: { ...account, sshAccounts, moreSshAccounts, isAuditor, ...factors } };

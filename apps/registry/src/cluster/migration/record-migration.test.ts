@@ -84,14 +84,14 @@ test('old records are converted, and leave nothing for a second run', async (t) 
   await start();
   await completion(store);
   const all = new Map((await store.list(AUTHORITY_PREFIX, String)).map(({ key, record }) => [key, record ?? '']));
-  const isEphemeral = (leaf: string) => isRemovedEphemeralDevice(decodeIdentity(all.get(identityKey(agent(leaf))))!);
+  const isEphemeral = (leaf: string) => isRemovedEphemeralDevice(decodeIdentity(all.get(identityKey(agent(leaf)))));
   assert.deepEqual(['ephemeral', 'stolen'].map(isEphemeral), [true, false]);
-  const wasStopped = (leaf: string) => decodeInventoryEntry(all.get(inventoryKey(agent(leaf))))!.presence?.wasStopped;
+  const wasStopped = (leaf: string) => decodeInventoryEntry(all.get(inventoryKey(agent(leaf))))?.presence?.wasStopped;
   assert.deepEqual(['stopped', 'lost'].map(wasStopped), [true, undefined]);
   const limits = decodeAcmeFailures(all.get(ACME_KEYS.backoff))?.map(({ isRateLimited }) => isRateLimited);
   assert.deepEqual(limits, [true, true, undefined, false]);
   for (const name of ['user/carol', agent('stolen')])
-    assert.ok(decodeRevocation(all.get(revocationKey(name)))!.untilMs! > Date.now(), name);
+    assert.ok(decodeRevocation(all.get(revocationKey(name)))?.untilMs > Date.now(), name);
   assert.deepEqual(errors, []);
 });
 

@@ -100,7 +100,7 @@ test("an agent's version is written only when it changes, and outlasts reports t
   ]) {
     const written = [];
     const commit = async ({ steps }) => written.push(...steps.map(({ value }) => JSON.parse(value).software));
-    const agent = { leaf: 'a', agent: 'a1', nodes: [], absentMs: 0n, detail: '', ...report };
+    const agent = { leaf: 'a', agent: 'a1', nodes: [], absentMs: 0n, detail: '', ...(report as object) };
     await new RegistryInventory({ mirror, commit }).report('p1', [agent]);
     assert.deepEqual(written, expected);
   }

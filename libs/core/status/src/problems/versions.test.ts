@@ -21,7 +21,7 @@ for (const [name, servers, online, offline, expected] of [
     [`fail ${OLD}: on/0`, 'warn older than 0.9.0: on/1'],
   ],
 ])
-  test(`agents are compared with the server: ${name}`, async () => {
+  test(`agents are compared with the server: ${name as string}`, async () => {
     const status = access.GetStatusResponse.fromPartial({
       proxies: servers.map((version) => ({ answered: true, version, tunnels: [{ leaf: 'on', agent: '0' }] })),
       absent: offline.map((version, index) => ({ leaf: 'off', agent: `${index}`, version })),

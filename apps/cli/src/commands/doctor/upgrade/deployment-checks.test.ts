@@ -81,4 +81,4 @@ for (const [name, facts, ...expected] of [
     'warn retention: p1',
   ],
 ])
-  test(`the check before an upgrade, with ${name}`, () => assert.deepEqual(check(facts), expected));
+  test(`the check before an upgrade, with ${name as string}`, () => assert.deepEqual(check(facts), expected));
