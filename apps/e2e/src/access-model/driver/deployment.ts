@@ -428,6 +428,8 @@ export class ModelDeployment {
       const seen = await this.connectThroughProxy(`canary.${site}:${port}`, this.people.session(KEEPER).token);
       // The agent applies its owner's conditions only to what the policy has granted.
       if (seen.kind === 'refused' && seen.why.includes('by its owner')) return true;
+      // Likewise, the root proxy refuses an old agent only after the policy has allowed the dial.
+      if (seen.kind === 'refused' && seen.why.includes('is older than')) return true;
       if (seen.kind !== 'allowed') throw new Error(JSON.stringify(seen));
       seen.channel?.close();
       return true;

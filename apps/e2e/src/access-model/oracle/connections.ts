@@ -169,9 +169,11 @@ function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection)
 }
 
 /** "The support window" in docs/reference/compatibility.md. */
-function isServedByAgent(state: State, user: User, { path, target }: Connection): Verdict {
+function isServedByAgent(state: State, user: User, { path, target, channel }: Connection): Verdict {
   if (!state.hasOldAgent || HOSTS[hostOf(target)].site !== 'berlin') return true;
-  return PATHS[path].by !== 'anyone' && !isWebApp(path) && user.scope === undefined && isAdministrator(state, user);
+  const { by, isCliSsh, isRelayedShell } = PATHS[path];
+  const isSsh = (isCliSsh ?? isRelayedShell ?? false) || dialledFor(target, channel).endsWith(':ssh');
+  return isSsh && by !== 'anyone' && user.scope === undefined && isAdministrator(state, user);
 }
 
 /** Whether the policy, the site's owner and the agent's release allow the connection. */
