@@ -12,6 +12,8 @@ import { jsonFields } from './json-fields.ts';
 import { CompatibilityDeployment } from './site.ts';
 
 const DENIED = 77;
+/** Fields of the latest release whose removal the changelog announces. */
+const REMOVED_FIELDS = /^status: (?:\.stamp\.|.*\.(?:dials|wastedDials)\b)/;
 /** Also protects the fields that were added since the last release. */
 const SNAPSHOT_FIELDS = readFileSync(
   new URL('../../../../tools/compatibility/json-fields.txt', import.meta.url),
@@ -227,7 +229,7 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     if (comparesFields) {
       const fields = new Set(await jsonFields(site));
       assert.deepEqual(
-        [...releasedFields, ...SNAPSHOT_FIELDS].filter((field) => !fields.has(field)),
+        [...releasedFields, ...SNAPSHOT_FIELDS].filter((field) => !fields.has(field) && !REMOVED_FIELDS.test(field)),
         [],
         'JSON fields were lost',
       );
