@@ -94,10 +94,10 @@ test('a rolling upgrade from 0.8 and a rollback fail no dial and change no decis
     const url = `http://${/127\.0\.0\.1:\d+/.exec(String(await once(forward.stdout, 'data')))?.[0]}`;
     const failures: string[] = [];
     let [count, step, isLoaded] = [0, '', true];
-    // A stopping root proxy of the release resets connections whose request has not arrived, so the client repeats it.
+    // The kernel resets the connections that are queued when a root proxy closes its port, so the client tries again.
     const openPhotos = (user: string): Promise<number> =>
       fixture.openApp(user, 'photos.apps.test').catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== 'ECONNRESET' || !PROXIES.includes(step) || program === released) throw error;
+        if (error.code !== 'ECONNRESET' || !PROXIES.includes(step)) throw error;
         return fixture.openApp(user, 'photos.apps.test');
       });
     const dials = {
