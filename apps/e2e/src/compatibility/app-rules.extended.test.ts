@@ -41,9 +41,11 @@ for (const release of AGENT_RELEASES)
     deployment.program = xylemCommand();
     const wait = { timeoutMs: LONG_WAIT_MS, intervalMs: 500, retryErrors: true };
     const connectAll = () => nodes.map(({ name }) => openConnect(root, `${name}.old:80`));
-    const openAll = async () => (await Promise.all(connectAll())).map((socket) => text(socket).catch(String));
-    const assertClosed = async (ends) => {
-      await Promise.all(ends);
+    // Read each socket at once, because it is reset later also if the other attempt has failed.
+    const openAll = () =>
+      Promise.all(connectAll().map(async (attempt) => ({ end: text(await attempt).catch(String) })));
+    const assertClosed = async (opened) => {
+      await Promise.all(opened.map(({ end }) => end));
       await Promise.all(connectAll().map((attempt) => assert.rejects(attempt, /403/)));
     };
     const before = await eventually(openAll, wait);
