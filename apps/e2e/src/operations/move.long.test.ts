@@ -81,7 +81,7 @@ test('machines and logins follow a server to another port', async (t) => {
     machine.program = xylemCommand();
     await restart(...remedy.split(' '));
     await machine.waitUntilReachable('fixed');
-    await untilListed(/have not followed:[^]*fixed: uses port/);
+    await untilListed(new RegExp(`have not followed:[^]*fixed: uses ${first}`));
   });
 
   await t.test('release 0.8 serves both ports after a rollback', async () => {

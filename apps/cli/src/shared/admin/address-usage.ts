@@ -45,7 +45,7 @@ export function findLagging(usage: AddressUsage): access.KnownAgent[] {
   const isUnaware = ({ root }: access.KnownAgent): boolean =>
     current.length > 1 && !current.every((address) => root?.known.includes(address));
   const usesReopenedPort = ({ root }: access.KnownAgent): boolean =>
-    root?.inUse === '' &&
+    root !== undefined &&
     usage.retired.map(portOf).includes(root.acceptedPort) &&
     !current.map(portOf).includes(root.acceptedPort);
   return agents.filter((agent) => dependents.has(agent) || isUnaware(agent) || usesReopenedPort(agent));
