@@ -59,6 +59,9 @@ upgrade() {
   install /usr/local/bin/current xylem-linux-x64
   ${UPGRADE}
   xylem server
+  # Here the current xylem is a wrapper, so the new unit names the program behind it.
+  sed -i -E 's,"?/usr/local/bin/xylem-program"?( "?/[^ ]*[.][jt]s"?)?,/usr/local/bin/xylem,g' /etc/systemd/system/xylem-server.service
+  systemctl daemon-reload
   systemctl restart xylem-leaf-agent
   retry current ssh web.berlin true
 }
@@ -126,7 +129,8 @@ report
 test(`the rollback steps list exactly the configuration keys that ${RELEASE.name} lacks`, () => {
   const page = 'docs/reference/configuration.md';
   const released = execFileSync('git', ['show', `${RELEASE.ref}:${page}`], { cwd: REPOSITORY });
-  const known = new Set(listKeys(released.toString()));
+  // That release describes the keys of an external CA on another page.
+  const known = new Set([...listKeys(released.toString()), 'tls.ca', 'tls.cert', 'tls.key']);
   const current = new Set(listKeys(readFileSync(join(REPOSITORY, page), 'utf8')));
   assert.deepEqual(new Set(UNKNOWN_KEYS), current.difference(known));
 });

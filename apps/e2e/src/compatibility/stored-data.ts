@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { freeAddress, readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Release } from '@xylem/testkit';
 import { SERVER_RELEASES } from '@xylem/e2e-kit/supported-releases';
 import { xylemCommand } from '@xylem/harness';
@@ -234,7 +235,22 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
         'JSON fields were lost',
       );
     }
-    await site.xylem(site.joinAgent('t1'), token);
+    if (release.format === 1) {
+      // A token of 0.1 lacks the role that `xylem join` needs, so only the service itself accepts it.
+      site.write('t1.token', token);
+      const own = [
+        '--leaf',
+        'tokyo',
+        '--agent',
+        't1',
+        '--identity-dir',
+        site.path('t1'),
+        '--ops-listen',
+        '127.0.0.1:0',
+      ];
+      site.spawn('leaf-agent', [...own, '--identity-token-file', site.path('t1.token')]);
+      await eventually(() => site.xylem(['status']), /t1/);
+    } else await site.xylem(site.joinAgent('t1'), token);
     if (release.name === '0.6' && etcd !== undefined) await checkHttp2IsOptional(site);
     await site.stop();
     assert.ok(readFileSync(site.path('registry.audit'), 'utf8').startsWith(auditBefore));

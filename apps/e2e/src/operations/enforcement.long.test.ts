@@ -43,7 +43,6 @@ test('revocations on a real etcd', async (t) => {
     const other = await deployment.startProxy('p2');
     const login = ['--root', other.addresses.public, '--identity-dir', deployment.adminDir];
     await eventually(() => run('doctor', ...login), /warn +confirmation: .*root proxy p1 /, LONG_WAIT);
-    // The doctor of 0.5 fails on any problem that it does not know.
     const [ca, cert, key] = ['ca', 'cert', 'key'].map((name) => join(deployment.adminDir, `${name}.pem`));
     const tls = fileTlsSource({ ca, cert, key });
     const channel = new GrpcChannel({ address: other.addresses.public, tls, serverName: DOMAIN });

@@ -73,7 +73,7 @@ retry systemctl is-failed xylem-server
 echo "result: status $(show ExecMainStatus)"
 
 systemctl stop xylem-server
-rm -r $(realpath $dir) $dir
+rm -r $dir
 xylem server --user root --address 127.0.0.1 --yes
 assert_owner
 echo result: installed anew
