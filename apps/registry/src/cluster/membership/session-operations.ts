@@ -49,6 +49,7 @@ async function serveSession(stream: SessionStream, identity: SessionIdentity, se
   try {
     for await (const message of stream) {
       if (message.kind?.$case === 'confirmed') port.confirmed(message.kind.value);
+      if (message.kind?.$case === 'leave') port.leaving();
       const request = requestFromWire(message);
       // Ignore unknown messages, which newer root proxies may send.
       if (request === undefined) continue;
@@ -106,8 +107,6 @@ class StreamPort implements SessionTransport {
     }
     if (message.type === 'refused' && message.code === 'duplicate-id' && this.#identity.kind === 'proxy')
       this.#deps.confirmations.refusedClone(this.#identity.proxy, this.#stream.peer.address);
-    if (message.type === 'left' && this.#confirming !== undefined)
-      this.#deps.confirmations.detach(this.#confirming, true);
     if (!flowing && !this.#stalled) {
       this.#stalled = true;
       void this.#stream.drained().then(() => {
@@ -160,6 +159,11 @@ class StreamPort implements SessionTransport {
   close(reason: CloseReason, detail: string): void {
     this.ended();
     close(this.#stream, reason, detail);
+  }
+
+  /** The root proxy has closed its connections. It exits even if a slow store delays the answer. */
+  leaving(): void {
+    if (this.#confirming !== undefined) this.#deps.confirmations.detach(this.#confirming, true);
   }
 
   ended(): void {
