@@ -63,6 +63,7 @@ async function administer(
     activePolicy,
     policies,
     joinTokens: tokens,
+    store: { mirror: { range: () => [] } },
     callers: { refusal: () => undefined, issuerRefusal: () => undefined },
     siteProxies: { findSite: () => undefined },
     audit: { record: () => undefined },
