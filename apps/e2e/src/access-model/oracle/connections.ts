@@ -172,8 +172,8 @@ function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection)
 function isServedByAgent(state: State, user: User, { path, target, channel }: Connection): Verdict {
   if (!state.hasOldAgent || HOSTS[hostOf(target)].site !== 'berlin') return true;
   const { by, isCliSsh, isRelayedShell } = PATHS[path];
-  const isSsh = (isCliSsh ?? isRelayedShell ?? false) || dialledFor(target, channel).endsWith(':ssh');
-  return isSsh && by !== 'anyone' && user.scope === undefined && isAdministrator(state, user);
+  const opensSsh = (isCliSsh ?? isRelayedShell ?? false) || dialledFor(target, channel).endsWith(':ssh');
+  return opensSsh && by !== 'anyone' && user.scope === undefined && isAdministrator(state, user);
 }
 
 /** Whether the policy, the site's owner and the agent's release allow the connection. */
