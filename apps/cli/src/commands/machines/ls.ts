@@ -19,7 +19,7 @@ import { adminFlags } from '@xylem/client/options/common';
 import { fetchSiteAgents, fetchDevices } from '../../shared/admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../shared/admin/site-labels.ts';
 import { formatTable } from '../../shared/output/table.ts';
-import { resolveAccess } from '../../shared/admin/fleet-access.ts';
+import { NoRootAddressError, resolveAccess } from '../../shared/admin/fleet-access.ts';
 import type { FleetAccess } from '../../shared/admin/fleet-access.ts';
 import { filterAgents, findOnlySite, formatAgentName } from './selection.ts';
 import { createRolloutClient } from './upgrade.ts';
@@ -110,7 +110,8 @@ export async function askRootProxy<T>(
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     terminal.note(`warning: ${missing} are not shown: ${error.message}\n`);
-    markPartial();
+    // The registry lists every machine, and nothing suggests that its root proxies have stopped reporting to it.
+    if (!(error instanceof NoRootAddressError)) markPartial();
     return undefined;
   }
 }

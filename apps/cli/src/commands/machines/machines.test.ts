@@ -178,6 +178,27 @@ describe('xylem machines', () => {
     }
   });
 
+  it('lists every machine on a registry that knows no root proxy, but cannot show one whole', async () => {
+    const files = ['root-proxy.yaml', 'registry.yaml'].map((name) => join(directory, 'server', name));
+    const originals = files.map((file) => readFileSync(file, 'utf8'));
+    for (const [index, file] of files.entries())
+      writeFileSync(file, originals[index].replace(index === 0 ? /^listen:/m : /^root:/m, 'unused:'));
+    try {
+      for (const [expected, ...args] of [
+        [0, 'machines', 'ls'],
+        [0, 'sites', 'ls'],
+        [69, 'machines', 'show', 'berlin'],
+      ]) {
+        const { status, out, err } = await run(...args);
+        assert.equal(status, expected, err);
+        assert.match(out, /berlin/);
+        assert.match(err, /contains no root proxy address; add --root/);
+      }
+    } finally {
+      for (const [index, file] of files.entries()) writeFileSync(file, originals[index]);
+    }
+  });
+
   it('sets and removes labels of sites and nodes', async () => {
     const changed = await json('label', 'berlin/a1', 'ring=canary', '--remove', 'env');
     assert.deepEqual(changed, { site: 'berlin', node: null, labels: { ring: 'canary' }, changed: true });

@@ -11,6 +11,7 @@ import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
+import { markPartial } from '@xylem/client/terminal/partial';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags } from '@xylem/client/options/common';
 import { fetchAgents, fetchIdentities, fetchDevices } from '../../shared/admin/admin-lists.ts';
@@ -173,6 +174,7 @@ export async function showMachine(text: string, command: Command, terminal: Term
         ),
       ]),
     )) ?? [];
+  if (live === undefined) markPartial();
   const details = {
     known,
     site: labels.get(leaf) ?? emptySiteLabels(leaf),

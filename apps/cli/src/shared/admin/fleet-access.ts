@@ -12,13 +12,18 @@ export interface FleetAccess {
   readonly root: ClientConfig;
 }
 
+export class NoRootAddressError extends CommandError {
+  constructor() {
+    super(STATUS.usage, "this registry's configuration contains no root proxy address; add --root");
+  }
+}
+
 export function resolveAccess(admin: AdminFlags): FleetAccess {
   const { adminDir, tls } = openAdminRoute(admin);
   tls.close();
   if (adminDir === undefined) return { admin, root: loadClientConfig(admin) };
   const { config } = describeServer(dirname(adminDir), admin.root);
-  if (config === undefined)
-    throw new CommandError(STATUS.usage, "this registry's configuration contains no root proxy address; add --root");
+  if (config === undefined) throw new NoRootAddressError();
   const root = { ...config, identityDir: adminDir, domain: admin.domain ?? config.domain };
   return { admin: { ...admin, adminDir }, root };
 }
