@@ -118,7 +118,8 @@ async function restore(cluster) {
   await cluster.run(`helm uninstall xylem; kubectl delete pvc --selector app.kubernetes.io/instance=xylem
     ${readBlocks('Install the root cluster')[0].trim()} --set registry.maintenance=true`);
   await cluster.assignLoadBalancer('xylem');
-  await cluster.run(commands.replace('--force', '--force --no-replay'));
+  // Without a log, the restore leaves entries undecided, and says so with its status.
+  await cluster.run(commands.replace('--force -', '--force --no-replay - && exit 1 || test $? = 69'));
   await cluster.awaitRollout('xylem-registry', 'xylem-root');
   const request = `printf 'GET / HTTP/1.0\\r\\n\\r\\n' | ${XA} connect grafana.berlin:80`;
   assert.match(await eventually('the agents return to new volumes', () => cluster.run(request), PATIENTLY), /hello/);
