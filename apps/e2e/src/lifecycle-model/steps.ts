@@ -34,6 +34,7 @@ export const OPENINGS: Readonly<Record<string, string>> = {
   'rolled-back-store':
     'join, join, snapshot-store, revoke-rule, disable-user, remove m2, roll-back-store, check-unaided, ' +
     'roll-back-store 3, check-unaided',
+  'revoked-name': 'join, join, remove m2, snapshot-store, reuse-name m2, check, roll-back-store, check-unaided',
   'lost-store':
     'join, daily-backup, snapshot-store, revoke-rule, disable-user, roll-back-store, lose-store, check-unaided',
   rotation: 'join, rotate-ca, rotate-ca, rotate-ca, check',

@@ -1,6 +1,6 @@
 /** Events that take the store back to an earlier state, and the withdrawals that must outlast them. */
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, globSync, rmSync } from 'node:fs';
+import { copyFileSync, globSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { eventually } from '@xylem/testkit/eventually';
 import { Computer } from './computer.ts';
@@ -79,8 +79,22 @@ async function loseStore(world: World): Promise<void> {
   world.hasSnapshot = false;
   // A CA rotation after the backup is undecided.
   const flags = [...world.restoreFlags, ...(world.caStepsSinceBackup > 0 ? ['--allow-partial'] : [])];
-  await world.onServer(['restore', '--force', '--dir', world.server.dir, ...flags, backupFile(world)]);
+  const report = await world.onServer(['restore', '--force', '--dir', world.server.dir, ...flags, backupFile(world)]);
+  noteRevokedSuccessors(world, report);
   await world.restartServer('--address', world.address);
+}
+
+/**
+ * A log grants nothing, so a name that the older store has revoked stays revoked. A machine that has taken such a name
+ * counts as removed, provided that the report tells the operator to let it join again.
+ */
+function noteRevokedSuccessors({ machines }: World, report: string): void {
+  for (const machine of machines) {
+    const { site } = machine;
+    const isSuccessor = machines.some((each) => each !== machine && each.site === site);
+    if (isSuccessor && report.includes(`leaf/${site}/agent/${site} is revoked in the backup, and joined again`))
+      machine.isRemoved = true;
+  }
 }
 
 /** Copies the store as a snapshot of the disk would, while the server runs. */
@@ -96,7 +110,10 @@ function takeSnapshot(world: World): void {
 async function rollBack(world: World): Promise<void> {
   await deleteStore(world);
   execFileSync('tar', ['-xf', join(world.server.home, 'snapshot')], { cwd: world.server.dir });
+  const readLog = (): string => readFileSync(join(world.server.home, 'log'), 'utf8');
+  const { length } = readLog();
   await world.restartServer();
+  noteRevokedSuccessors(world, readLog().slice(length));
 }
 
 async function deleteStore({ server }: World): Promise<void> {

@@ -259,7 +259,7 @@ export class RollbackDetector {
     const problem = `the store was rolled back to ${state}, so logins and changes are refused`;
     if (this.#mustStop(rollback)) return `${problem}; ${ROLLBACK_REMEDY}`;
     if (this.#isReplaying())
-      return `${problem} while the registry replays its audit log; if ${EVENT.storeReplayed} follows, nothing needs to be done`;
+      return `${problem} while the registry replays its audit log; if ${EVENT.storeReplayed} follows, only repeat the changes that ${EVENT.storeChangeLost} names`;
     const { admins = [], doubts = [], isShared } = this.#hold ?? {};
     const exception = admins.length === 0 ? '' : `, except for the logins of ${admins.join(', ')}`;
     const remedy = isShared === false ? 'run xylem restore --accept-rollback --online' : ROLLBACK_REMEDY;

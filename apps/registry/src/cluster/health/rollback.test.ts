@@ -141,7 +141,10 @@ test('a lone registry replays a log whose last line a crash tore, and says that 
   assert.deepEqual([await describeRollback(at), await logInAll(at, 'ada', 'bob')], [undefined, [200, 403]]);
   const [wentBack, ...more] = at.registry.lines.filter((line) => line.includes('"store.went_back"'));
   assert.deepEqual(more, []);
-  assert.match(wentBack, /replays its audit log; if store\.replayed follows, nothing needs to be done"/);
+  assert.match(
+    wentBack,
+    /replays its audit log; if store\.replayed follows, only repeat the changes that store\.change_lost names"/,
+  );
   const replayed = /no rollback to accept.*accepted at .*, when registry r1 replayed its audit log/;
   await assert.rejects(at.call(AdminService.acceptRollback, { checkOnly: false }), replayed);
   await restart(() =>
