@@ -23,6 +23,7 @@ import { planDeletion, planWrite } from '../../store/transaction.ts';
 import { DOMAIN, adminChannel, enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../../testing/world.ts';
 import { returnKey } from './return-records.ts';
+import { describeSuperseded } from './succession.ts';
 
 const NAME = 'leaf/berlin/agent/a1';
 const PENDING = { code: 'approval-pending', final: false };
@@ -209,4 +210,19 @@ test('a machine that renewed while its disk was full needs no approval after a r
   });
   credentials.close();
   assert.deepEqual(await returns.list(), []);
+});
+
+test('a certificate of a retired root is offered for approval by its key, or else by its date', () => {
+  const lineage = { sinceMs: 100, isComplete: true, key: 'joined', cutAtMs: 0, isUnattended: false };
+  for (const [key, issuedAtMs, newestAtMs, isVerified] of [
+    ['joined', 100, 200, true],
+    // The registry's clock was behind at the newest renewal.
+    ['joined', 100, 50, true],
+    ['joined', 99, 200, undefined],
+    ['other', 150, 200, false],
+    ['other', 250, 200, undefined],
+  ]) {
+    const offer = describeSuperseded({ key, issuedAtMs, isFromRetiredRoot: true }, { issuedAtMs: newestAtMs, lineage });
+    assert.equal(offer?.isVerified, isVerified, `${key} of ${issuedAtMs}, newest of ${newestAtMs}`);
+  }
 });

@@ -58,9 +58,12 @@ export function describeSuperseded(
   record: IdentityRecord,
 ): ReturnRequest['superseded'] {
   const lineage = getLineage(record);
-  if (isFormat1 === true || issuedAtMs < lineage.sinceMs || issuedAtMs > record.issuedAtMs) return undefined;
+  if (isFormat1 === true || issuedAtMs < lineage.sinceMs) return undefined;
+  // A known key needs no date, which helps if the newest certificate was issued while the registry's clock was behind.
+  if (key === lineage.key) return { issuedAtMs, isVerified: true };
+  if (issuedAtMs > record.issuedAtMs) return undefined;
   // Do not trust the date of a certificate from a retired root, because anyone who kept that root's key could forge it.
-  return { issuedAtMs, isVerified: key === lineage.key || (lineage.isComplete && isFromRetiredRoot !== true) };
+  return { issuedAtMs, isVerified: lineage.isComplete && isFromRetiredRoot !== true };
 }
 
 /** @param displaces Whether to revoke the certificate of the newest key, whose holder may still be connected. */
