@@ -11,7 +11,6 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['apps/registry/src/store/records/user-state-record.ts', 'earlier releases'],
   ['apps/root-proxy/src/auth/revocation-checker.ts', 'earlier releases'],
   ['apps/root-proxy/src/rpc/agent-upgrades.ts', 'the loader of Linux, and earlier releases'],
-  ['apps/web/src/session.ts', 'earlier releases'],
   ['libs/features/ssh/src/cli/sshd/config.ts', 'OpenSSH'],
   ['apps/registry/src/backup/encryption.ts', 'age'],
   ['apps/registry/src/certificates/web/acme/issuer.ts', "Let's Encrypt"],

@@ -8,6 +8,7 @@ import { OPERATION_TABLE, findJsonRouteProblems } from './json-routes.ts';
 import { findMessageTextProblems } from './message-text.ts';
 import { findOldReleaseProblems } from './old-releases.ts';
 import { findPrivateInterfaceProblems } from './private-interfaces.ts';
+import { findRemedyCommandProblems } from './remedy-commands.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
 
 const VAGUE_NAME = /(?:^|[-./])(utils?|helpers?|managers?|misc)(?=[-./])/;
@@ -75,5 +76,6 @@ function fileProblems(root: string, file: string): readonly Problem[] {
     ...findMessageTextProblems(file, content),
     ...findOldReleaseProblems(file, content),
     ...findPrivateInterfaceProblems(file, content),
+    ...findRemedyCommandProblems(file, content),
   ];
 }

@@ -34,6 +34,7 @@ const ERROR_SCHEMA = {
   properties: {
     code: { type: 'string', description: `One of ${Object.keys(JSON_ERROR_STATUS).join(', ')}.` },
     error: { type: 'string', description: 'The cause and the remedy, for people.' },
+    explanation: { $ref: '#/components/schemas/Explanation' },
     problems: { type: 'array', description: 'The errors in a policy or in resource files, with their positions.' },
   },
 };

@@ -71,6 +71,8 @@ export {
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { quote, quoteAscii, toAsciiJson, truncate } from './quote.ts';
+export { REMEDY_COMMANDS, explain, findExplanation, formatExplanation, readExplanation, suggest } from './remedy.ts';
+export type { Explanation, Remedy, RemedyAction } from './remedy.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';

@@ -2,7 +2,7 @@ import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
-import { UNANSWERED, assert, errorMessage, toPrintableAscii } from '@xylem/base';
+import { UNANSWERED, assert, errorMessage, toPrintableAscii, parseJson, readExplanation } from '@xylem/base';
 import { toConnectError, ConnectError, connectTimeoutError, serverClosedError, stopKeepalives } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
@@ -10,7 +10,7 @@ import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './types.ts';
 import { ArrivalWatch } from './arrivals.ts';
 import type { ArrivalListener } from './arrivals.ts';
 import { createClientOnSocket, startSession } from './client.ts';
-import { REASON_TRAILER, StatusError } from './errors.ts';
+import { EXPLANATION_TRAILER, REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamTransport } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
@@ -165,7 +165,10 @@ export class GrpcChannel {
           // makes up for a lost connection has no metadata.
           const isAnswered = error?.metadata.get('content-type').length !== 0;
           const reason = isAnswered ? error?.metadata.get(REASON_TRAILER)[0]?.toString() : silence;
-          if (error !== null) reject(new StatusError(error.code, error.details, { cause: error, reason }));
+          const fields = error?.metadata.get(EXPLANATION_TRAILER)[0];
+          const explanation = fields === undefined ? undefined : readExplanation(parseJson(String(fields)));
+          if (error !== null)
+            reject(new StatusError(error.code, explanation ?? error.details, { cause: error, reason }));
           else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
           else resolve(response);
         },

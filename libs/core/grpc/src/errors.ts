@@ -1,8 +1,11 @@
 import { status as Status } from '@grpc/grpc-js';
-import { describeUnknownOutcome, findOutcomeCheck } from '@xylem/base';
+import { describeUnknownOutcome, findOutcomeCheck, formatExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 
 /** The trailer that carries `StatusError.reason` in a unary call. */
 export const REASON_TRAILER = 'xylem-reason';
+/** The trailer that carries `StatusError.explanation` in a unary call, as JSON. */
+export const EXPLANATION_TRAILER = 'xylem-explanation-bin';
 
 /** An error with a gRPC status. `unary` rejects with it, and handlers throw it to set the status of a call. */
 export class StatusError extends Error {
@@ -13,11 +16,19 @@ export class StatusError extends Error {
   readonly detail: string;
   /** A code that refines the status, such as `revoked`. Undefined if the peer sent none. */
   readonly reason: string | undefined;
+  /** `detail` as fields. Undefined if the peer sent none. */
+  readonly explanation: Explanation | undefined;
 
-  constructor(code: number, detail: string, options?: ErrorOptions & { readonly reason?: string | undefined }) {
+  constructor(
+    code: number,
+    problem: string | Explanation,
+    options?: ErrorOptions & { readonly reason?: string | undefined },
+  ) {
+    const detail = typeof problem === 'string' ? problem : formatExplanation(problem);
     super(`${Status[code] ?? code}: ${detail}`, options);
     this.code = code;
     this.detail = detail;
+    this.explanation = typeof problem === 'string' || problem.remedies.length === 0 ? undefined : problem;
     this.reason = options?.reason;
   }
 

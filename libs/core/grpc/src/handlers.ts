@@ -12,7 +12,7 @@ import type {
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { HandlerContext, MethodBinding, UnaryContext } from './types.ts';
-import { REASON_TRAILER, StatusError } from './errors.ts';
+import { EXPLANATION_TRAILER, REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import { guardStream, readRequest, TOO_LARGE } from './request-guard.ts';
 import type { RequestReader } from './request-guard.ts';
@@ -188,6 +188,9 @@ export function handleUnary<In, Out>(
   };
 }
 
+/** A longer explanation is left out, so that the trailers stay within the 8 KiB that gRPC clients accept. */
+const MAX_EXPLANATION_BYTES = 2_048;
+
 /**
  * Binds a handler that starts before the request is read, so that it can refuse a caller at no cost.
  *
@@ -203,9 +206,11 @@ export function handleUnreadUnary(
     bind(server, context) {
       const run = async (call: ServerReadableStream<Buffer, Buffer>, answer: sendUnaryData<Buffer>): Promise<void> => {
         const fail = (error: unknown): void => {
-          const { code, detail, reason } = toStatusError(error, path, context);
+          const { code, detail, reason, explanation } = toStatusError(error, path, context);
           const metadata = new Metadata();
           if (reason !== undefined) metadata.set(REASON_TRAILER, reason);
+          const fields = explanation && Buffer.from(JSON.stringify(explanation));
+          if (fields && fields.length <= MAX_EXPLANATION_BYTES) metadata.set(EXPLANATION_TRAILER, fields);
           answer({ code, details: detail, metadata });
         };
         try {

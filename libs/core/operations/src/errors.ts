@@ -1,4 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
+import { explain } from '@xylem/base';
+import type { Explanation, Remedy } from '@xylem/base';
 import type { MfaChallenge } from '@xylem/api';
 
 /** Every error code, with its HTTP status and its gRPC status. See "Enrolment" in docs/reference/protocol.md. */
@@ -68,16 +70,24 @@ export class RegistryRequestError extends Error {
   readonly code: RegistryErrorCode;
   /** How to fix the problem, or an empty string. */
   readonly remedy: string;
+  /** The message and the remedy as fields. */
+  readonly explanation: Explanation;
   readonly status: number;
   readonly retryAfter: number | undefined;
   readonly allow: string | undefined;
   readonly challenge: MfaChallenge | undefined;
   readonly reason: string | undefined;
 
-  constructor(code: RegistryErrorCode, message: string, remedy = '', options: RegistryErrorOptions = {}) {
+  constructor(
+    code: RegistryErrorCode,
+    message: string,
+    remedy: Remedy | string = '',
+    options: RegistryErrorOptions = {},
+  ) {
     super(message, options);
     this.code = code;
-    this.remedy = remedy;
+    this.remedy = typeof remedy === 'string' ? remedy : remedy.text;
+    this.explanation = explain(message, remedy);
     this.status = options.status ?? STATUSES[code][0];
     this.retryAfter = options.retryAfter ?? (code === 'unavailable' ? RETRY_AFTER_S : undefined);
     this.allow = options.allow;
@@ -94,10 +104,14 @@ export class RegistryRequestError extends Error {
  * Returns the error for a request that names something that does not exist. The public API answers it with 404. Other
  * clients see `code`, on which their exit statuses depend.
  */
-export function notFoundError(code: 'invalid' | 'absent', message: string, remedy = ''): RegistryRequestError {
+export function notFoundError(
+  code: 'invalid' | 'absent',
+  message: string,
+  remedy: Remedy | string = '',
+): RegistryRequestError {
   return new RegistryRequestError(code, message, remedy, { reason: 'not-found' });
 }
 
-export function invalidError(message: string, remedy: string): RegistryRequestError {
+export function invalidError(message: string, remedy: Remedy | string): RegistryRequestError {
   return new RegistryRequestError('invalid', message, remedy);
 }

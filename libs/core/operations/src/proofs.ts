@@ -9,7 +9,8 @@ import {
 } from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
-import type { Delegation } from '@xylem/base';
+import { suggest } from '@xylem/base';
+import type { Delegation, Remedy } from '@xylem/base';
 import { RegistryRequestError } from './errors.ts';
 import type { Call, EnrolmentCall } from './operation.ts';
 
@@ -26,7 +27,7 @@ export interface ProofServices {
     finalRefusal(
       identity: string,
       issuedAtMs: number,
-    ): { readonly detail: string; readonly remedy: string } | undefined;
+    ): { readonly detail: string; readonly remedy: Remedy | string } | undefined;
   };
 }
 
@@ -45,7 +46,7 @@ export interface SignedLogin extends PresentedCertificate {
   readonly user: string;
 }
 
-const LOG_IN = 'run: xylem login';
+const LOG_IN = suggest('sign-in');
 
 /** Accepts an access token that has neither expired nor been revoked. */
 export async function authenticateToken(

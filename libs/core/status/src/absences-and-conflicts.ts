@@ -11,6 +11,8 @@ export interface OfflineEntry {
   readonly absentMs: number;
   /** Description for display, such as `OFFLINE for 3 h, last seen at p2: <reason>`. */
   readonly text: string;
+  /** `text` without capitals, for a place where it need not stand out. */
+  readonly cause: string;
   /** Identities of the offline agents, such as `leaf/tokyo/agent/a1`. */
   readonly identities: readonly string[];
 }
@@ -41,14 +43,24 @@ function buildOfflineEntry(leaf: string, agent: string, agents: readonly access.
   const [last] = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
   const absentMs = Number(last?.absentMs ?? 0n);
   const identities = agents.map((each) => `leaf/${each.leaf}/agent/${each.agent}`);
-  return { leaf, agent, absentMs, text: last === undefined ? '' : describeOffline(last, absentMs), identities };
+  const [state, rest] = last === undefined ? ['', ''] : describeOffline(last, absentMs);
+  return { leaf, agent, absentMs, text: state.toUpperCase() + rest, cause: state + rest, identities };
 }
 
-function describeOffline({ agent, lastProxy, detail }: access.KnownAgent, absentMs: number): string {
+function describeOffline(
+  { agent, lastProxy, detail }: access.KnownAgent,
+  absentMs: number,
+): [state: string, rest: string] {
   if (lastProxy === '') {
-    return `NEVER CONNECTED: agent ${agent} joined ${formatApproximateDuration(absentMs)} ago; it is not running or cannot reach the root cluster`;
+    return [
+      'never connected',
+      `: agent ${agent} joined ${formatApproximateDuration(absentMs)} ago; it is not running or cannot reach the root cluster`,
+    ];
   }
-  return `OFFLINE for ${formatApproximateDuration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`;
+  return [
+    'offline',
+    ` for ${formatApproximateDuration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`,
+  ];
 }
 
 /** Returns the nodes for which agents list different ports, or that refer to localhost on different machines. */

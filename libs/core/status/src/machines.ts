@@ -52,10 +52,11 @@ export function summarizeMachines({
 }
 
 function withoutMachineIds(nodes: readonly tunnel.Node[]): tunnel.Node[] {
-  return nodes.map(({ name, ports, reportedLabels, extendedLabels, databaseProtocol, restriction }) => ({
+  return nodes.map(({ name, ports, sshPorts, reportedLabels, extendedLabels, databaseProtocol, restriction }) => ({
     name,
     ports,
     machine: '',
+    ...(sshPorts && { sshPorts }),
     ...(databaseProtocol !== undefined && { databaseProtocol }),
     ...(restriction !== undefined && { restriction }),
     ...(reportedLabels && { reportedLabels }),

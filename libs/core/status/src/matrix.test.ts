@@ -36,6 +36,12 @@ describe('matrix', () => {
     assert.equal(berlin.agents[0]?.cells[2]?.state, 'unused');
   });
 
+  it('counts the tunnels of a spare, but not what the spare reports about a root proxy without one', () => {
+    const spare = { leaf: 'berlin', agent: 'a2', state: 'standby', pool: pool('p2', 'standby', '') };
+    assert.equal(buildMatrix(statusOf(proxy('p1', [spare]), proxy('p2', [spare]))).complete, true);
+    assert.deepEqual(buildMatrix(statusOf(proxy('p1', [spare]), proxy('p2', []))).leaves[0]?.unclaimed, ['p2']);
+  });
+
   it('joins tunnels of all proxies with the pools of the agents', () => {
     const matrix = buildMatrix(
       statusOf(

@@ -160,7 +160,9 @@ function buildRows(leaf: string, agents: ReadonlyMap<string, AgentView>, columns
       ...findVersion(view),
       cells: columns.map((column) => buildCell(agent, view, column.proxy)),
     }));
-  const held = new Set(rows.flatMap(({ cells }) => cells.filter(isHeld).map(({ proxy }) => proxy)));
+  const held = new Set(
+    [...agents.values()].flatMap(({ tunnels }) => [...tunnels].flatMap(([proxy, each]) => (isHeld(each) ? proxy : []))),
+  );
   const isNeeded = (index: number): boolean =>
     held.size === 0 || rows.some(({ cells }) => cells[index]?.state !== 'unused' && !isGivenUp(cells[index], agents));
   const unclaimed = columns
@@ -193,8 +195,9 @@ export function describeNeededProxies(leaves: readonly LeafRows[]): string {
   return isPartial ? 'the root proxies that it needs' : 'every live root proxy';
 }
 
-function isHeld({ state }: MatrixCell): boolean {
-  return state === 'claimed' || state === 'provisional';
+/** A root proxy keeps a spare's tunnel only while another agent holds the claim. That agent may be hidden from the user. */
+function isHeld({ state }: access.TunnelStatus): boolean {
+  return state === 'claimed' || state === 'provisional' || state === 'standby';
 }
 
 function buildCell(agent: string, view: AgentView, proxy: string): MatrixCell {

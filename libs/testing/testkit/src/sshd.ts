@@ -86,7 +86,8 @@ class Sshd implements SshdProcess {
       `SetEnv "HOME=${directory}" "PATH=${searchPath('')}"`,
       'StrictModes no',
       'PidFile none',
-      'Subsystem sftp internal-sftp',
+      // In older versions of sshd, a second definition is an error.
+      ...(config.some((line) => line.startsWith('Subsystem sftp ')) ? [] : ['Subsystem sftp internal-sftp']),
     ];
     writeFileSync(this.#path('sshd_config'), `${lines.join('\n')}\n`);
     for (const name of ['authorities', 'authorized_keys']) writeFileSync(this.#path(name), '');

@@ -11,4 +11,7 @@ test('a node advertises the ports on which an SSH server has been found', () => 
   pinned.add(2201);
   assert.deepEqual([nodes.foundSshServer('web', 22), nodes.foundSshServer('web', 2201)], [false, true]);
   assert.deepEqual(nodes.offered[0]?.sshPorts, { ports: [2200, 2201] });
+  const alone = new NodeList([{ name: 'git', ports: ports.slice(1, 2) }], '');
+  alone.findSshServers(() => true);
+  assert.deepEqual(alone.offered[0]?.sshPorts, { ports: [2200] });
 });

@@ -182,10 +182,7 @@ export class NodeList {
   }
 
   #withSshPorts(node: tunnel.Node): tunnel.Node {
-    // Registries use these ports to compare accounts across a node's SSH servers, so skip a node that has only one
-    // port.
-    const others = node.ports.length === 1 ? [] : node.ports.filter((port) => port !== SSH_PORT);
-    const ports = others.filter((port) => this.#isSshServer(node.name, port));
+    const ports = node.ports.filter((port) => port !== SSH_PORT && this.#isSshServer(node.name, port));
     return ports.length === 0 ? node : { ...node, sshPorts: { ports } };
   }
 

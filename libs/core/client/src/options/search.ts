@@ -1,5 +1,5 @@
 /** Reads the options that searches of the audit log and of recordings share. Each function throws a CommandError. */
-import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/audit/view';
+import { AUDIT_TIME_FORMS, parseAuditTime, parsePeriodEnd } from '@xylem/audit/view';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
@@ -13,9 +13,26 @@ export function chooseDefaultLimit(
   return json === true || csv === true || rows === undefined ? Infinity : SCREEN_ROWS;
 }
 
-/** Returns Unix milliseconds, or 0 if the option is absent. */
-export function readTimeOption(flag: string, text: string | undefined, nowMs: number): number {
-  const ms = text === undefined ? 0 : parseAuditTime(text, nowMs);
+/**
+ * Returns Unix milliseconds, with 0 for an absent option. `--until` is exclusive, but the same date in both options
+ * selects that day.
+ */
+export function readPeriodOptions({ since, until }: { readonly since?: string; readonly until?: string }): {
+  readonly sinceMs: number;
+  readonly untilMs: number;
+} {
+  const nowMs = Date.now();
+  const [sinceMs, endMs] = [readTimeOption('--since', since, nowMs), readTimeOption('--until', until, nowMs)];
+  const untilMs = sinceMs === endMs ? readTimeOption('--until', until, nowMs, parsePeriodEnd) : endMs;
+  if (untilMs === 0 || sinceMs < untilMs) return { sinceMs, untilMs };
+  throw new CommandError(
+    STATUS.usage,
+    `--since ${since} is not before --until ${until}; swap them or widen the period`,
+  );
+}
+
+function readTimeOption(flag: string, text: string | undefined, nowMs: number, parse = parseAuditTime): number {
+  const ms = text === undefined ? 0 : parse(text, nowMs);
   if (ms !== undefined) return ms;
   throw new CommandError(STATUS.usage, `invalid ${flag} ${JSON.stringify(text)}; write ${AUDIT_TIME_FORMS}`);
 }

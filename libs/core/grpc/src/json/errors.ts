@@ -1,4 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
+import { explain, formatExplanation, suggest } from '@xylem/base';
+import type { Explanation, Remedy } from '@xylem/base';
 import { OUTCOME_UNKNOWN, StatusError } from '../errors.ts';
 
 /** Every error code of the JSON API, and its HTTP status. See "Errors" in docs/reference/api.md. */
@@ -26,9 +28,11 @@ export class JsonApiError extends Error {
   override readonly name = 'JsonApiError';
   readonly code: JsonErrorCode;
   readonly headers: Readonly<Record<string, string>>;
+  readonly explanation: Explanation | undefined;
 
-  constructor(code: JsonErrorCode, message: string, headers: Readonly<Record<string, string>> = {}) {
-    super(message);
+  constructor(code: JsonErrorCode, problem: string | Explanation, headers: Readonly<Record<string, string>> = {}) {
+    super(typeof problem === 'string' ? problem : formatExplanation(problem));
+    this.explanation = typeof problem === 'string' ? undefined : problem;
     this.code = code;
     this.headers = code === 'too-many' || code === 'unavailable' ? { 'retry-after': '1', ...headers } : headers;
   }
@@ -61,8 +65,8 @@ const CODE_OF_REASON: ReadonlyMap<string | undefined, JsonErrorCode> = new Map([
   ['deactivated', 'unauthenticated'],
 ]);
 /** A gRPC client chooses these remedies by the reason code, which a JSON response does not have. */
-const REMEDY_OF_REASON: ReadonlyMap<string | undefined, string> = new Map([
-  ['revoked', 'log in again: xylem login'],
+const REMEDY_OF_REASON: ReadonlyMap<string | undefined, Remedy | string> = new Map<string, Remedy | string>([
+  ['revoked', suggest('sign-in', '', '', 'log in again: xylem login')],
   ['deactivated', 'your account is disabled or was removed, so ask an administrator'],
 ]);
 
@@ -72,5 +76,8 @@ export function toJsonApiError(error: unknown): JsonApiError | undefined {
   if (!(error instanceof StatusError)) return undefined;
   const code = CODE_OF_REASON.get(error.reason) ?? CODE_OF_STATUS.get(error.code) ?? 'internal';
   const remedy = REMEDY_OF_REASON.get(error.reason);
-  return new JsonApiError(code, remedy === undefined ? error.detail : `${error.detail}; ${remedy}`);
+  return new JsonApiError(
+    code,
+    remedy === undefined ? (error.explanation ?? error.detail) : explain(error.detail, remedy),
+  );
 }

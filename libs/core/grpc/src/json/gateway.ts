@@ -102,8 +102,9 @@ export class JsonGateway {
     } catch (error) {
       const known = toJsonApiError(explainUnanswered(error, called, undefined));
       if (known === undefined) this.#options.onError(where, error);
-      const { code, message, headers } = known ?? new JsonApiError('internal', "internal error; see the server's log");
-      return { status: JSON_ERROR_STATUS[code], headers, text: JSON.stringify({ code, error: message }) };
+      const { code, message, explanation, headers } =
+        known ?? new JsonApiError('internal', "internal error; see the server's log");
+      return { status: JSON_ERROR_STATUS[code], headers, text: JSON.stringify({ code, error: message, explanation }) };
     }
   }
 

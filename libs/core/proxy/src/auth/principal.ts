@@ -53,6 +53,8 @@ export interface TokenAuthFailure {
    * verify it.
    */
   readonly cause: 'token' | 'unavailable';
+  /** Set if the token is genuine and unexpired. `deactivated` means that its user is disabled or was removed. */
+  readonly reason?: 'revoked' | 'deactivated';
   readonly detail: string;
 }
 

@@ -1,12 +1,16 @@
 import type { OutgoingHttpHeaders } from 'node:http';
+import { formatExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 
 /** An error that is sent as an HTTP response. Its message is shown to the user. */
 export class HttpStatusError extends Error {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
+  readonly explanation: Explanation | undefined;
 
-  constructor(status: number, detail: string, headers: OutgoingHttpHeaders = {}) {
-    super(detail);
+  constructor(status: number, problem: string | Explanation, headers: OutgoingHttpHeaders = {}) {
+    super(typeof problem === 'string' ? problem : formatExplanation(problem));
+    this.explanation = typeof problem === 'string' ? undefined : problem;
     this.status = status;
     this.headers = headers;
   }
@@ -14,8 +18,8 @@ export class HttpStatusError extends Error {
 
 /** The request would succeed after the user verified a second factor. The response carries the code `mfa-required`. */
 export class SecondFactorRequiredError extends HttpStatusError {
-  constructor(detail: string) {
-    super(403, detail);
+  constructor(problem: string | Explanation) {
+    super(403, problem);
   }
 }
 

@@ -98,13 +98,14 @@ export async function sendStreamResponse(
 /** Sends the response for an error. Returns false for an internal error, whose details are not sent. */
 export function sendErrorResponse(response: ServerResponse, error: unknown): boolean {
   const refused = refusalOf(error);
-  const { status, message, headers } =
+  const { status, message, explanation, headers } =
     refused ?? new HttpStatusError(500, 'Internal error. See the root proxy log for details.');
   // Close the connection if the body is unread, or the rest would be parsed as the next request.
   const close = response.req.complete ? {} : { Connection: 'close' };
   const body = JSON.stringify({
     error: message,
-    ...(error instanceof SecondFactorRequiredError && { code: 'mfa-required' }),
+    explanation,
+    ...(refused instanceof SecondFactorRequiredError && { code: 'mfa-required' }),
     ...(error instanceof RegistryBusyError && { reason: 'busy' }),
     ...(refused instanceof UnansweredRequestError && { reason: UNANSWERED }),
   });
@@ -115,8 +116,10 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
 function refusalOf(error: unknown): HttpStatusError | undefined {
   if (error instanceof HttpStatusError) return error;
   if (!(error instanceof StatusError)) return undefined;
+  const problem = error.explanation ?? error.detail;
+  if (error.reason === 'mfa-stale') return new SecondFactorRequiredError(problem);
   const Refusal = error.isUnanswered ? UnansweredRequestError : HttpStatusError;
-  return new Refusal(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
+  return new Refusal(HTTP_OF_STATUS.get(error.code) ?? 500, problem);
 }
 
 /** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */

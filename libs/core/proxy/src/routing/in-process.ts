@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import type { Explanation } from '@xylem/base';
 import { SocketEndpoint, createDuplexPair } from '@xylem/connection';
 import type { Connection, DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
@@ -24,7 +25,11 @@ export interface DialledConnection {
 
 type DialAnswer =
   | { readonly outcome: 'connected'; readonly connection: DialledConnection }
-  | (Pick<NotConnectedError, 'outcome'> & { readonly detail: string; readonly reason?: DenialReason | undefined });
+  | (Pick<NotConnectedError, 'outcome'> & {
+      readonly detail: string;
+      readonly reason?: DenialReason | undefined;
+      readonly explanation?: Explanation | undefined;
+    });
 
 /** The part of the router's interface that the root proxy's own gateways use to dial. */
 export interface Dialer {
@@ -55,11 +60,19 @@ export class NotConnectedError extends Error {
   readonly outcome: Exclude<DialOutcome, 'connected'>;
   /** Set if the outcome is `denied`. */
   readonly reason: DenialReason | undefined;
+  /** Set if this root proxy has denied the dial by the policy. */
+  readonly explanation: Explanation | undefined;
 
-  constructor(outcome: Exclude<DialOutcome, 'connected'>, detail: string, reason?: DenialReason) {
+  constructor(
+    outcome: Exclude<DialOutcome, 'connected'>,
+    detail: string,
+    reason?: DenialReason,
+    explanation?: Explanation,
+  ) {
     super(detail === '' ? outcome : detail);
     this.outcome = outcome;
     this.reason = reason;
+    this.explanation = explanation;
   }
 }
 
@@ -75,7 +88,7 @@ export async function dialInProcess(
 ): Promise<DialledConnection> {
   const answer = await dials.dial({ ...order, hops: 0, timeoutMs: 0 }).answer;
   if (answer.outcome === 'connected') return answer.connection;
-  throw new NotConnectedError(answer.outcome, answer.detail, answer.reason);
+  throw new NotConnectedError(answer.outcome, answer.detail, answer.reason, answer.explanation);
 }
 
 /**
@@ -83,13 +96,14 @@ export async function dialInProcess(
  *
  * @param node The node side of the connection.
  * @param lostError Creates the error with which the stream is destroyed if the route to the agent is lost.
- * @param onDenied Called with the reason, before the stream closes, if the user's access is withdrawn or expires.
+ * @param onDenied Called with the reason, before the stream closes, if the user's access is withdrawn or expires, or
+ * if someone ends the connection.
  */
 export function toDuplexStream(
   connection: DialledConnection,
   node?: Endpoint,
   lostError?: (detail: string) => Error,
-  onDenied?: (detail: string) => void,
+  onDenied?: (detail: string, reason: 'denied' | 'cancelled') => void,
 ): Duplex {
   return carryOnPair(createDuplexPair(), connection, node, lostError, onDenied);
 }
@@ -103,7 +117,7 @@ export function carryOnPair(
   near.once('close', () => far.destroy());
   far.once('close', () => near.destroy());
   const onReset = (reason: ResetReason, detail: string): void => {
-    if (reason === 'denied' && detail !== '') onDenied?.(detail);
+    if ((reason === 'denied' || reason === 'cancelled') && detail !== '') onDenied?.(detail, reason);
     // Report the error only if no data is waiting to be read, because destroying the stream would discard that data.
     if (lostError !== undefined && ROUTE_LOST.has(reason) && near.writableLength === 0) far.destroy(lostError(detail));
   };

@@ -1,3 +1,4 @@
+import { suggest } from '@xylem/base';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { describeExpiry } from './credentials.ts';
@@ -14,10 +15,11 @@ async function fetchApps(call: Call): Promise<readonly admin.App[]> {
 
 /** Finds the apps that are down. An offline site is reported as such, and not once for each of its apps. */
 export async function checkApps(call: Call): Promise<readonly Finding[]> {
-  return (await fetchApps(call)).flatMap(({ host, upstream, isDown, upstreamProblem: cause }) =>
-    isDown === true
-      ? found('app-down', { what: `app ${host}`, cause, remedy: '', subjects: [`${host} (${upstream})`] })
-      : [],
+  return (await fetchApps(call)).flatMap(
+    ({ host, upstream, isDown, upstreamProblem, upstreamExplanation: cause = upstreamProblem }) =>
+      isDown === true
+        ? found('app-down', { what: `app ${host}`, cause, remedy: '', subjects: [`${host} (${upstream})`] })
+        : [],
   );
 }
 
@@ -34,7 +36,15 @@ export async function checkAppKeys(call: Call): Promise<readonly Finding[]> {
       return found('app-key-expiring', {
         what: `app ${host}`,
         cause: `its key ${name} ${describeExpiry(leftMs)}`,
-        remedy: `if access is still needed, create a new key with xylem apps share; then run: xylem apps unshare ${host} ${name}`,
+        remedy: [
+          suggest(
+            'share-app',
+            host,
+            'if access is still needed,',
+            'if access is still needed, create a new key with xylem apps share',
+          ),
+          suggest('unshare-app', `${host} ${name}`, 'then'),
+        ],
         subjects: [`${host} (${name})`],
       });
     }),

@@ -31,7 +31,9 @@ export async function checkAdministrators(call: Call, mustRequireFactor: boolean
 
 export async function checkUsers(call: Call): Promise<readonly Finding[]> {
   return (await fetchUsers(call)).flatMap(({ name, details }) =>
-    (details?.warnings ?? []).map((cause) => found('user-warning', { what: name, cause, remedy: '' })),
+    (details?.explainedWarnings?.explanations ?? details?.warnings ?? []).map((cause) =>
+      found('user-warning', { what: name, cause, remedy: '' }),
+    ),
   );
 }
 

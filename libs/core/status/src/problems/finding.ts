@@ -1,3 +1,5 @@
+import { explain, formatExplanation } from '@xylem/base';
+import type { Explanation, Remedy } from '@xylem/base';
 import { PROBLEMS } from './table.ts';
 import type { Problem, ProblemId } from './table.ts';
 
@@ -9,6 +11,8 @@ export interface Finding {
   readonly text: string;
   /** For a problem, `text` without the remedy, unless a service reported the cause and the remedy as one text. */
   readonly diagnosis?: string;
+  /** For a problem, `text` as fields. */
+  readonly explanation?: Explanation;
   readonly problem?: ProblemId;
   /** The names of the affected machines, users or other resources. They stay the same while the problem lasts. */
   readonly subjects: readonly string[];
@@ -25,9 +29,10 @@ export interface Occurrence {
 
 interface Observation {
   readonly what: string;
-  readonly cause: string;
+  /** An Explanation if a service has reported the problem together with its remedy. */
+  readonly cause: string | Explanation;
   /** Overrides the remedy in PROBLEMS. Pass an empty string if `cause` already includes a remedy. */
-  readonly remedy?: string | undefined;
+  readonly remedy?: string | readonly (Remedy | string)[] | undefined;
   /** What the problem means for users, if the cause does not say. */
   readonly effect?: string;
   /** The names of the affected resources. Defaults to `[what]`. */
@@ -39,10 +44,13 @@ export function passed(what: string, text: string): Finding {
 }
 
 export function found(problem: ProblemId, observation: Observation): Finding {
-  const { what, cause, remedy = PROBLEMS[problem].remedy, effect = '', subjects = [what] } = observation;
+  const general = PROBLEMS[problem].remedies ?? PROBLEMS[problem].remedy;
+  const { what, cause, remedy = general, effect = '', subjects = [what] } = observation;
   const state = PROBLEMS[problem].severity === 'fail' ? 'fail' : 'warn';
-  const join = (...parts: string[]): string => parts.filter((part) => part !== '').join('; ');
-  return { state, what, text: join(cause, remedy, effect), diagnosis: join(cause, effect), problem, subjects };
+  const reported = typeof cause === 'string' ? explain(cause) : cause;
+  const explanation = explain(reported.cause, ...reported.remedies, ...[remedy].flat(), effect);
+  const diagnosis = formatExplanation(explain(reported.cause, ...reported.remedies, effect));
+  return { state, what, text: formatExplanation(explanation), diagnosis, explanation, problem, subjects };
 }
 
 export function listOccurrences(findings: readonly Finding[]): Occurrence[] {

@@ -1,4 +1,5 @@
 /** The problems that services report about themselves. Each report includes its remedy. */
+import { explain } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { found } from './finding.ts';
 import type { Finding } from './finding.ts';
@@ -25,7 +26,7 @@ const ROOT_PROXY_PROBLEMS: ReadonlyMap<string, ProblemId> = new Map([
   ['clock', 'root-proxy-warning'],
   ['membership', 'root-proxy-warning'],
 ]);
-const CONSEQUENCE = '; logins, joins and revocations fail until this is fixed';
+const CONSEQUENCE = 'logins, joins and revocations fail until this is fixed';
 
 function listWarnings(warnings: access.Warnings | undefined): readonly access.HealthProblem[] {
   const { entries = [], audit } = warnings ?? {};
@@ -37,10 +38,11 @@ export function checkRegistryHealth({
   problems,
   warnings,
 }: Pick<access.ControlPlane, 'registry' | 'problems' | 'warnings'>): readonly Finding[] {
-  return [...problems, ...listWarnings(warnings)].map(({ component, detail, subject }) =>
+  return [...problems, ...listWarnings(warnings)].map(({ component, detail, explanation = explain(detail), subject }) =>
     found(REGISTRY_PROBLEMS.get(component) ?? 'registry-failure', {
       what: component,
-      cause: `registry ${registry}: ${detail}${REGISTRY_PROBLEMS.has(component) ? '' : CONSEQUENCE}`,
+      cause: { ...explanation, cause: `registry ${registry}: ${explanation.cause}` },
+      effect: REGISTRY_PROBLEMS.has(component) ? '' : CONSEQUENCE,
       remedy: component === 'backup' ? undefined : '',
       subjects: [subject ?? `${registry} (${component})`],
     }),

@@ -1,4 +1,5 @@
 /** The checks of live state, which root proxies report. */
+import { suggest } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { formatApproximateDuration } from '../format.ts';
 import { buildMatrix, describeNeededProxies } from '../matrix.ts';
@@ -150,14 +151,29 @@ function* checkLeaves({ leaves, absences, conflicts }: StatusMatrix): Generator<
       yield found('tunnel-missing', { what, cause, subjects: [leaf] });
     }
   }
-  for (const { leaf, agent, text, identities } of absences) {
+  for (const { leaf, agent, text, cause, identities } of absences) {
     const name = agent === '' ? leaf : `${leaf}/${agent}`;
-    yield found('machine-offline', {
+    const finding = found('machine-offline', {
       what: `${agent === '' ? 'leaf' : 'agent'} ${name}`,
       cause: text,
-      remedy: `start it or check its log; to see whether it waits for approval: xylem machines ls --pending; if it was decommissioned: xylem machines rm ${name}`,
+      remedy: [
+        'start it or check its log',
+        suggest(
+          'see-machines',
+          '--pending',
+          'if it may be waiting for approval,',
+          'to see whether it waits for approval: xylem machines ls --pending',
+        ),
+        suggest(
+          'remove-machine',
+          name,
+          'if it was decommissioned,',
+          `if it was decommissioned: xylem machines rm ${name}`,
+        ),
+      ],
       subjects: identities.map((identity) => `${leaf}/${identity.split('/').at(-1)}`),
     });
+    yield { ...finding, explanation: { cause, remedies: finding.explanation?.remedies ?? [] } };
   }
   for (const { node, leaf, text } of conflicts)
     yield found('node-conflict', { what: `node ${node}.${leaf}`, cause: text });
@@ -174,7 +190,7 @@ function* listRestrictedNodes({ proxies }: access.GetStatusResponse): Generator<
   for (const [restriction, nodes] of Map.groupBy(offered, (node) => node.restriction)) {
     if (restriction === undefined) continue;
     const names = [...new Set(nodes.map(({ name, leaf }) => `${name}.${leaf}`))];
-    const more = names.length > MAX_RESTRICTED_NODES ? '; see: xylem ls' : '';
+    const more = names.length > MAX_RESTRICTED_NODES ? `; ${suggest('see-nodes').text}` : '';
     const hint =
       restriction === 'locked'
         ? '; to reach these nodes, run xylem login --sign-with KEY, with a key that the owner lists'

@@ -1,5 +1,6 @@
 /** Checks of the CA, the identities that it has issued, and the machines that wait for approval. */
-import { listFirst } from '@xylem/base';
+import { listFirst, suggest } from '@xylem/base';
+import type { Remedy } from '@xylem/base';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { formatApproximateDuration } from '../format.ts';
@@ -108,7 +109,7 @@ function approvalFinding(device: admin.Device, now: number): Finding {
   const request = `${name} asked from ${address} ${age} ago${notes === '-' ? '' : ` (${notes})`}`;
   const risk =
     returning?.superseded?.nameConnected === true ? '; approval disconnects the machine that has this name' : '';
-  const remedy = `if this is your machine, run: xylem machines approve ${id}${reflashed ? ' --replace' : ''}`;
+  const remedy = [suggest('approve-machine', reflashed ? `${id} --replace` : id, 'if this is your machine,')];
   return found('approval-pending', { what: 'approval', cause: request + risk, remedy, subjects: [name] });
 }
 
@@ -125,8 +126,8 @@ function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding
 /** Returns a warning for a revoked, expired or overdue identity, or undefined for a healthy one. */
 export function identityFinding(record: admin.IdentityRecord, now: number, isReturning = false): Finding | undefined {
   const { identity, state, detail, generation } = record;
-  const warn = (cause: string, remedy: string): Finding =>
-    found('identity-unusable', { what: identity, cause, remedy });
+  const warn = (cause: string, remedy: Remedy | string): Finding =>
+    found('identity-unusable', { what: identity, cause, remedy: [remedy] });
   const isUser = identity.startsWith('user/');
   const removal = `xylem identities rm ${identity}`;
   const revoked = detail === '' ? 'revoked' : `revoked: ${detail}`;
@@ -134,7 +135,7 @@ export function identityFinding(record: admin.IdentityRecord, now: number, isRet
   const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
   if (now > to) {
     const expired = `its certificate expired ${formatApproximateDuration(now - to)} ago`;
-    if (isReturning) return warn(`${expired}, and it is waiting for approval`, 'see: xylem machines ls --pending');
+    if (isReturning) return warn(`${expired}, and it is waiting for approval`, suggest('see-machines', '--pending'));
     const remedy = isUser
       ? 'the user must log in again'
       : `start the service, or if it was decommissioned, run: ${removal}`;

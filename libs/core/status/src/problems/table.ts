@@ -3,6 +3,8 @@
  * notifications all derive from this table. Checks that concern a single machine, such as those of its login and ports,
  * are in the CLI.
  */
+import { suggest, explain, formatExplanation } from '@xylem/base';
+import type { Remedy } from '@xylem/base';
 
 export type Surface = 'doctor' | 'production' | 'overview' | 'notifications';
 
@@ -44,6 +46,8 @@ export interface Problem {
   readonly resolvedTitle?: Problem['title'];
   /** The default remedy. A finding may override it with a more specific remedy. */
   readonly remedy: string;
+  /** `remedy` as fields, if it has an action. */
+  readonly remedies?: readonly Remedy[];
   /** The path of the web UI screen on which the problem can be addressed. */
   readonly link?: string;
   /** The surfaces that do not report this problem, each with the reason. */
@@ -57,6 +61,11 @@ const PRODUCTION_ONLY = onlyIn(
   'the problem matters in an audit, but is acceptable in a small deployment',
 );
 const MACHINES = '/administration/members';
+
+function advise(...steps: readonly (Remedy | string)[]): Pick<Problem, 'remedy' | 'remedies'> {
+  const explanation = explain('', ...steps);
+  return { remedy: formatExplanation(explanation), remedies: explanation.remedies };
+}
 
 function onlyIn(surface: Surface, reason: string): Partial<Record<Surface, string>> {
   return { doctor: reason, production: reason, overview: reason, notifications: reason, [surface]: undefined };
@@ -153,7 +162,15 @@ const TABLE = {
     check: 'mesh',
     severity: 'outage',
     title: ['machine is offline', 'machines are offline'],
-    remedy: 'check their power, network and logs; remove a decommissioned machine with: xylem machines rm NAME',
+    ...advise(
+      'check their power, network and logs',
+      suggest(
+        'remove-machine',
+        'NAME',
+        'for a decommissioned machine,',
+        'remove a decommissioned machine with: xylem machines rm NAME',
+      ),
+    ),
     resolvedTitle: ['machine is back online or was removed', 'machines are back online or were removed'],
     link: MACHINES,
   },
@@ -169,7 +186,14 @@ const TABLE = {
     check: 'mesh',
     severity: 'advice',
     title: 'No site is available',
-    remedy: 'an administrator can add agents with xylem tokens add and grant access with xylem policy set',
+    ...advise(
+      suggest(
+        'add-machine',
+        '',
+        'an administrator can',
+        'an administrator can add agents with xylem tokens add and grant access with xylem policy set',
+      ),
+    ),
     link: '/',
     omittedFrom: NOT_URGENT,
   },
@@ -261,7 +285,7 @@ const TABLE = {
     check: 'identities',
     severity: 'advice',
     title: ['identity is revoked, expired or overdue', 'identities are revoked, expired or overdue'],
-    remedy: 'see: xylem identities ls',
+    ...advise(suggest('see-certificates')),
     omittedFrom: onlyIn(
       'doctor',
       'the finding can explain a refused connection, but revocations and expired logins are normal',
@@ -271,7 +295,7 @@ const TABLE = {
     check: 'approvals',
     severity: 'warn',
     title: ['machine waits for approval', 'machines wait for approval'],
-    remedy: 'see: xylem machines ls --pending',
+    ...advise(suggest('see-machines', '--pending')),
     resolvedTitle: ['machine no longer waits for approval', 'machines no longer wait for approval'],
     link: MACHINES,
   },
@@ -317,7 +341,14 @@ const TABLE = {
     check: 'app keys',
     severity: 'warn',
     title: ['key of a shared app needs replacing', 'keys of shared apps need replacing'],
-    remedy: 'create a new key with xylem apps share, and revoke the old key with: xylem apps unshare',
+    ...advise(
+      suggest(
+        'share-app',
+        '',
+        'to create a new key and revoke the old one,',
+        'create a new key with xylem apps share, and revoke the old key with: xylem apps unshare',
+      ),
+    ),
     link: '/apps',
   },
   'token-used-up': {
@@ -332,7 +363,7 @@ const TABLE = {
     check: 'users',
     severity: 'advice',
     title: ['user has a warning', 'users have warnings'],
-    remedy: 'see: xylem users ls',
+    ...advise(suggest('see-users')),
     link: '/administration/users',
     omittedFrom: onlyIn('overview', 'in a terminal, the commands that change or show the user print the warning'),
   },
@@ -348,7 +379,14 @@ const TABLE = {
     check: 'administrators',
     severity: 'advice',
     title: ['administrator has no second factor', 'administrators have no second factor'],
-    remedy: 'each administrator can add a second factor with: xylem mfa add',
+    ...advise(
+      suggest(
+        'add-second-factor',
+        '',
+        'each administrator can',
+        'each administrator can add a second factor with: xylem mfa add',
+      ),
+    ),
     failsProduction: true,
     link: '/administration/users',
     omittedFrom: { ...NOT_URGENT, doctor: 'the deployment works without a second factor' },

@@ -272,7 +272,7 @@ export interface SiteProxyStatus {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The latest changes of root proxies and claims that one registry has seen since it started. */
+/** The latest changes of root proxies and claims. */
 export interface MeshChanges {
   /** Newest first. At most 50 entries about root proxies, and 50 about claims. */
   entries: MeshChange[];
@@ -401,6 +401,35 @@ export interface UnconfirmedChange {
   rootProxies: string[];
   /** One line for people, with each root proxy's name and what is known about it. */
   warning: string;
+  /** `warning` as fields. */
+  explanation?: Explanation | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A problem and what a person can do about it. The message beside it is these fields, joined by semicolons. */
+export interface Explanation {
+  /** What is wrong, for people. */
+  cause: string;
+  remedies: Remedy[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A list of messages as fields. It is absent if the server is of release 0.8. */
+export interface Explanations {
+  explanations: Explanation[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** One thing that a person can do about a problem. */
+export interface Remedy {
+  /** The remedy in words, for a terminal. Show it if `action` is empty or unknown. */
+  text: string;
+  /** What to do, such as `see-users` or `edit-app` (docs/reference/api.md). Empty if the web UI has no control for it. */
+  action: string;
+  /** The command that takes the action. It may contain placeholders in capitals. */
+  command: string;
+  /** The words that introduce the action, such as `to change it,`. May be empty. */
+  lead: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -411,7 +440,11 @@ export interface HealthProblem {
   /** One line with the cause and the remedy. */
   detail: string;
   /** The name of what has the problem, unless that is the reporting service itself. */
-  subject?: string | undefined;
+  subject?:
+    | string
+    | undefined;
+  /** `detail` as fields, if a remedy has an action. */
+  explanation?: Explanation | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -827,7 +860,11 @@ export interface SearchAuditResponse {
   /** The reasons why lines may be missing, such as a service that has no audit file or did not respond. */
   silent: string[];
   /** True if `since_ms` is 0 and `silent` is empty. Only then does an empty page mean that nothing more matches. */
-  isComplete?: boolean | undefined;
+  isComplete?:
+    | boolean
+    | undefined;
+  /** `silent` as fields, in the same order. */
+  gaps?: Explanations | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4145,7 +4182,7 @@ export const ControlPlane: MessageFns<ControlPlane> = {
 };
 
 function createBaseUnconfirmedChange(): UnconfirmedChange {
-  return { rootProxies: [], warning: "", _unknownFields: {} };
+  return { rootProxies: [], warning: "", explanation: undefined, _unknownFields: {} };
 }
 
 export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
@@ -4155,6 +4192,9 @@ export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
     }
     if (message.warning !== "") {
       writer.uint32(18).string(message.warning);
+    }
+    if (message.explanation !== undefined) {
+      Explanation.encode(message.explanation, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4196,6 +4236,14 @@ export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
             message.warning = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.explanation = Explanation.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4223,12 +4271,276 @@ export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
     const message = createBaseUnconfirmedChange();
     message.rootProxies = object.rootProxies?.map((e) => e) || [];
     message.warning = object.warning ?? "";
+    message.explanation = (object.explanation !== undefined && object.explanation !== null)
+      ? Explanation.fromPartial(object.explanation)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseExplanation(): Explanation {
+  return { cause: "", remedies: [], _unknownFields: {} };
+}
+
+export const Explanation: MessageFns<Explanation> = {
+  encode(message: Explanation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.cause !== "") {
+      writer.uint32(10).string(message.cause);
+    }
+    for (const v of message.remedies) {
+      Remedy.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Explanation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExplanation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.remedies.push(Remedy.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Explanation>, I>>(base?: I): Explanation {
+    return Explanation.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Explanation>, I>>(object: I): Explanation {
+    const message = createBaseExplanation();
+    message.cause = object.cause ?? "";
+    message.remedies = object.remedies?.map((e) => Remedy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseExplanations(): Explanations {
+  return { explanations: [], _unknownFields: {} };
+}
+
+export const Explanations: MessageFns<Explanations> = {
+  encode(message: Explanations, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.explanations) {
+      Explanation.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Explanations {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExplanations();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.explanations.push(Explanation.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Explanations>, I>>(base?: I): Explanations {
+    return Explanations.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Explanations>, I>>(object: I): Explanations {
+    const message = createBaseExplanations();
+    message.explanations = object.explanations?.map((e) => Explanation.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRemedy(): Remedy {
+  return { text: "", action: "", command: "", lead: "", _unknownFields: {} };
+}
+
+export const Remedy: MessageFns<Remedy> = {
+  encode(message: Remedy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.text !== "") {
+      writer.uint32(10).string(message.text);
+    }
+    if (message.action !== "") {
+      writer.uint32(18).string(message.action);
+    }
+    if (message.command !== "") {
+      writer.uint32(26).string(message.command);
+    }
+    if (message.lead !== "") {
+      writer.uint32(34).string(message.lead);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Remedy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemedy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.action = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.command = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.lead = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Remedy>, I>>(base?: I): Remedy {
+    return Remedy.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Remedy>, I>>(object: I): Remedy {
+    const message = createBaseRemedy();
+    message.text = object.text ?? "";
+    message.action = object.action ?? "";
+    message.command = object.command ?? "";
+    message.lead = object.lead ?? "";
     return message;
   },
 };
 
 function createBaseHealthProblem(): HealthProblem {
-  return { component: "", detail: "", subject: undefined, _unknownFields: {} };
+  return { component: "", detail: "", subject: undefined, explanation: undefined, _unknownFields: {} };
 }
 
 export const HealthProblem: MessageFns<HealthProblem> = {
@@ -4241,6 +4553,9 @@ export const HealthProblem: MessageFns<HealthProblem> = {
     }
     if (message.subject !== undefined) {
       writer.uint32(26).string(message.subject);
+    }
+    if (message.explanation !== undefined) {
+      Explanation.encode(message.explanation, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4290,6 +4605,14 @@ export const HealthProblem: MessageFns<HealthProblem> = {
             message.subject = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.explanation = Explanation.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4318,6 +4641,9 @@ export const HealthProblem: MessageFns<HealthProblem> = {
     message.component = object.component ?? "";
     message.detail = object.detail ?? "";
     message.subject = object.subject ?? undefined;
+    message.explanation = (object.explanation !== undefined && object.explanation !== null)
+      ? Explanation.fromPartial(object.explanation)
+      : undefined;
     return message;
   },
 };
@@ -7611,7 +7937,7 @@ export const SearchAuditRequest: MessageFns<SearchAuditRequest> = {
 };
 
 function createBaseSearchAuditResponse(): SearchAuditResponse {
-  return { lines: [], sinceMs: 0n, silent: [], isComplete: undefined, _unknownFields: {} };
+  return { lines: [], sinceMs: 0n, silent: [], isComplete: undefined, gaps: undefined, _unknownFields: {} };
 }
 
 export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
@@ -7630,6 +7956,9 @@ export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
     }
     if (message.isComplete !== undefined) {
       writer.uint32(32).bool(message.isComplete);
+    }
+    if (message.gaps !== undefined) {
+      Explanations.encode(message.gaps, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7687,6 +8016,14 @@ export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
             message.isComplete = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.gaps = Explanations.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7716,6 +8053,9 @@ export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
     message.sinceMs = (object.sinceMs !== undefined && object.sinceMs !== null) ? BigInt(object.sinceMs) : 0n;
     message.silent = object.silent?.map((e) => e) || [];
     message.isComplete = object.isComplete ?? undefined;
+    message.gaps = (object.gaps !== undefined && object.gaps !== null)
+      ? Explanations.fromPartial(object.gaps)
+      : undefined;
     return message;
   },
 };

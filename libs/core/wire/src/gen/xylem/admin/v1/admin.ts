@@ -8,6 +8,8 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import {
+  Explanation,
+  Explanations,
   HealthProblem,
   Http2Setting,
   KnownAgent,
@@ -372,7 +374,15 @@ export interface UpdateUserRequest {
     | boolean
     | undefined;
   /** The address that web apps receive. Empty removes it, and absent keeps it. */
-  email?: string | undefined;
+  email?:
+    | string
+    | undefined;
+  /** If set, the call fails with ABORTED if the name now belongs to a user with another ID. Release 0.8 ignores this field. */
+  expectedId?:
+    | string
+    | undefined;
+  /** Moves this login to the front, which makes it the default of `xylem ssh`. Release 0.8 ignores this field. */
+  firstLogin?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -496,6 +506,10 @@ export interface PutUserResponse {
   logins?:
     | UserLogins
     | undefined;
+  /** `warnings` as fields. */
+  explainedWarnings?:
+    | Explanations
+    | undefined;
   /** Absent if every root proxy enforces the change. */
   unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -529,6 +543,10 @@ export interface UserDetails {
   linkExpiresAtMs: bigint;
   /** Likely mistakes, such as a group that no rule names. */
   warnings: string[];
+  /** `warnings` as fields. */
+  explainedWarnings?:
+    | Explanations
+    | undefined;
   /** The user has enrolled an authenticator app. */
   hasTotp: boolean;
   /** Number of unused recovery codes. */
@@ -692,7 +710,7 @@ export interface SetPolicyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Exactly one of `grant`, `revoke` and `role` must be set. */
+/** Exactly one of `grant`, `grant_on_request`, `revoke`, `role` and `app` must be set. */
 export interface EditPolicyRequest {
   grant?: PolicyGrant | undefined;
   revoke?: PolicyRevocation | undefined;
@@ -705,6 +723,24 @@ export interface EditPolicyRequest {
     | undefined;
   /** Reports the effect without storing it. */
   checkOnly: boolean;
+  /** Adds or changes an app, as PutApp does. */
+  app?:
+    | PutAppRequest
+    | undefined;
+  /** Release 0.8 refuses this edit. */
+  grantOnRequest?: PolicyGrantOnRequest | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Access that the subject has to request each time. */
+export interface PolicyGrantOnRequest {
+  grant?:
+    | PolicyGrant
+    | undefined;
+  /** Who may approve a request, each like a `subject`. */
+  approvers: string[];
+  /** The longest access that a request may ask for, such as `4h`. */
+  maxDuration: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -722,7 +758,7 @@ export interface PolicyGrant {
   until: string;
   /** How recent a second factor must be, such as `1h`. Empty if none is required. */
   mfa: string;
-  /** Also adds a record rule for the same subject and nodes. */
+  /** Also adds a record rule for the same subject and nodes, which is revoked together with the grant. */
   record: boolean;
   /** The rule's name. If it is empty, the registry chooses one. */
   name: string;
@@ -778,6 +814,10 @@ export interface App {
   keys: AppKey[];
   /** Why the upstream cannot be reached, as far as a registry knows, and the remedy. Empty if it knows of no problem. */
   upstreamProblem: string;
+  /** `upstream_problem` as fields, if a remedy has an action. */
+  upstreamExplanation?:
+    | Explanation
+    | undefined;
   /**
    * The state of the ACME certificate for this host: `issued`, `pending`, `failed`, or `off` without ACME. It is `supplied`
    * if the root proxies serve the host with `web.cert` and `web.onlyCoveredNames`, so that it is not ordered.
@@ -887,6 +927,8 @@ export interface GetAppResponse {
     | undefined;
   /** The users and groups in the rules that PutApp has added, such as `user:alice`. */
   subjects: string[];
+  /** The version of the policy that this describes. It can serve as the `expected_version` of EditPolicy. */
+  policyVersion?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -912,6 +954,8 @@ export interface PutOpenIdClientRequest {
   isUpdate: boolean;
   /** Whether an update replaces the secret. */
   replacesSecret: boolean;
+  /** If set, an update fails with ABORTED unless the client has exactly these addresses, separated by spaces. */
+  expectedRedirectUris?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1175,6 +1219,8 @@ export interface AccessReportNotice {
    */
   code: string;
   message: string;
+  /** `message` as fields, if a remedy has an action. */
+  explanation?: Explanation | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4189,6 +4235,8 @@ function createBaseUpdateUserRequest(): UpdateUserRequest {
     disabled: undefined,
     keepPublications: undefined,
     email: undefined,
+    expectedId: undefined,
+    firstLogin: undefined,
     _unknownFields: {},
   };
 }
@@ -4227,6 +4275,12 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     }
     if (message.email !== undefined) {
       writer.uint32(90).string(message.email);
+    }
+    if (message.expectedId !== undefined) {
+      writer.uint32(98).string(message.expectedId);
+    }
+    if (message.firstLogin !== undefined) {
+      writer.uint32(106).string(message.firstLogin);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4340,6 +4394,22 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
             message.email = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.expectedId = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.firstLogin = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4376,6 +4446,8 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     message.disabled = object.disabled ?? undefined;
     message.keepPublications = object.keepPublications ?? undefined;
     message.email = object.email ?? undefined;
+    message.expectedId = object.expectedId ?? undefined;
+    message.firstLogin = object.firstLogin ?? undefined;
     return message;
   },
 };
@@ -5476,7 +5548,15 @@ export const SshKeys: MessageFns<SshKeys> = {
 };
 
 function createBasePutUserResponse(): PutUserResponse {
-  return { pin: "", root: "", warnings: [], logins: undefined, unconfirmed: undefined, _unknownFields: {} };
+  return {
+    pin: "",
+    root: "",
+    warnings: [],
+    logins: undefined,
+    explainedWarnings: undefined,
+    unconfirmed: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const PutUserResponse: MessageFns<PutUserResponse> = {
@@ -5492,6 +5572,9 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     }
     if (message.logins !== undefined) {
       UserLogins.encode(message.logins, writer.uint32(34).fork()).join();
+    }
+    if (message.explainedWarnings !== undefined) {
+      Explanations.encode(message.explainedWarnings, writer.uint32(42).fork()).join();
     }
     if (message.unconfirmed !== undefined) {
       UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
@@ -5552,6 +5635,14 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
             message.logins = UserLogins.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.explainedWarnings = Explanations.decode(reader, reader.uint32());
+            continue;
+          }
           case 90: {
             if (tag !== 722) {
               break;
@@ -5590,6 +5681,9 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     message.warnings = object.warnings?.map((e) => e) || [];
     message.logins = (object.logins !== undefined && object.logins !== null)
       ? UserLogins.fromPartial(object.logins)
+      : undefined;
+    message.explainedWarnings = (object.explainedWarnings !== undefined && object.explainedWarnings !== null)
+      ? Explanations.fromPartial(object.explainedWarnings)
       : undefined;
     message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
       ? UnconfirmedChange.fromPartial(object.unconfirmed)
@@ -5773,6 +5867,7 @@ function createBaseUserDetails(): UserDetails {
     lastLoginMs: 0n,
     linkExpiresAtMs: 0n,
     warnings: [],
+    explainedWarnings: undefined,
     hasTotp: false,
     recoveryCodes: 0,
     isMfaRequired: false,
@@ -5809,6 +5904,9 @@ export const UserDetails: MessageFns<UserDetails> = {
     }
     for (const v of message.warnings) {
       writer.uint32(50).string(v!);
+    }
+    if (message.explainedWarnings !== undefined) {
+      Explanations.encode(message.explainedWarnings, writer.uint32(162).fork()).join();
     }
     if (message.hasTotp !== false) {
       writer.uint32(80).bool(message.hasTotp);
@@ -5903,6 +6001,14 @@ export const UserDetails: MessageFns<UserDetails> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.explainedWarnings = Explanations.decode(reader, reader.uint32());
+            continue;
+          }
           case 10: {
             if (tag !== 80) {
               break;
@@ -5994,6 +6100,9 @@ export const UserDetails: MessageFns<UserDetails> = {
       ? BigInt(object.linkExpiresAtMs)
       : 0n;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.explainedWarnings = (object.explainedWarnings !== undefined && object.explainedWarnings !== null)
+      ? Explanations.fromPartial(object.explainedWarnings)
+      : undefined;
     message.hasTotp = object.hasTotp ?? false;
     message.recoveryCodes = object.recoveryCodes ?? 0;
     message.isMfaRequired = object.isMfaRequired ?? false;
@@ -7583,6 +7692,8 @@ function createBaseEditPolicyRequest(): EditPolicyRequest {
     role: undefined,
     expectedVersion: undefined,
     checkOnly: false,
+    app: undefined,
+    grantOnRequest: undefined,
     _unknownFields: {},
   };
 }
@@ -7606,6 +7717,12 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
     }
     if (message.checkOnly !== false) {
       writer.uint32(40).bool(message.checkOnly);
+    }
+    if (message.app !== undefined) {
+      PutAppRequest.encode(message.app, writer.uint32(50).fork()).join();
+    }
+    if (message.grantOnRequest !== undefined) {
+      PolicyGrantOnRequest.encode(message.grantOnRequest, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7671,6 +7788,22 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
             message.checkOnly = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.app = PutAppRequest.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.grantOnRequest = PolicyGrantOnRequest.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7709,6 +7842,107 @@ export const EditPolicyRequest: MessageFns<EditPolicyRequest> = {
       ? BigInt(object.expectedVersion)
       : undefined;
     message.checkOnly = object.checkOnly ?? false;
+    message.app = (object.app !== undefined && object.app !== null) ? PutAppRequest.fromPartial(object.app) : undefined;
+    message.grantOnRequest = (object.grantOnRequest !== undefined && object.grantOnRequest !== null)
+      ? PolicyGrantOnRequest.fromPartial(object.grantOnRequest)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePolicyGrantOnRequest(): PolicyGrantOnRequest {
+  return { grant: undefined, approvers: [], maxDuration: "", _unknownFields: {} };
+}
+
+export const PolicyGrantOnRequest: MessageFns<PolicyGrantOnRequest> = {
+  encode(message: PolicyGrantOnRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.grant !== undefined) {
+      PolicyGrant.encode(message.grant, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.approvers) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.maxDuration !== "") {
+      writer.uint32(26).string(message.maxDuration);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PolicyGrantOnRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePolicyGrantOnRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.grant = PolicyGrant.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.approvers.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.maxDuration = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PolicyGrantOnRequest>, I>>(base?: I): PolicyGrantOnRequest {
+    return PolicyGrantOnRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PolicyGrantOnRequest>, I>>(object: I): PolicyGrantOnRequest {
+    const message = createBasePolicyGrantOnRequest();
+    message.grant = (object.grant !== undefined && object.grant !== null)
+      ? PolicyGrant.fromPartial(object.grant)
+      : undefined;
+    message.approvers = object.approvers?.map((e) => e) || [];
+    message.maxDuration = object.maxDuration ?? "";
     return message;
   },
 };
@@ -8265,6 +8499,7 @@ function createBaseApp(): App {
     options: [],
     keys: [],
     upstreamProblem: "",
+    upstreamExplanation: undefined,
     certificateState: "",
     certificateProblem: "",
     rulesProblem: "",
@@ -8295,6 +8530,9 @@ export const App: MessageFns<App> = {
     }
     if (message.upstreamProblem !== "") {
       writer.uint32(50).string(message.upstreamProblem);
+    }
+    if (message.upstreamExplanation !== undefined) {
+      Explanation.encode(message.upstreamExplanation, writer.uint32(162).fork()).join();
     }
     if (message.certificateState !== "") {
       writer.uint32(58).string(message.certificateState);
@@ -8389,6 +8627,14 @@ export const App: MessageFns<App> = {
             message.upstreamProblem = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.upstreamExplanation = Explanation.decode(reader, reader.uint32());
+            continue;
+          }
           case 7: {
             if (tag !== 58) {
               break;
@@ -8476,6 +8722,9 @@ export const App: MessageFns<App> = {
     message.options = object.options?.map((e) => AppOption.fromPartial(e)) || [];
     message.keys = object.keys?.map((e) => AppKey.fromPartial(e)) || [];
     message.upstreamProblem = object.upstreamProblem ?? "";
+    message.upstreamExplanation = (object.upstreamExplanation !== undefined && object.upstreamExplanation !== null)
+      ? Explanation.fromPartial(object.upstreamExplanation)
+      : undefined;
     message.certificateState = object.certificateState ?? "";
     message.certificateProblem = object.certificateProblem ?? "";
     message.rulesProblem = object.rulesProblem ?? "";
@@ -9139,6 +9388,7 @@ function createBaseGetAppResponse(): GetAppResponse {
     portUserCount: undefined,
     http2: undefined,
     subjects: [],
+    policyVersion: undefined,
     _unknownFields: {},
   };
 }
@@ -9168,6 +9418,12 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
     }
     for (const v of message.subjects) {
       writer.uint32(66).string(v!);
+    }
+    if (message.policyVersion !== undefined) {
+      if (BigInt.asUintN(64, message.policyVersion) !== message.policyVersion) {
+        throw new globalThis.Error("value provided for field message.policyVersion of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.policyVersion);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9257,6 +9513,14 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
             message.subjects.push(reader.string());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.policyVersion = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9292,6 +9556,9 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
       ? Http2Setting.fromPartial(object.http2)
       : undefined;
     message.subjects = object.subjects?.map((e) => e) || [];
+    message.policyVersion = (object.policyVersion !== undefined && object.policyVersion !== null)
+      ? BigInt(object.policyVersion)
+      : undefined;
     return message;
   },
 };
@@ -9404,7 +9671,14 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
 };
 
 function createBasePutOpenIdClientRequest(): PutOpenIdClientRequest {
-  return { host: "", redirectUris: [], isUpdate: false, replacesSecret: false, _unknownFields: {} };
+  return {
+    host: "",
+    redirectUris: [],
+    isUpdate: false,
+    replacesSecret: false,
+    expectedRedirectUris: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
@@ -9420,6 +9694,9 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
     }
     if (message.replacesSecret !== false) {
       writer.uint32(32).bool(message.replacesSecret);
+    }
+    if (message.expectedRedirectUris !== undefined) {
+      writer.uint32(42).string(message.expectedRedirectUris);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9477,6 +9754,14 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
             message.replacesSecret = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.expectedRedirectUris = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9506,6 +9791,7 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
     message.redirectUris = object.redirectUris?.map((e) => e) || [];
     message.isUpdate = object.isUpdate ?? false;
     message.replacesSecret = object.replacesSecret ?? false;
+    message.expectedRedirectUris = object.expectedRedirectUris ?? undefined;
     return message;
   },
 };
@@ -11850,7 +12136,7 @@ export const AccessReportSummary: MessageFns<AccessReportSummary> = {
 };
 
 function createBaseAccessReportNotice(): AccessReportNotice {
-  return { code: "", message: "", _unknownFields: {} };
+  return { code: "", message: "", explanation: undefined, _unknownFields: {} };
 }
 
 export const AccessReportNotice: MessageFns<AccessReportNotice> = {
@@ -11860,6 +12146,9 @@ export const AccessReportNotice: MessageFns<AccessReportNotice> = {
     }
     if (message.message !== "") {
       writer.uint32(18).string(message.message);
+    }
+    if (message.explanation !== undefined) {
+      Explanation.encode(message.explanation, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11901,6 +12190,14 @@ export const AccessReportNotice: MessageFns<AccessReportNotice> = {
             message.message = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.explanation = Explanation.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11928,6 +12225,9 @@ export const AccessReportNotice: MessageFns<AccessReportNotice> = {
     const message = createBaseAccessReportNotice();
     message.code = object.code ?? "";
     message.message = object.message ?? "";
+    message.explanation = (object.explanation !== undefined && object.explanation !== null)
+      ? Explanation.fromPartial(object.explanation)
+      : undefined;
     return message;
   },
 };
@@ -17557,8 +17857,8 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): SetPolicyResponse => SetPolicyResponse.decode(value),
   },
   /**
-   * Grants access, revokes it or assigns a role, by editing the policy's text. The policy keeps its comments. If files
-   * manage the policy, nothing is stored, and the response has the lines to change there.
+   * Grants access, revokes it, assigns a role or changes an app, by editing the policy's text. The policy keeps its
+   * comments. If files manage the policy, nothing is stored, and the response has the lines to change there.
    */
   editPolicy: {
     path: "/xylem.admin.v1.AdminService/EditPolicy" as const,
@@ -17985,8 +18285,8 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy: handleUnaryCall<SetPolicyRequest, SetPolicyResponse>;
   /**
-   * Grants access, revokes it or assigns a role, by editing the policy's text. The policy keeps its comments. If files
-   * manage the policy, nothing is stored, and the response has the lines to change there.
+   * Grants access, revokes it, assigns a role or changes an app, by editing the policy's text. The policy keeps its
+   * comments. If files manage the policy, nothing is stored, and the response has the lines to change there.
    */
   editPolicy: handleUnaryCall<EditPolicyRequest, EditPolicyResponse>;
   /** Lists the active policy version and the retained earlier ones, without their text. */

@@ -768,7 +768,11 @@ export interface DescribeRequest {
     | string
     | undefined;
   /** Lists only the agents whose records were written after this store revision. */
-  changedAfter?: bigint | undefined;
+  changedAfter?:
+    | bigint
+    | undefined;
+  /** Asks for each agent's `stored_addresses`. A root proxy of 0.8 does not ask, and would pass the unknown field on to users. */
+  includesAddresses?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7347,6 +7351,7 @@ function createBaseDescribeRequest(): DescribeRequest {
     pageToken: undefined,
     leaf: undefined,
     changedAfter: undefined,
+    includesAddresses: undefined,
     _unknownFields: {},
   };
 }
@@ -7370,6 +7375,9 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
         throw new globalThis.Error("value provided for field message.changedAfter of type uint64 too large");
       }
       writer.uint32(40).uint64(message.changedAfter);
+    }
+    if (message.includesAddresses !== undefined) {
+      writer.uint32(48).bool(message.includesAddresses);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7435,6 +7443,14 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
             message.changedAfter = reader.uint64() as bigint;
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.includesAddresses = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7467,6 +7483,7 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
     message.changedAfter = (object.changedAfter !== undefined && object.changedAfter !== null)
       ? BigInt(object.changedAfter)
       : undefined;
+    message.includesAddresses = object.includesAddresses ?? undefined;
     return message;
   },
 };
