@@ -16,7 +16,7 @@ export interface ChainHead {
 export const INITIAL_CHAIN_HEAD: ChainHead = { sequence: 0, chain: '0'.repeat(64) };
 
 /** Maximum line length: 33 strings of 256 characters, each escaped to six characters, plus the keys and the labels. */
-const MAX_LINE_CHARACTERS = 65_536;
+export const MAX_LINE_CHARACTERS = 65_536;
 
 const CHAINED = /^(\{.*),"chain":"([0-9a-f]{64})"\}$/;
 

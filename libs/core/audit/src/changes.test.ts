@@ -25,10 +25,10 @@ for (const [kind, actor, details, isChange, sentence] of [
     assert.equal([...describeAuditEvent(line), describeAuditDetail(line)].join(' ').trim(), sentence);
   });
 
-test('searches and CSV files keep one wording for every change of a user', () => {
+test('searches and the description in CSV files keep one wording for every change of a user', () => {
   const origin = { time: new Date(1).toISOString(), service: 'registry', instance: 'r1', actor: 'user/ada' };
   const line = { ...origin, kind: 'user.put', subject: 'user/bob', outcome: 'done', details: { effect: 'disabled' } };
   for (const phrase of ['added or changed user', 'ada disabled bob'])
     assert.ok(createAuditMatcher({ ...QUERY, words: [phrase] })(JSON.stringify(line)), phrase);
-  assert.match(formatAuditCsvRow(line), /"ada added or changed user bob"/);
+  assert.match(formatAuditCsvRow(line), /"ada added or changed user bob",.*,"ada disabled bob"\r\n$/);
 });

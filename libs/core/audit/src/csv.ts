@@ -1,10 +1,10 @@
 import { escapeUnprintable } from '@xylem/base';
 import { describeSessionEnd } from './session.ts';
 import type { AuditSession } from './session.ts';
-import { describeAuditEvent } from './wording.ts';
+import { describeAuditEvent, formatAuditSentence } from './wording.ts';
 import type { AuditLine } from './wording.ts';
 
-export const AUDIT_CSV_HEADER = 'time,service,instance,kind,actor,subject,outcome,description,details\r\n';
+export const AUDIT_CSV_HEADER = 'time,service,instance,kind,actor,subject,outcome,description,details,summary\r\n';
 
 /**
  * Matches the positions at which a spreadsheet could start a formula: the start of a cell, and after a semicolon, which
@@ -15,10 +15,10 @@ const FORMULA_START = /(?<=^|;)(?=[\s"]*[=+\-@＝＋－＠])/g;
 /** Formats a line as an RFC 4180 record in which no cell is a formula or contains control characters. */
 export function formatAuditCsvRow(line: AuditLine): string {
   const { time, service, instance, kind, actor, subject, outcome, details } = line;
-  // Scripts read this column, so every change of a user keeps one wording. The details have the effect.
+  // Scripts read this column, so every change of a user keeps one wording. The last column has what a list shows.
   const description = describeAuditEvent(line, { namesEffect: false }).join(' ').trim();
   const cells = [time, service, instance, kind, actor, subject, outcome, description, JSON.stringify(details)];
-  return `${formatCsvCells(cells)}\r\n`;
+  return `${formatCsvCells([...cells, formatAuditSentence(line)])}\r\n`;
 }
 
 const SESSION_COLUMNS: Readonly<Record<string, (session: AuditSession) => string | number | null | readonly string[]>> =

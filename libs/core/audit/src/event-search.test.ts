@@ -20,7 +20,7 @@ test('an event that an agent reported twice is found once, and gaps are passed o
 
 test('progress names the minute that a search has reached, once that is in the past', () => {
   assert.deepEqual(
-    [0, Date.now() + 60_000, Date.parse('2026-01-02T03:04:05Z')].map(BigInt).map(describeSearchProgress),
+    [0, Date.now() + 60_000, Date.parse('2026-01-02T03:04:05Z')].map((ms) => describeSearchProgress(BigInt(ms))),
     ['searching the audit log', 'searching the audit log', 'searched the audit log back to 2026-01-02 03:04 UTC'],
   );
 });

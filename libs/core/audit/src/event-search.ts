@@ -31,7 +31,11 @@ export async function* searchEvents(
 }
 
 /** Describes how far a search has come, given the `sinceMs` of its latest page. */
-export function describeSearchProgress(sinceMs: bigint): string {
+export function describeSearchProgress(sinceMs: bigint, formatTime = formatUtcMinute): string {
   if (sinceMs === 0n || sinceMs > Date.now()) return 'searching the audit log';
-  return `searched the audit log back to ${new Date(Number(sinceMs)).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
+  return `searched the audit log back to ${formatTime(Number(sinceMs))}`;
+}
+
+function formatUtcMinute(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
 }

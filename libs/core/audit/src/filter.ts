@@ -3,7 +3,8 @@ import { matchesLabelSelector, parseLabelSelector } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { CHANGE_PATTERN, isChange } from './changes.ts';
-import { describeAuditEvent, isDeliveredLate, isInWording } from './wording.ts';
+import { ANY_USER } from './types.ts';
+import { describeAuditEvent, formatAuditSentence, isDeliveredLate, isInWording } from './wording.ts';
 import type { AuditLine } from './wording.ts';
 
 export type AuditQuery = Omit<access.SearchAuditRequest, 'enough'>;
@@ -25,7 +26,9 @@ const REQUEST_DETAIL = /"(?:requests?|extends)":"([^"]+)"/g;
 const LABELS_DETAIL = /"labels":"([^"]*)"/;
 const DURATION_DETAIL = /"durationMs":(\d+)/;
 /** Text that JSON does not escape, and that a description cannot assemble from several fields. */
-const LITERAL = /^[\w.:@-]{1,256}$/;
+const LITERAL = /^[\w.:@-]{1,256}(?<!:)$/;
+const ANY_USER_JSON = `"${ANY_USER}"`;
+const WHOLE_DAY = /^(?:\d{4}-\d\d-\d\d|today|yesterday)$/i;
 const DAYS_AGO: ReadonlyMap<string, number> = new Map([
   ['TODAY', 0],
   ['YESTERDAY', 1],
@@ -51,6 +54,14 @@ export function parseAuditTime(input: string, nowMs: number): number | undefined
   return Number.isNaN(ms) ? undefined : Math.max(1, ms);
 }
 
+/** Like `parseAuditTime`, but a date, `today` and `yesterday` mean the end of that day. */
+export function parsePeriodEnd(input: string, nowMs: number): number | undefined {
+  const ms = parseAuditTime(input, nowMs);
+  if (ms === undefined || !WHOLE_DAY.test(input.trim())) return ms;
+  const day = new Date(ms);
+  return new Date(day.getFullYear(), day.getMonth(), day.getDate() + 1).getTime();
+}
+
 /** Returns the timestamp of an audit line, or NaN if the text is not an audit line. */
 export function auditLineTime(text: string): number {
   return Date.parse(LINE_TIME.exec(text)?.[1] ?? '');
@@ -61,7 +72,8 @@ export function parseAuditLine(text: string): AuditLine {
   try {
     const line = JSON.parse(text) as Partial<AuditLine>;
     const { time, service, instance, kind, actor, subject, outcome } = line;
-    if ([time, service, instance, kind, actor, subject, outcome].every((field) => typeof field === 'string'))
+    const lists = [line.summary, line.diff, line.affected].map((list) => list ?? []);
+    if (lists.every(isTextList) && isTextList([time, service, instance, kind, actor, subject, outcome]))
       return { ...(line as AuditLine), details: line.details ?? {} };
   } catch {
     // A crash can leave a partial line.
@@ -69,6 +81,10 @@ export function parseAuditLine(text: string): AuditLine {
   const time = new Date(auditLineTime(text) || 0).toISOString();
   const unknown = { service: '', instance: '', actor: '', subject: '' };
   return { time, ...unknown, kind: 'log.unreadable', outcome: 'failed', details: { text } };
+}
+
+function isTextList(list: unknown): boolean {
+  return Array.isArray(list) && list.every((item) => typeof item === 'string');
 }
 
 /**
@@ -147,7 +163,9 @@ export function findRequiredText(query: AuditQuery): RegExp | undefined {
     ...words.filter((word) => !isInWording(word)).map((word) => [word]),
   ];
   const texts = choices.find((each) => each.length > 0 && each.every((text) => LITERAL.test(text)));
-  return texts && new RegExp(texts.join('|').replaceAll('.', '\\.'), 'gi');
+  if (texts === undefined) return undefined;
+  const all = texts.includes(user) ? [...texts, ANY_USER_JSON] : texts;
+  return new RegExp(all.join('|').replaceAll(/[.*]/g, '\\$&'), 'gi');
 }
 
 function createTextMatcher(request: AuditQuery): (text: string) => boolean {
@@ -158,25 +176,38 @@ function createTextMatcher(request: AuditQuery): (text: string) => boolean {
   return (text) => {
     const atMs = auditLineTime(text);
     if (!(atMs >= afterMs && atMs < beforeMs)) return false;
-    const json = text.toLowerCase();
-    if (user !== '' && !(json.includes(user) && involvesUser(parseAuditLine(text), user))) return false;
+    const json = selectSearchedJson(text).toLowerCase();
+    const mayInvolve = json.includes(user) || json.includes(ANY_USER_JSON);
+    if (user !== '' && !(mayInvolve && involvesUser(parseAuditLine(text), user))) return false;
     const missing = words.filter((word) => !json.includes(word));
     if (missing.length === 0) return true;
     const line = parseAuditLine(text);
-    // Search the decoded details only if the JSON contains escapes. Otherwise, the raw JSON already contains the same
+    // Search the decoded values only if the JSON contains escapes. Otherwise, the raw JSON already contains the same
     // text.
-    const details = text.includes('\\') ? Object.values(line.details) : [];
-    const descriptions = [true, false].flatMap((namesEffect) => describeAuditEvent(line, { namesEffect }));
-    const shown = [...descriptions, ...details].join(' ').toLowerCase();
+    const values = text.includes('\\') ? [...Object.values(line.details), ...(line.diff ?? [])] : [];
+    const inCsv = line.kind === 'user.put' ? describeAuditEvent(line, { namesEffect: false }) : [];
+    const shown = [formatAuditSentence(line), ...inCsv, ...values].join(' ').toLowerCase();
     return missing.every((word) => shown.includes(word));
   };
 }
 
-function involvesUser({ actor, subject, details }: AuditLine, user: string): boolean {
+/**
+ * Leaves out the end of a line, which no list shows: the hash, and the `change` if a summary puts it into words. The
+ * `change` of a policy is its whole text, so every version would match every name in it.
+ */
+function selectSearchedJson(text: string): string {
+  const summary = text.indexOf(',"summary":[');
+  const change = summary < 0 ? -1 : text.indexOf(',"change":', summary);
+  const end = change < 0 ? text.lastIndexOf(',"chain":"') : change;
+  return end < 0 ? text : text.slice(0, end);
+}
+
+function involvesUser({ actor, subject, details, affected = [] }: AuditLine, user: string): boolean {
   const names = ['user', 'of', 'requester'].flatMap((key) =>
     details[key] === undefined ? [] : `user/${details[key]}`,
   );
-  return [actor, subject, ...names].some((name) => name.toLowerCase() === `user/${user}`);
+  const isUser = (name: string): boolean => name.toLowerCase() === `user/${user}`;
+  return affected.includes(ANY_USER) || [actor, subject, ...names, ...affected].some(isUser);
 }
 
 /**

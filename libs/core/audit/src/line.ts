@@ -1,5 +1,7 @@
 import { toAsciiJson, truncate } from '@xylem/base';
-import type { AuditEntry } from './types.ts';
+import { MAX_LINE_CHARACTERS } from './chain.ts';
+import { ANY_USER } from './types.ts';
+import type { AuditEntry, ChangeSummary } from './types.ts';
 import { isVisitorEntry } from './visitors.ts';
 
 const MAX_TEXT_CHARACTERS = 256;
@@ -14,6 +16,11 @@ export const MAX_LABELS_CHARACTERS = 8_192;
 const LABELS = new RegExp(`^[\\w.:/@+=, -]{0,${MAX_LABELS_CHARACTERS}}$`);
 /** The mark of a visitor's line is followed only by the sequence number and the hash. */
 const VISITOR_MARK_CHARACTERS = 128;
+
+/** Maximum length, as JSON, of each of an event's `summary`, `diff` and `affected`. */
+const MAX_LIST_CHARACTERS = 12_288;
+/** Room for the keys of those lists, the notes that they were cut, and the fields of the hash chain. */
+const SPARE_CHARACTERS = 512;
 
 export interface AuditWriter {
   readonly service: string;
@@ -38,13 +45,36 @@ export function formatAuditLines(atMs: number, writer: AuditWriter, entry: Audit
   };
   const { change } = entry;
   const text = change === undefined ? '' : toAsciiJson(change);
+  const words =
+    (entry.summary ?? entry.affected) &&
+    cutSummary(entry, MAX_LINE_CHARACTERS - toAsciiJson(line).length - MAX_CHANGE_CHARACTERS - SPARE_CHARACTERS);
+  // Searches rely on the order of the fields.
   if (text.length <= MAX_CHANGE_CHARACTERS)
-    return [toAsciiJson({ ...line, change, visitor: isVisitorEntry(entry) || undefined })];
+    return [toAsciiJson({ ...line, ...words, change, visitor: isVisitorEntry(entry) || undefined })];
   const parts = Array.from({ length: Math.ceil(text.length / MAX_CHANGE_CHARACTERS) }, (_, index) => {
     const changePart = text.slice(index * MAX_CHANGE_CHARACTERS, (index + 1) * MAX_CHANGE_CHARACTERS);
     return toAsciiJson({ ...line, kind: 'log.continued', outcome: 'done', details: {}, changePart });
   });
-  return [...parts, toAsciiJson({ ...line, changeParts: parts.length })];
+  return [...parts, toAsciiJson({ ...line, ...words, changeParts: parts.length })];
+}
+
+function cutSummary({ summary, diff, affected }: ChangeSummary, room: number): ChangeSummary {
+  const countFitting = (list: readonly string[]): number => {
+    let left = Math.min(MAX_LIST_CHARACTERS, room / 3);
+    const index = list.findIndex((item) => (left -= toAsciiJson([item]).length - 1) < 0);
+    return index < 0 ? list.length : index;
+  };
+  const cut = (list: readonly string[], prefix: string): readonly string[] => {
+    const kept = countFitting(list);
+    return kept === list.length
+      ? list
+      : [...list.slice(0, kept), `${prefix}${list.length - kept} more, too many to log`];
+  };
+  return {
+    summary: summary && cut(summary, 'and '),
+    diff: diff && cut(diff, ' ... '),
+    affected: affected && (countFitting(affected) < affected.length ? [ANY_USER] : affected),
+  };
 }
 
 /** Whether a chained line records the event of a visitor. */

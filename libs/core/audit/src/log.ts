@@ -7,6 +7,7 @@ import { indexAuditLog } from './file-index.ts';
 import { AuditFile } from './file.ts';
 import type { AuditDirectoryOwner } from './file.ts';
 import { formatAuditLines } from './line.ts';
+import { RepeatedRefusals } from './repeats.ts';
 import { selectForSpace } from './retention.ts';
 import type { RotatedFile } from './retention.ts';
 import { AuditError } from './types.ts';
@@ -527,11 +528,17 @@ const NO_FILE: AuditLog = {
 /** Opens a service's audit log. Rejects like `openAuditLog`. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   const log = file === undefined ? NO_FILE : await openAuditLog({ path: file, ...settings });
-  if (file !== undefined && settings.isDefault !== true) return log;
+  const isOnlyCopy = file !== undefined && settings.isDefault !== true;
   // Omit what only a restore needs, because a restore never reads the regular log.
   const write = ({ kind, actor, subject, outcome, details }: AuditEntry): void => {
-    if (!ALREADY_LOGGED_KINDS.has(kind)) onEntry({ kind, actor, subject, outcome, ...(details && { details }) });
+    if (isOnlyCopy || ALREADY_LOGGED_KINDS.has(kind)) return;
+    onEntry({ kind, actor, subject, outcome, ...(details && { details }) });
   };
+  const record = (entry: AuditEntry): void => {
+    log.record(entry);
+    write(entry);
+  };
+  const refusals = new RepeatedRefusals(record);
   return {
     get healthy() {
       return log.healthy;
@@ -540,16 +547,20 @@ export async function openAudit({ file, onEntry, ...settings }: AuditSettings): 
       return log.warning;
     },
     record(entry) {
-      log.record(entry);
-      write(entry);
+      refusals.follow(entry);
+      if (!refusals.absorbs(entry)) record(entry);
     },
     async commit(entry) {
+      refusals.follow(entry);
       await log.commit(entry).catch((error: unknown) => {
-        if (log.healthy || settings.isOptional !== true) throw error;
+        if (isOnlyCopy || log.healthy || settings.isOptional !== true) throw error;
         log.record(entry);
       });
       write(entry);
     },
-    close: () => log.close(),
+    close() {
+      refusals.close();
+      return log.close();
+    },
   };
 }

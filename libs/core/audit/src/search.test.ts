@@ -22,7 +22,7 @@ import { formatAuditLines } from './line.ts';
 import { MergedSearch } from './merge.ts';
 import { searchAudit } from './search.ts';
 import type { AuditEntry } from './types.ts';
-import { describeAuditEvent } from './wording.ts';
+import { formatAuditSentence } from './wording.ts';
 
 const HOUR_MS = 3_600_000;
 const START_MS = Date.parse('2026-01-01T00:00Z');
@@ -357,14 +357,28 @@ test('a word of a description is never required in the JSON of its line', () => 
     { details: { resumed: true, publishedKey: 'k' } },
     { details: { delegate: 'ci' } },
     { outcome: 'allowed' },
+    { kind: 'user.put', details: { password: 'set', effect: 'changed' } },
+    { kind: 'labels.changed', details: { before: '', after: 'a=b' } },
+    { kind: 'access.approved', details: { request: 'r1', extends: 'r0', reason: 'outage' } },
+    { kind: 'database.login', details: { roles: 'reader', reportedBy: 'a/b', occurredAt: '2020-01-01T00:00:00Z' } },
+    { kind: 'request.denied', outcome: 'denied', details: { repeats: 2, from: 'then' } },
   ] as const) {
     const text = line(0, more);
-    for (const word of describeAuditEvent(parseAuditLine(text))
-      .join(' ')
-      .split(/[ ()]+/)) {
+    for (const word of formatAuditSentence(parseAuditLine(text)).split(/[ ()]+/)) {
       const required = findRequiredText(access.SearchAuditRequest.fromPartial({ words: [word] }));
       assert.ok(required?.test(text) ?? true, word);
     }
+  }
+});
+
+test('the index finds the users whom a change affects, also if they were too many to list', async (t) => {
+  for (const [affected, found] of [
+    ['user/carol', 1],
+    ['user/*', 1],
+    ['user/caroline', 0],
+  ] as const) {
+    const path = writeLog(t, [line(1, { kind: 'policy.set', affected: [affected] }), line(2)]);
+    assert.equal((await find([path], { user: 'carol' })).lines.length, found, affected);
   }
 });
 

@@ -4,6 +4,7 @@ import type { access } from '@xylem/wire/access';
 import { END_OF_TIME_MS, indexAuditLog, openForReading, readText } from './file-index.ts';
 import type { IndexedFile, IndexedLog } from './file-index.ts';
 import { PageScan } from './scan.ts';
+import { ANY_USER } from './types.ts';
 
 type SearchRequest = access.SearchAuditRequest;
 
@@ -73,9 +74,10 @@ function selectPieces(files: readonly IndexedFile[], request: SearchRequest): Pi
   const [afterMs, beforeMs] = [Number(request.afterMs), Number(request.beforeMs) || END_OF_TIME_MS];
   const occurredBeforeMs = request.occurredAfterMs === undefined ? Infinity : afterMs;
   const begunBeforeMs = (request.sessionsOnly === true && Number(request.startedBeforeMs)) || Infinity;
+  const names = [`user/${request.user.toLowerCase()}`, ANY_USER].map((name) => `"${name.slice('user/'.length)}"`);
   const pieces: Piece[] = [];
   for (const file of files) {
-    if (request.user !== '' && file.users?.includes(`"${request.user.toLowerCase()}"`) === false) continue;
+    if (request.user !== '' && names.every((name) => file.users?.includes(name) === false)) continue;
     for (const [start, end, oldestMs, newestMs, occurredMs, begunMs] of file.blocks.toReversed())
       if (newestMs >= afterMs && oldestMs < beforeMs && occurredMs < occurredBeforeMs && begunMs < begunBeforeMs)
         pieces.push({ file, start, end, newestMs });

@@ -186,8 +186,21 @@ export type AuditKind =
   /** Events of visitors were counted instead of logged one by one. */
   | 'log.summarized';
 
+/** What a change did, for people. A restore reads none of it. The log cuts a list that is too long, and says so. */
+export interface ChangeSummary {
+  /** One sentence for each effect, in the words of the review, such as `user:carol gains web.berlin port 22`. */
+  readonly summary?: readonly string[] | undefined;
+  /** The changed lines of the policy, as auditors see it. Each starts with `+`, `-` or a space. */
+  readonly diff?: readonly string[] | undefined;
+  /** The users to whom the change was done, each as `user/NAME`. */
+  readonly affected?: readonly string[] | undefined;
+}
+
+/** Stands in `affected` for users who are too many to list, or not all known. The filter for any user finds it. */
+export const ANY_USER = 'user/*';
+
 /** An audit event. Fields never contain secrets; tokens are identified by fingerprint. */
-export interface AuditEntry {
+export interface AuditEntry extends ChangeSummary {
   readonly kind: AuditKind;
   /** Who acted: a certificate identity, `anonymous`, or the address of an unauthenticated client. */
   readonly actor: string;

@@ -40,7 +40,7 @@ export class VisitorTotals {
     count(this.#kinds, kind);
     count(this.#subjects, subject);
     const address = details?.['address'] ?? details?.['source'] ?? (kind === 'identity.refused' ? actor : undefined);
-    if (address !== undefined) count(this.#addresses, String(address).replace(/^([\d.]+|\[.*\]):\d+$/, '$1'));
+    if (address !== undefined) count(this.#addresses, removePort(String(address)));
   }
 
   /** Returns the details of a `log.summarized` event. */
@@ -55,6 +55,10 @@ export class VisitorTotals {
       ...Object.fromEntries(this.#kinds),
     };
   }
+}
+
+export function removePort(address: string): string {
+  return address.replace(/^([\d.]+|\[.*\]):\d+$/, '$1');
 }
 
 function count(counts: Map<string, number>, key: string): void {

@@ -1,5 +1,7 @@
+import type { ChangeSummary } from './types.ts';
+
 /** A line of an audit file. */
-export interface AuditLine {
+export interface AuditLine extends ChangeSummary {
   readonly time: string;
   readonly service: string;
   readonly instance: string;
@@ -143,11 +145,13 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'log.summarized': { done: 'logged visitors only as totals in' },
 };
 
-/** The text that a description can add to the fields of its line: `WORDING` and the phrases in `describeAuditEvent`. */
+/** The text that a description can add to the fields of its line: `WORDING` and the phrases in this file. */
 const VOCABULARY = [
   ...Object.values(WORDING).flatMap((wording) => Object.values(wording ?? {})),
   'failed to revoke, revoked the delegated login of; was refused a certificate renewal; resumed the connection to',
   'got no decision on the request for; disabled enabled; visitor published by; delegate key log.unreadable undefined',
+  'request which extends; joined left new password; version; from none to; added key only; since; recording; roles; user is',
+  'unknown number lost; processes ended; reported by, happened at; repeated once times',
 ]
   .join(' ')
   .toLowerCase();
@@ -235,10 +239,40 @@ export function isInWording(word: string): boolean {
   return VOCABULARY.includes(word.toLowerCase());
 }
 
+/** Returns all that a list shows of an event, such as `alice set the policy (version 2; user:bob gains web.berlin)`. */
+export function formatAuditSentence(line: AuditLine): string {
+  const detail = describeAuditDetail(line);
+  return `${describeAuditEvent(line).join(' ').trim()}${detail === '' ? '' : ` (${detail})`}`;
+}
+
+/**
+ * Returns what is shown beside an event's description.
+ *
+ * @param maxSentences How many sentences of its summary to include.
+ */
+export function describeAuditDetail(line: AuditLine, maxSentences = Infinity): string {
+  const summary = listAuditSummary(line);
+  const { repeats, from } = line.details;
+  const parts = [
+    describeCircumstances(line),
+    ...summary.slice(0, maxSentences),
+    summary.length > maxSentences && 'and more',
+    repeats !== undefined && `repeated ${repeats === 1 ? 'once' : `${repeats} times`} since ${from}`,
+    describeReporter(line),
+  ];
+  return parts.filter(Boolean).join('; ');
+}
+
+/** A change that failed did nothing. */
+export function listAuditSummary({ outcome, summary = [] }: AuditLine): readonly string[] {
+  return outcome === 'done' ? summary : [];
+}
+
 /** Returns the cause of a denial or failure, the ID and reason of an access request, or otherwise the client address. */
-export function describeAuditDetail({ kind, outcome, details }: AuditLine): string {
+function describeCircumstances({ kind, outcome, details, summary }: AuditLine): string {
   if (kind.startsWith('access.') && outcome === 'done') return describeRequestStep(details);
-  if (kind === 'user.put' && outcome === 'done') return describeUserEdit(details);
+  if (kind === 'user.put' && outcome === 'done') return describeUserEdit(details, summary === undefined);
+  if (kind === 'user.credentials' && outcome === 'done') return String(details['action'] ?? '');
   if (kind === 'policy.set' && outcome === 'done') return `version ${details['version']}`;
   if (kind === 'labels.changed') return `from ${details['before'] || 'none'} to ${details['after'] || 'none'}`;
   if (kind === 'user.published' && outcome === 'done')
@@ -273,13 +307,13 @@ function describeRequestStep({ request, extends: extended, comment, reason }: Au
   return [name, comment ?? reason ?? ''].filter((part) => part !== '').join(': ');
 }
 
-function describeUserEdit({ addedGroups, removedGroups, password, effect }: AuditLine['details']): string {
-  const parts = [
-    addedGroups && `joined ${addedGroups}`,
-    removedGroups && `left ${removedGroups}`,
-    password === 'set' && effect !== 'added' && 'new password',
-  ];
-  return parts.filter(Boolean).join('; ');
+/** @param namesGroups Set for an event without a summary, which would name them. */
+function describeUserEdit(
+  { addedGroups, removedGroups, password, effect }: AuditLine['details'],
+  namesGroups: boolean,
+): string {
+  const groups = namesGroups ? [addedGroups && `joined ${addedGroups}`, removedGroups && `left ${removedGroups}`] : [];
+  return [...groups, password === 'set' && effect !== 'added' && 'new password'].filter(Boolean).join('; ');
 }
 
 function describeAccountChange({ user, reason, processes }: AuditLine['details']): string {
@@ -291,7 +325,7 @@ function describeAccountChange({ user, reason, processes }: AuditLine['details']
  * Names the agent that reported an event. Also says when the event occurred, if that differs greatly from the time in
  * the log.
  */
-export function describeAuditReporter(line: AuditLine): string {
+function describeReporter(line: AuditLine): string {
   const { reportedBy, occurredAt } = line.details;
   if (reportedBy === undefined) return '';
   return `reported by ${reportedBy}${isDeliveredLate(line) ? `, happened at ${occurredAt}` : ''}`;

@@ -21,7 +21,7 @@ export { findBlankPolicyProblem, formatPolicyProblem, readNewPolicy, readPolicy 
 export { parseRecordingRecipient as parseAgeRecipient } from './file/recordings.ts';
 export { HIDDEN_HEADER_VALUE, findRedactedHeaders, redactPolicyText, replaceHeaderValues } from './file/redaction.ts';
 export type { RequestHeader } from './file/redaction.ts';
-export { POLICY_LIMITS, ruleSchema } from './file/schema.ts';
+export { POLICY_LIMITS, ruleSchema, toRecordedTarget } from './file/schema.ts';
 export { withoutPlainIdentityHeaders } from './file/stored-text.ts';
 export { applyTextEdits } from './file/text-edits.ts';
 export { MAX_CHECKED_UPSTREAMS, findDialledApp, listCheckedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';

@@ -1,9 +1,10 @@
 /** Lists the policy entries for each user and group, as plain data for display. Runs in Node and in browsers. */
 import { PolicyDocument } from './file/document.ts';
-import { formatTargetPattern } from './file/grammar.ts';
+import { formatSubject, formatTargetPattern } from './file/grammar.ts';
 import { readPolicy } from './file/read-policy.ts';
 import { formatLabelSelector } from './labels/selector.ts';
 import { describeDatabaseRoles } from './rules/databases.ts';
+import { formatAccessDuration } from './rules/expiry.ts';
 import { listSubjectUses } from './rules/subject-roles.ts';
 import type { SubjectRole } from './rules/subject-roles.ts';
 import type { Rule, Subject } from './rules/types.ts';
@@ -20,6 +21,8 @@ export interface RuleOutline {
   readonly databaseRoles: readonly string[];
   readonly untilMs: number | undefined;
   readonly mfaMs: number | undefined;
+  /** Such as `for up to 4h, approved by group:leads`. Empty if the access needs no request. */
+  readonly requestTerms: string;
   /** The rule as it is written, if the other fields do not describe it in full. */
   readonly text: string | undefined;
 }
@@ -51,7 +54,19 @@ export function outlinePolicyText(text: string): PolicyOutline | undefined {
   return { groups: outcome.policy.groups, uses };
 }
 
-const SIMPLE_KEYS = ['name', 'effect', 'subjects', 'leaves', 'targets', 'labels', 'apps', 'logins', 'untilMs', 'mfaMs'];
+const SIMPLE_KEYS = [
+  'name',
+  'effect',
+  'subjects',
+  'leaves',
+  'targets',
+  'labels',
+  'apps',
+  'logins',
+  'untilMs',
+  'mfaMs',
+  'requestable',
+];
 
 /** Whether an outline shows the whole rule. Only such a rule may be changed without an editor. */
 export function isSimpleRule(rule: Rule): boolean {
@@ -70,8 +85,12 @@ function indexRuleTexts(text: string): ReadonlyMap<string | undefined, string> {
   return texts;
 }
 
+function describeRequestTerms({ maxDurationMs, approvers }: NonNullable<Rule['requestable']>): string {
+  return `for up to ${formatAccessDuration(maxDurationMs)}, approved by ${approvers.map(formatSubject).join(' or ')}`;
+}
+
 function outlineRule(rule: Rule, text: string | undefined): RuleOutline {
-  const { name, leaves, targets, labels, logins = [], untilMs, mfaMs } = rule;
+  const { name, leaves, targets, labels, logins = [], untilMs, mfaMs, requestable } = rule;
   const selector = labels === undefined ? '' : formatLabelSelector(labels);
   return {
     name,
@@ -82,6 +101,7 @@ function outlineRule(rule: Rule, text: string | undefined): RuleOutline {
     databaseRoles: describeDatabaseRoles([rule]),
     untilMs,
     mfaMs,
+    requestTerms: requestable === undefined ? '' : describeRequestTerms(requestable),
     text,
   };
 }

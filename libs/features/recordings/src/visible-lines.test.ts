@@ -1,6 +1,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { transcribe } from './visible-lines.ts';
+import { TextQuery } from './text-query.ts';
+import { NO_PARTIAL_LINE, transcribe } from './visible-lines.ts';
+import { extractVisibleText } from './visible-text.ts';
+
+test('a search leads to when a command was entered, and to the start of a full-screen program', async () => {
+  const events = [
+    [9, 'o', 'bob@web:~$ '],
+    [31, 'o', 'vi secrets'],
+    [32, 'o', '\r\n'],
+    [33, 'o', `\u001b[1;1Hpassword${'\u001b[2;1H~'.repeat(400)}`],
+    [90, 'o', '\r\n'],
+  ];
+  const cast = Buffer.from(events.map((event) => JSON.stringify(event)).join('\n'));
+  const { text } = await extractVisibleText(cast, NO_PARTIAL_LINE, true);
+  const find = (words: string) => new TextQuery(words).find(text, 1)[0]?.seconds;
+  assert.deepEqual([find('vi secrets'), find('password')], [32, 33]);
+});
 
 test('a transcript has the visible text, at the time at which each line was complete', async () => {
   const { lines, isCut } = await transcribe([

@@ -21,6 +21,8 @@ const MAX_LINE = 16_384;
  * missed.
  */
 const OVERLAP = 200;
+/** A longer line is the output of a full-screen program, whose text may be gone by its end. Its start time counts. */
+const MAX_TYPED_LINE = 2_048;
 const MAX_TRANSCRIPT_LINES = 200_000;
 /** Number of characters to transcribe before yielding, so that the browser can render. */
 const CHARACTERS_PER_TASK = 262_144;
@@ -32,7 +34,10 @@ export interface Transcript {
   readonly isCut: boolean;
 }
 
-/** Calls `add` with each line that `output` completes and the line's start time. Returns the remaining partial line. */
+/**
+ * Calls `add` with each line that `output` completes, and the time to which a search leads. That is when the line was
+ * completed, because a command's line begins with a prompt that may be much older. Returns the remaining partial line.
+ */
 export function splitLines(
   previous: PartialLine,
   output: PartialLine,
@@ -42,7 +47,7 @@ export function splitLines(
   if (rest === '') seconds = output.seconds;
   const finish = (raw: string, kept: string): void => {
     const line = visibleLine(raw);
-    if (line !== '') add(line, seconds);
+    if (line !== '') add(line, raw.length > MAX_TYPED_LINE ? seconds : output.seconds);
     [rest, seconds] = [kept, output.seconds];
   };
   const complete = output.text.split('\n');

@@ -7,7 +7,7 @@ const CHARACTERS_PER_TURN = 65_536;
 
 /**
  * Converts asciicast events to the text that a user saw. The result is the lines in UTF-8, each ending with a newline,
- * then a zero byte, then the start time of each line in seconds, separated by commas.
+ * then a zero byte, then the time of each line in seconds, separated by commas.
  *
  * @param previous The partial line that the preceding events left.
  * @param isLast Whether to include the final partial line instead of returning it.

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { chooseDefaultLimit } from '@xylem/client/options/search';
+import { chooseDefaultLimit, readPeriodOptions } from '@xylem/client/options/search';
 import { failIfPartial } from '@xylem/client/terminal/partial';
 import { describeFailure } from '../../program/base-program.ts';
 import { markUnconfirmed } from '../../program/partial-option.ts';
@@ -55,6 +55,13 @@ test('only text on a terminal has a default limit', () => {
     assert.equal(chooseDefaultLimit(options, { rows }), expected);
 });
 
+test('--until excludes its day, unless --since names the same day', () => {
+  const [sinceMs, untilMs] = [new Date(2026, 2, 1).getTime(), new Date(2026, 2, 2).getTime()];
+  for (const until of ['2026-03-01', '2026-03-02'])
+    assert.deepEqual(readPeriodOptions({ since: '2026-03-01', until }), { sinceMs, untilMs });
+  assert.deepEqual(readPeriodOptions({}), { sinceMs: 0, untilMs: 0 });
+});
+
 test('an unconfirmed change fails, unless it only adds access', () => {
   for (const [parent, name, replace, fails] of [
     ['users', 'disable', undefined, true],
@@ -89,7 +96,7 @@ test('invalid filters are usage errors', async () => {
     [['--since', 'soon'], /invalid --since "soon"; write a duration/],
     [['--until', '2026-02-30'], /invalid --until/],
     [['--since', '1h', '--until', '2h'], /--since 1h is not before --until 2h/],
-    [['--since', '2026-03-01', '--until', '2026-03-01'], /set --until to the following day/],
+    [['--since', '1h', '--until', '1h'], /is not before --until/],
     [['--user', 'a b'], /invalid --user "a b"/],
     [['--label', '=prod'], /invalid label/],
     [['--request', 'a b'], /invalid --request "a b"; use an ID from: xylem access ls/],

@@ -4,10 +4,8 @@ import {
   AUDIT_TIME_FORMS,
   formatAuditCsvRow,
   formatSessionCsvRow,
-  describeAuditDetail,
-  describeAuditReporter,
+  formatAuditSentence,
   parseAuditLine,
-  describeAuditEvent,
   searchEvents,
   searchSessions,
   SESSION_CSV_HEADER,
@@ -21,7 +19,7 @@ import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { addClientCommand, adminFlags, append, withAdminDirOption } from '@xylem/client/options/common';
-import { chooseDefaultLimit, readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { chooseDefaultLimit, readLimitOption, readPeriodOptions } from '@xylem/client/options/search';
 import { explainNoSessions, formatSessionHints, formatSessionTable } from './sessions.ts';
 import { concludeSearch, openAuditSource } from './source.ts';
 import type { AuditSource } from './source.ts';
@@ -87,7 +85,7 @@ export function addAuditSearchCommand(program: Command, terminal: Terminal): Com
     .option('--session <id>', 'show the events of this session')
     .option('--since <time>', `show events at or after this time: ${AUDIT_TIME_FORMS}`)
     .option('--until <time>', 'show events before this time')
-    .option('--user <name>', 'show events by or about this user')
+    .option('--user <name>', 'show events by or about this user, including changes to their access')
     .option('--search <words>', 'show events that contain all these words')
     .option(
       '--limit <number>',
@@ -206,19 +204,12 @@ function stringify(value: object): string {
 }
 
 function describeEvent(line: AuditLine): string {
-  const hint = [describeAuditDetail(line), describeAuditReporter(line)].filter((part) => part !== '').join('; ');
-  const description = `${describeAuditEvent(line).join(' ').trim()}${hint === '' ? '' : ` (${hint})`}`;
-  return `${escapeUnprintable(`${line.time}  ${line.instance}  ${description}`)}\n`;
+  return `${escapeUnprintable(`${line.time}  ${line.instance}  ${formatAuditSentence(line)}`)}\n`;
 }
 
 function buildQuery(options: SearchOptions): AuditQuery {
-  const nowMs = Date.now();
-  const afterMs = BigInt(readTimeOption('--since', options.since, nowMs));
-  const beforeMs = BigInt(readTimeOption('--until', options.until, nowMs));
-  if (beforeMs !== 0n && afterMs >= beforeMs) {
-    const problem = `--since ${options.since} is not before --until ${options.until}; swap them or widen the period (--until is exclusive: to select a single day, set --until to the following day)`;
-    throw new CommandError(STATUS.usage, problem);
-  }
+  const { sinceMs, untilMs } = readPeriodOptions(options);
+  const [afterMs, beforeMs] = [BigInt(sinceMs), BigInt(untilMs)];
   const user = options.user === undefined ? '' : normalizeUserName(options.user.replace(/^user\//, ''));
   if (user === undefined)
     throw new CommandError(STATUS.usage, `invalid --user ${JSON.stringify(options.user)}; ${USER_NAME_RULE}`);

@@ -84,6 +84,9 @@ test('a day stands for all of that day, and a time for one moment', () => {
   const day = { at: '', since: new Date(2026, 2, 29).toISOString(), until: new Date(2026, 2, 30).toISOString() };
   assert.deepEqual(readReportTimes({ at: '2026-03-29' }, nowMs), day);
   assert.deepEqual(readReportTimes({ at: 'Yesterday' }, nowMs), day);
+  assert.deepEqual(readReportTimes({ since: '2026-03-29', until: '2026-03-29' }, nowMs), day);
+  assert.deepEqual(readReportTimes({ since: '2026-03-29', until: '2026-03-30' }, nowMs), day);
+  assert.equal(readReportTimes({ since: '9d', until: '2026-03-29' }, nowMs, true).until, day.until);
   assert.equal(readReportTimes({ at: '2026-03-29 10:00+02:00' }, nowMs).at, '2026-03-29T08:00:00.000Z');
   assert.deepEqual(readReportTimes({ at: 'now' }, nowMs), { at: '', since: '', until: '' });
   for (const at of ['', '2026-02-30', 'soon']) assert.throws(() => readReportTimes({ at }, nowMs), /invalid time/);

@@ -92,14 +92,18 @@ type PolicyPair = readonly [before: Policy, after: Policy];
 /** Maps each user name to the user's groups in the registry, or to undefined if the user is disabled. */
 export type GroupsByUser = ReadonlyMap<string, readonly string[] | undefined>;
 
-/** @param groupsAfter The users under the new policy, if they change too. */
+/**
+ * @param groupsAfter The users under the new policy, if they change too.
+ * @param affected Receives the name of every user whose access changes, whether or not the result lists the user.
+ */
 export function diffPolicyAccess(
   policies: PolicyPair,
   groupsByUser: GroupsByUser,
   nowMs: number,
   groupsAfter = groupsByUser,
+  affected = new Set<string>(),
 ): PolicyAccessDiff {
-  const list = new ChangeList();
+  const list = new ChangeList(affected);
   const comparer = new SubjectComparer(policies, nowMs);
   const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], rules }) => [
     ...admins,
@@ -177,9 +181,15 @@ class ChangeList {
    * dangerous changes.
    */
   readonly #counts = new Map<string, number>();
+  readonly #affected: Set<string>;
   #omitted = 0;
 
+  constructor(affected: Set<string>) {
+    this.#affected = affected;
+  }
+
   add(subject: string, parents: readonly string[], differences: readonly AccessDifference[]): void {
+    if (differences.length > 0 && subject.startsWith('user:')) this.#affected.add(subject.slice('user:'.length));
     for (const { kind, access, conditions, risk } of differences) {
       const key = `\n${kind}\n${access}\n${conditions}`;
       const parent = parents.map((each) => this.#changes.get(each + key)).find((change) => change !== undefined);

@@ -1,6 +1,8 @@
 /** Lists who gains and who loses access when the policy, users and labels change together. */
+import { hasRuleExpired } from '../rules/expiry.ts';
 import { LabelRuleResolver } from '../rules/label-rules.ts';
 import { matchesPattern } from '../rules/pattern.ts';
+import { matchesSubject, resolvePrincipals } from '../rules/principals.ts';
 import { subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import { diffPolicyAccess } from './diff-access.ts';
@@ -16,14 +18,22 @@ export interface AccessState {
 
 /** Limits the work, because each site with changed labels requires a comparison of all users. */
 const MAX_COMPARED_SITES = 50;
+const MAX_APPROVER_CHANGES = 100;
 
 /**
  * Compares two access states. The effect of changed labels is listed separately for each site, using the new policy and
  * the new users. A site is skipped if its label change has no effect under the old policy, because the comparison of
  * the two policies then already lists the whole effect, by label.
+ *
+ * @param affected Receives the name of every user whose access changes.
  */
-export function diffAccess(before: AccessState, after: AccessState, nowMs: number): PolicyAccessDiff {
-  const diffs = [diffPolicyAccess([before.policy, after.policy], before.users, nowMs, after.users)];
+export function diffAccess(
+  before: AccessState,
+  after: AccessState,
+  nowMs: number,
+  affected?: Set<string>,
+): PolicyAccessDiff {
+  const diffs = [diffPolicyAccess([before.policy, after.policy], before.users, nowMs, after.users, affected)];
   const { rules } = after.policy;
   const [oldResolver, newResolver] = [new LabelRuleResolver(before.policy.rules), new LabelRuleResolver(rules)];
   const findChange = (resolver: LabelRuleResolver, leaf: string) => {
@@ -40,16 +50,40 @@ export function diffAccess(before: AccessState, after: AccessState, nowMs: numbe
       ...after.policy,
       rules: [...narrow(unlabelled, leaf), ...resolved],
     });
-    diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs));
+    diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs, after.users, affected));
   }
   const lifted = changed
     .slice(0, MAX_COMPARED_SITES)
     .flatMap(({ leaf, old, wanted }) => listLiftedRestrictions(leaf, old, wanted));
+  const approvals = listApproverChanges(before, after, nowMs);
   return {
-    changes: sortByRisk([...lifted, ...diffs.flatMap(({ changes }) => changes)]),
-    omitted: diffs.reduce((sum, { omitted }) => sum + omitted, 0),
+    changes: sortByRisk([
+      ...lifted,
+      ...diffs.flatMap(({ changes }) => changes),
+      ...approvals.slice(0, MAX_APPROVER_CHANGES),
+    ]),
+    omitted: diffs.reduce((sum, { omitted }) => sum + omitted, Math.max(0, approvals.length - MAX_APPROVER_CHANGES)),
     incomplete: changed.length > MAX_COMPARED_SITES || diffs.some(({ incomplete }) => incomplete),
   };
+}
+
+/** Lists the users whom a change of their groups makes approvers, or no longer. A changed rule names its approvers itself. */
+function listApproverChanges(before: AccessState, { policy, users }: AccessState, nowMs: number): PolicyAccessChange[] {
+  const rules = policy.rules.filter((rule) => rule.requestable !== undefined && !hasRuleExpired(rule, nowMs));
+  return [...users].flatMap(([user, groups]) => {
+    const earlier = before.users.get(user);
+    if (earlier?.join('\n') === groups?.join('\n')) return [];
+    const [old, wanted] = [earlier, groups].map((own) => own && resolvePrincipals(policy, user, own));
+    return rules.flatMap(({ name, requestable }): PolicyAccessChange[] => {
+      const [was, is] = [old, wanted].map(
+        (who) => who !== undefined && requestable?.approvers.some((each) => matchesSubject(each, who)),
+      );
+      const change = { subject: `user:${user}`, access: `approving requests under rule ${name}`, conditions: '' };
+      const effect =
+        is === true ? ({ kind: 'gains', risk: 'access' } as const) : ({ kind: 'loses', risk: 'restriction' } as const);
+      return was === is ? [] : [{ ...change, ...effect, users: [], userCount: 0 }];
+    });
+  });
 }
 
 /**

@@ -27,7 +27,11 @@ function checked(what: string, remedy: string, convert: (text: string) => string
   return z.string().transform((text, context) => {
     const value = convert(text);
     if (value !== undefined) return value;
-    context.addIssue({ code: 'custom', message: `invalid ${what} ${quoteAscii(text)}; ${remedy}` });
+    context.addIssue({
+      code: 'custom',
+      message: `invalid ${what} ${quoteAscii(text)}; ${remedy}`,
+      params: { namesOption: true },
+    });
     return z.NEVER;
   });
 }

@@ -1,4 +1,5 @@
 import { escapeUnprintable, quoteAscii } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { findStrayCharacter } from '@xylem/base/yaml-characters';
 import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, visit } from 'yaml';
 import type { Pair } from 'yaml';
@@ -10,6 +11,8 @@ export interface PolicyProblem {
   readonly column: number;
   /** One line that describes the error and its remedy. */
   readonly message: string;
+  /** `message` as fields, if a remedy has an action. */
+  readonly explanation?: Explanation;
 }
 
 /** A parsed YAML value. Scalars are strings, and mappings are objects without a prototype. */

@@ -12,9 +12,9 @@ export function locatePolicyWarnings(text: string, warnings: readonly PolicyWarn
   if (warnings.length === 0) return [];
   const document = new PolicyDocument(removeByteOrderMarks(text));
   const plain = document.plain();
-  return warnings.map(({ message, paths }) => {
+  return warnings.map(({ paths, ...warning }) => {
     const path = paths.map((each) => resolvePath(plain, each)).find((each) => each !== undefined && document.has(each));
-    return { ...(path === undefined ? { line: 0, column: 0 } : document.locate(path)), message };
+    return { ...(path === undefined ? { line: 0, column: 0 } : document.locate(path)), ...warning };
   });
 }
 

@@ -172,12 +172,9 @@ export const ruleSchema = z
       context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} sites; use patterns` });
       return z.NEVER;
     }
-    // A record rule without ports covers only SSH, or the API server if it names that, so that it does not block
-    // services that cannot be recorded. See `coversPort` for databases.
-    const targets = [...nodes, ...networks].map(({ node, ports }) => ({
-      node,
-      ports: ports ?? (written === 'record' ? [node === KUBERNETES_NODE ? KUBERNETES_PORT : SSH_PORT] : undefined),
-    }));
+    const targets = [...nodes, ...networks].map(({ node, ports }) =>
+      written === 'record' ? toRecordedTarget({ node, ports }) : { node, ports },
+    );
     if (nodes.length + countNetworkEntries(targets.slice(nodes.length)) > POLICY_LIMITS.names) {
       context.addIssue({ code: 'custom', message: 'has too many nodes and networks; split it into several rules' });
       return z.NEVER;
@@ -219,6 +216,14 @@ export const ruleSchema = z
     const apps = [...new Set(rest.apps)].map((host) => toNamedApp(host));
     return apps.length === 0 ? rule : withApps(rule, apps);
   });
+
+/**
+ * A record rule without ports covers only SSH, or the API server if it names that, so that it does not block services
+ * that cannot be recorded. See `coversPort` for databases.
+ */
+export function toRecordedTarget({ node, ports }: Rule['targets'][number]): Rule['targets'][number] {
+  return { node, ports: ports ?? [node === KUBERNETES_NODE ? KUBERNETES_PORT : SSH_PORT] };
+}
 
 /** Merges groups whose names are equal after normalization, such as composed and decomposed Unicode forms. */
 function mergeGroups(entries: readonly (readonly [string, readonly string[]])[]): Policy['groups'] {

@@ -1,4 +1,5 @@
 /** Paths that identify the value in the policy document to which a warning refers. */
+import type { Explanation } from '@xylem/base';
 import type { Subject } from '../rules/types.ts';
 
 /** A step of a YAML path. List items are found by content, because a parsed policy does not keep their positions. */
@@ -14,6 +15,8 @@ export type WarningPath = readonly WarningStep[];
 export interface PolicyWarning {
   /** A single-line description of the likely mistake. */
   readonly message: string;
+  /** `message` as fields, if a remedy has an action. */
+  readonly explanation?: Explanation;
   /** Candidate locations; the first that exists in the document is used. Empty for a warning about the whole policy. */
   readonly paths: readonly WarningPath[];
 }

@@ -1,4 +1,4 @@
-import { listFirst, formatTarget } from '@xylem/base';
+import { listFirst, formatTarget, explain, formatExplanation, suggest } from '@xylem/base';
 import { formatLabelSelector, matchesLabelSelector } from '../labels/selector.ts';
 import { getNodeLabels } from '../labels/site-labels.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
@@ -213,8 +213,11 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly Po
   return rules.flatMap(({ name, labels }) => {
     if (labels === undefined || distinct.some((each) => (left -= 1) < 0 || matchesLabelSelector(labels, each)))
       return [];
-    const message = `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet; check the spelling, or see: xylem machines ls --all-labels`;
-    return { message, paths: [pathInRule(name, 'name')] };
+    const explanation = explain(
+      `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet`,
+      suggest('see-labels', '', 'check the spelling, or'),
+    );
+    return { message: formatExplanation(explanation), explanation, paths: [pathInRule(name, 'name')] };
   });
 }
 

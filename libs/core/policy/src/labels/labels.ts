@@ -1,4 +1,5 @@
-import { foldCase, quote } from '@xylem/base';
+import { foldCase, quote, explain, formatExplanation } from '@xylem/base';
+import type { Explanation, Remedy } from '@xylem/base';
 
 /**
  * Label values by key, in lower case. Use `getLabel` for lookups, because a key such as `constructor` would otherwise
@@ -31,8 +32,11 @@ const VALUE_PATTERN = /^(?![ =])[\w.:/@+=* -]*(?<! )$/;
 
 /** A label or selector is invalid. The message names the offending text and the remedy, and is safe to show. */
 export class LabelError extends Error {
-  constructor(message: string) {
-    super(message);
+  readonly explanation: Explanation;
+
+  constructor(cause: string, remedy: Remedy | string = '') {
+    super(formatExplanation(explain(cause, remedy)));
+    this.explanation = explain(cause, remedy);
     this.name = 'LabelError';
   }
 }

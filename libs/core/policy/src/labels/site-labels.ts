@@ -1,4 +1,4 @@
-import { isName, quote, quoteShellWord } from '@xylem/base';
+import { isName, quote, quoteShellWord, suggest } from '@xylem/base';
 import { LABEL_LIMITS, LabelError, NO_LABELS, formatLabels, getLabel, parseLabels } from './labels.ts';
 import type { Labels } from './labels.ts';
 
@@ -82,7 +82,8 @@ function withoutInherited({ leaf }: SiteLabels, node: string, own: Labels, inher
   if (conflict === undefined) return Object.fromEntries(entries.filter(([key]) => !Object.hasOwn(inherited, key)));
   const [key, value] = conflict;
   throw new LabelError(
-    `site ${leaf} cannot have ${key}=${inherited[key]}, because its node ${node} has ${key}=${value}; first run: xylem machines label ${node}.${leaf} --remove ${quoteShellWord(key)}`,
+    `site ${leaf} cannot have ${key}=${inherited[key]}, because its node ${node} has ${key}=${value}`,
+    suggest('label-machine', `${node}.${leaf} --remove ${quoteShellWord(key)}`, 'first'),
   );
 }
 

@@ -1,6 +1,7 @@
 /** Why a dial was denied: a code for programs, and a message for the user. */
-import type { Target } from '@xylem/base';
-import { formatDenial } from './explain.ts';
+import { formatExplanation } from '@xylem/base';
+import type { Target, Explanation } from '@xylem/base';
+import { explainDenial } from './explain.ts';
 import type { PolicyDecision, PolicyQuery } from './types.ts';
 
 /** The values of `denial_reason` (docs/reference/protocol.md). Unknown codes from later releases map to `other`. */
@@ -22,6 +23,8 @@ export type DenialReason = (typeof DENIAL_REASONS)[number];
 export interface Denial {
   readonly reason: DenialReason;
   readonly detail: string;
+  /** `detail` as fields. It is not sent to peers or agents. */
+  readonly explanation?: Explanation;
 }
 
 /**
@@ -36,7 +39,8 @@ export function toDenial(
 ): Denial {
   const { allowed, rule, sealedBy } = decision;
   const unmet = isRecorded && sealedBy !== undefined ? { allowed, rule, sealedBy, recordedBy: undefined } : decision;
-  return { reason: classify(unmet), detail: formatDenial(unmet, query) };
+  const explanation = explainDenial(unmet, query);
+  return { reason: classify(unmet), detail: formatExplanation(explanation), explanation };
 }
 
 function classify({ recordedBy, sealedBy, requestable }: Omit<PolicyDecision, 'reason'>): DenialReason {

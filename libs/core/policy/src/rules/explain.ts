@@ -6,7 +6,18 @@ import { formatAccessDuration, formatExpiry, hasRuleExpired } from './expiry.ts'
 import { isClusterTarget } from './kubernetes.ts';
 import { matchesTargetHost } from './networks.ts';
 import { matchesPattern } from './pattern.ts';
-import { formatTarget, formatPort, isNetworkHost, isNetworkPattern, isPort, isUdp } from '@xylem/base';
+import {
+  formatTarget,
+  formatPort,
+  isNetworkHost,
+  isNetworkPattern,
+  isPort,
+  isUdp,
+  explain,
+  formatExplanation,
+  suggest,
+} from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { SSH_PORT, includesPort, formatPortSpec } from './ports.ts';
 import { matchesSubject, matchesOnlyUnconfirmed } from './principals.ts';
 import type { Principals } from './principals.ts';
@@ -274,17 +285,50 @@ export function permitsConnection(
   return allowed && (isRecorded || recordedBy === undefined) && (isSealed || sealedBy === undefined);
 }
 
+type DeniedQuery = Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port' | 'isDatabase' | 'app'>;
+
 /**
  * Returns the denial message for the user: the deny rule, if any, and the remedy. It reveals neither what others may
  * access nor whether the node exists. `PolicyDecision.reason` has those details, for administrators.
  */
-export function formatDenial(
-  { allowed, rule, recordedBy, sealedBy, requestable, reservedFor, isUnconfirmed }: Omit<PolicyDecision, 'reason'>,
-  query: Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port' | 'isDatabase' | 'app'>,
-): string {
+export function formatDenial(decision: Omit<PolicyDecision, 'reason'>, query: DeniedQuery): string {
+  return formatExplanation(explainDenial(decision, query));
+}
+
+/** Like `formatDenial`, as fields. */
+export function explainDenial(decision: Omit<PolicyDecision, 'reason'>, query: DeniedQuery): Explanation {
+  const { allowed, requestable } = decision;
   const { user } = query;
   // Recording, sealing and a request under a port rule concern the port, even if the dial is for an app.
   const target = allowed || (requestable && !requestable.apps) ? formatTarget(query) : formatDialTarget(query);
+  const byRule = formatRuleDenial(decision, query, target);
+  if (byRule !== undefined) return explain(byRule);
+  if (requestable !== undefined) {
+    const duration = formatAccessDuration(Math.min(SUGGESTED_DURATION_MS, requestable.requestable.maxDurationMs));
+    return explain(
+      `${target} requires approval (rule ${requestable.name} of the policy)`,
+      suggest('request-access', `${target} --for ${duration} --reason "..."`),
+    );
+  }
+  const lead = 'ask an administrator, who can';
+  return explain(
+    `no rule of the policy allows ${target} to ${user}`,
+    suggest(
+      'check-access',
+      `${user} ${target}`,
+      lead,
+      `${lead} run "xylem policy check ${user} ${target}" for details`,
+    ),
+  );
+}
+
+/** Returns the message if a rule denies the connection, or sets a condition that the connection does not meet. */
+function formatRuleDenial(
+  { allowed, rule, recordedBy, sealedBy, reservedFor, isUnconfirmed }: Omit<PolicyDecision, 'reason'>,
+  query: DeniedQuery,
+  target: string,
+): string | undefined {
+  const { user } = query;
   if (isUnconfirmed === true) return `rule ${rule} of the policy denies ${target} to ${user}, ${UNCONFIRMED_CAUSE}`;
   if (reservedFor !== undefined)
     return `${formatReservation(target, user, rule ?? '', reservedFor)}; open an app by its host name instead`;
@@ -299,9 +343,5 @@ export function formatDenial(
     return `sessions on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: ${describeRecordedAccess(query)}`;
   if (rule !== undefined)
     return `rule ${rule} of the policy denies ${target} to ${user}; an administrator can change the rule`;
-  if (requestable !== undefined) {
-    const duration = formatAccessDuration(Math.min(SUGGESTED_DURATION_MS, requestable.requestable.maxDurationMs));
-    return `${target} requires approval (rule ${requestable.name} of the policy); run: xylem access request ${target} --for ${duration} --reason "..."`;
-  }
-  return `no rule of the policy allows ${target} to ${user}; ask an administrator, who can run "xylem policy check ${user} ${target}" for details`;
+  return undefined;
 }

@@ -1,14 +1,14 @@
 /** Second factor requirements: `requireMfa` for logins, and a rule's `mfa` for dials. */
-import { formatTarget } from '@xylem/base';
+import { formatTarget, REMEDY_COMMANDS } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { formatAccessDuration } from './expiry.ts';
 import { matchesSubject, resolvePrincipals } from './principals.ts';
 import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';
 
-/** Prefix of every denial that verifying a second factor would resolve. The web UI matches it, so it must not change. */
+/** Starts every denial that a second factor would resolve. The web UI of 0.8 matches it, so it must not change. */
 const MFA_DENIAL = 'second factor required';
 /** The remedy at the end of a second-factor denial. Access paths without the CLI replace it with their own remedy. */
-export const MFA_REMEDY = 'run: xylem mfa verify';
+export const MFA_REMEDY = `run: ${REMEDY_COMMANDS['verify-second-factor']}`;
 
 /** Whether the policy requires the user to present a second factor when logging in. */
 export function requiresMfaToLogIn(policy: Policy, user: string, groups: readonly string[]): boolean {

@@ -18,7 +18,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { failIfPartial, markPartial, PARTIAL_OPTION } from '@xylem/client/terminal/partial';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
-import { chooseDefaultLimit, readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { chooseDefaultLimit, readLimitOption, readPeriodOptions } from '@xylem/client/options/search';
 import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines } from '../view.ts';
@@ -240,14 +240,8 @@ function formatTable(found: readonly Found[]): string {
   return `${lines.flatMap((line, row) => [line, ...matchesOf(row)]).join('\n')}\n`;
 }
 
-function readFilter({ user: name, node = '', site = '', since, until }: ListOptions): Partial<wire.RecordingFilter> {
-  const nowMs = Date.now();
-  const [sinceMs, untilMs] = [readTimeOption('--since', since, nowMs), readTimeOption('--until', until, nowMs)];
-  if (untilMs !== 0 && sinceMs >= untilMs)
-    throw new CommandError(
-      STATUS.usage,
-      `--since ${since} is not before --until ${until}; swap them or widen the period (--until is exclusive: to select a single day, set --until to the following day)`,
-    );
+function readFilter({ user: name, node = '', site = '', ...period }: ListOptions): Partial<wire.RecordingFilter> {
+  const { sinceMs, untilMs } = readPeriodOptions(period);
   const user = name === undefined ? '' : normalizeUserName(name.replace(/^user\//, ''));
   if (user === undefined)
     throw new CommandError(STATUS.usage, `invalid --user ${JSON.stringify(name)}; ${USER_NAME_RULE}`);

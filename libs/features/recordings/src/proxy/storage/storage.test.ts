@@ -66,7 +66,7 @@ async function find(source: SearchableRecordings, text: string, id = ID): Promis
 }
 
 async function assertFindsEverything(source: SearchableRecordings): Promise<void> {
-  assert.deepEqual(await find(source, 'split across'), ['2 Split Across blocks']);
+  assert.deepEqual(await find(source, 'split across'), ['3 Split Across blocks']);
   assert.deepEqual(await find(source, 'zürich (A+B)'), ['3 ZÜRICH (a+b)']);
   assert.deepEqual(await find(source, 'far right'), [`4 ${'x'.repeat(39)} far right`]);
   assert.deepEqual(await find(source, '$'), ['4 $ no newline']);
