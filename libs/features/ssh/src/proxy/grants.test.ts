@@ -94,6 +94,17 @@ describe('grants', () => {
     });
   }
 
+  test('the file browser asks for an account only on a node that the user can reach', async () => {
+    await setPolicy(["{ name: open, allow: [alice], leaves: [berlin], nodes: ['*'] }"]);
+    const logIn = async (user: string) => {
+      const url = `http://127.0.0.1:${deployment.port}/api/files/web.berlin:80/log-in`;
+      const headers = { authorization: `Bearer ${login(user)}` };
+      return (await fetch(url, { method: 'POST', headers, body: '{"login":""}' })).json();
+    };
+    assert.equal((await logIn('alice')).kind, 'login');
+    assert.match((await logIn('bob')).error, /no rule of the policy allows web\.berlin:80 to bob/);
+  });
+
   test('A93: with mfa on a subnet, a login without a factor gets neither the terminal nor the files of another', async () => {
     await setPolicy([OPEN]);
     const [first, second] = [login('alice'), login('alice')];

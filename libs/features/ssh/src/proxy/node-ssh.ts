@@ -147,8 +147,13 @@ export class NodeSshClient {
     const own = await authority.login(principal.token, target).catch(() => undefined);
     const logins = own?.logins ?? [];
     const login = wanted !== '' ? wanted : (logins[0] ?? '');
-    if (login === '') throw new LoginNameRequiredError(own?.denial);
     const isRecorded = gate.mustRecord({ user, ...target });
+    if (login === '') {
+      // The web UI then asks for an account and its password, which are of no use if the user cannot reach the node.
+      if (path === 'terminal' || path === 'files')
+        await checkGrant(this.#deps.dials, { target, principal, path, isRecorded, isSsh: true });
+      throw new LoginNameRequiredError(own?.denial);
+    }
     const certificate = own?.logins.includes(login) === true ? sshKeyLine(own.certificate, user) : '';
     const server = await this.#openStream(target, principal, { path, isRecorded }, { login, certificate });
     const { tunnel, denial, grant, auditDetails } = server;

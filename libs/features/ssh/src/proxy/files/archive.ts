@@ -3,6 +3,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { escapeUnprintable } from '@xylem/base';
 import { ZipFile } from 'yazl';
 import type { RemoteEntry } from './messages.ts';
+import { ConnectionLostError } from './remote-files.ts';
 import type { RemoteFiles } from './remote-files.ts';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
@@ -22,6 +23,10 @@ const CONCURRENCY = 64;
 /** Files up to this size fit in one SFTP response and are prefetched. */
 const SMALL_BYTES = 65_536;
 const MISSING = 'FILES THAT ARE MISSING HERE.txt';
+const REASONS = new Map([
+  [403, 'permission denied'],
+  [404, 'no longer there'],
+]);
 /** Path and drive separators of other systems, and control characters. */
 const ODD = /[\\:\p{Cc}\p{Cf}]/gu;
 
@@ -41,20 +46,25 @@ export class Archive {
     this.#files = files;
     this.#zip.on('error', (error: Error) => this.output.destroy(error));
     this.#zip.outputStream.pipe(this.output);
-    this.#pack(directory).catch((error: unknown) =>
-      this.output.destroy(error instanceof Error ? error : new Error(String(error))),
-    );
+    this.#pack(directory).catch((error: unknown) => this.#fail(error));
+  }
+
+  #fail(error: unknown): void {
+    this.output.destroy(error instanceof Error ? error : new Error(String(error)));
   }
 
   async #pack(directory: string): Promise<void> {
-    await this.#addDirectory(directory, posix.basename(directory).replace(ODD, '_') || 'files');
+    const name = posix.basename(directory).replace(ODD, '_');
+    await this.#addDirectory(directory, name === '' || name === MISSING ? 'files' : name);
     await Promise.all(this.#adding);
     if (this.#missing.length > 0) this.#zip.addBuffer(Buffer.from(`${this.#missing.join('\n')}\n`), MISSING);
     this.#zip.end();
   }
 
   async #addDirectory(path: string, inside: string): Promise<void> {
-    const { entries, isCut } = await this.#files.list(path).catch(this.#leaveOut(path));
+    const listing = await this.#files.list(path).catch((error: unknown) => this.#leaveOut(path, error));
+    if (listing === undefined) return;
+    const { entries, isCut } = listing;
     this.#nameBytes += (entries.length + 1) * (inside.length + ENTRY_BYTES);
     if (isCut || this.#nameBytes > MAX_NAME_BYTES)
       throw new HttpStatusError(409, `${path} contains too many files. Download its subfolders separately.`);
@@ -68,26 +78,32 @@ export class Archive {
       else if (entry.kind === 'folder' && entry.isLink) this.#noteMissing(from, 'a link to a folder');
       else if (entry.kind === 'folder') await this.#addDirectory(from, to);
       if (entry.kind !== 'file') continue;
-      const adding: Promise<void> = this.#addFile(from, to, entry).then(() => void this.#adding.delete(adding));
+      const adding: Promise<void> = this.#addFile(from, to, entry)
+        .catch((error: unknown) => this.#fail(error))
+        .then(() => void this.#adding.delete(adding));
       this.#adding.add(adding);
       if (this.#adding.size >= CONCURRENCY) await Promise.race(this.#adding);
     }
   }
 
   /** Resolves when the file has been packed. */
-  #addFile(path: string, inside: string, { bytes, modifiedMs }: RemoteEntry): Promise<void> {
+  async #addFile(path: string, inside: string, { bytes, modifiedMs }: RemoteEntry): Promise<void> {
+    // Read ahead, so that round trips overlap, and so that an unreadable file is not packed as an empty one.
+    const isSmall = bytes > 0 && bytes <= SMALL_BYTES;
+    const start = await Array.fromAsync(this.#files.read(path, 0, isSmall ? bytes : 0)).catch((error: unknown) =>
+      this.#leaveOut(path, error),
+    );
+    if (start === undefined || this.output.destroyed) return;
     const options = {
       mtime: new Date(modifiedMs),
       compressionLevel: COMPRESSION,
       forceZip64Format: bytes > ZIP64_BYTES,
     };
     // Read to the end if the size is 0, which virtual files such as those in /proc report.
-    const content = Readable.from(this.#read(path, bytes || Infinity), { objectMode: false });
+    const content = Readable.from(isSmall ? start : this.#read(path, bytes || Infinity), { objectMode: false });
     const stop = (): void => void content.destroy();
     this.output.once('close', stop);
     content.on('error', (error) => this.output.destroy(error));
-    // Prefetch small files, so that their round trips overlap.
-    if (bytes > 0 && bytes <= SMALL_BYTES) content.read(0);
     this.#zip.addReadStreamLazy(inside, options, (take) => take(undefined, content));
     return new Promise((resolve) => {
       content.once('close', () => {
@@ -101,17 +117,13 @@ export class Archive {
     try {
       yield* this.#files.read(path, 0, end);
     } catch (error) {
-      this.#leaveOut(path)(error);
+      this.#leaveOut(path, error, 'packed only in part: ');
     }
   }
 
-  #leaveOut(path: string) {
-    return (error: unknown): { readonly entries: readonly RemoteEntry[]; readonly isCut: boolean } => {
-      // Skip files that were deleted after the listing or are not readable.
-      if (!(error instanceof HttpStatusError) || (error.status !== 403 && error.status !== 404)) throw error;
-      this.#noteMissing(path, error.status === 403 ? 'permission denied' : 'no longer there');
-      return { entries: [], isCut: false };
-    };
+  #leaveOut(path: string, error: unknown, prefix = ''): undefined {
+    if (!(error instanceof HttpStatusError) || error instanceof ConnectionLostError) throw error;
+    this.#noteMissing(path, prefix + (REASONS.get(error.status) ?? 'the node could not read it'));
   }
 
   #noteMissing(path: string, reason: string): void {
@@ -123,12 +135,14 @@ export class Archive {
 /** Returns a distinct name for each entry of a directory. A name without odd characters stays as it is. */
 function chooseNames(entries: readonly RemoteEntry[]): readonly string[] {
   const taken = new Set(entries.map(({ name }) => name));
+  const chosenNames = new Set<string>();
   let copies = 0;
   return entries.map(({ name }) => {
     const plain = name.replace(ODD, '_');
     let chosen = plain;
-    if (plain !== name) while (taken.has(chosen)) chosen = `(${(copies += 1)}) ${plain}`;
-    taken.add(chosen);
+    // A directory that changes while it is listed can report a name twice.
+    while (chosenNames.has(chosen) || (chosen !== name && taken.has(chosen))) chosen = `(${(copies += 1)}) ${plain}`;
+    chosenNames.add(chosen);
     return chosen;
   });
 }

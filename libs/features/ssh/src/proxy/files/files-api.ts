@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
 import { Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
@@ -10,21 +11,31 @@ import { nodeAnswersSchema, nodeCredentialSchema } from '../terminals/viewer.ts'
 import { Archive } from './archive.ts';
 import { assertPathIsFree, DirectoryDeletion, resolveEntryPath } from './file-changes.ts';
 import type { SftpSessionPool } from './sftp-pool.ts';
-import type { RemoteFiles, Upload } from './remote-files.ts';
+import { unlessMissing } from './remote-files.ts';
+import type { RemoteFiles } from './remote-files.ts';
+import type { Upload, Uploads } from './uploads.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
-const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload|new-folder|rename|delete)$/;
+const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload|stop-upload|new-folder|rename|delete)$/;
 const MS_PER_SECOND = 1_000;
+const DRAIN_MS = 10_000;
 /** Control and format characters, which can make a file name misleading. */
 const ODD = /[\p{Cc}\p{Cf}]/gu;
+const accountName = z.string().max(64);
 const logIn = z.strictObject({
-  login: z.string().max(64),
+  login: accountName,
   proof: nodeCredentialSchema.optional(),
   answers: nodeAnswersSchema.optional(),
 });
 const whole = z.coerce.number().int().min(0);
-const upload = z.object({ path: z.string().min(1), bytes: whole, modified: z.coerce.number(), at: whole.default(0) });
+const upload = z.object({
+  path: z.string().min(1),
+  bytes: whole,
+  id: z.string().max(64).default(''),
+  isNew: z.stringbool().default(false),
+  at: whole.default(0),
+});
 
 /** A file transfer or change in the web UI that is about to start. */
 interface FileTransferEvent {
@@ -53,6 +64,7 @@ export interface FilesApiDeps {
 
 interface FileRequest {
   readonly files: RemoteFiles;
+  readonly uploads: Uploads;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly query: URLSearchParams;
@@ -76,7 +88,10 @@ const ACTIONS: Readonly<Record<string, (context: FileRequest) => Promise<void>>>
   'POST folder': async ({ files, response, path, note }) => {
     await note('file.uploaded', `${path}/`, 0);
     await files.makeDirectory(path).catch(async (error: unknown) => {
-      if (!(await files.stat(path)).isDirectory()) throw error;
+      const existing = await unlessMissing(files.stat(path));
+      if (existing === undefined) throw error;
+      if (!existing.isDirectory())
+        throw new HttpStatusError(409, `A file has the name "${posix.basename(path)}". Rename one of the two.`);
     });
     sendJsonResponse(response, {});
   },
@@ -95,17 +110,30 @@ const ACTIONS: Readonly<Record<string, (context: FileRequest) => Promise<void>>>
     await applyChange(context, { kind: 'file.renamed', path: audited, to }, () => files.rename(path, to));
   },
   'POST delete': async (context) => {
-    const { files } = context;
+    const { files, query } = context;
     const { path, audited, isDirectory } = await findEntry(context);
+    if (isDirectory && query.get('isFolder') === 'false')
+      throw new HttpStatusError(409, 'A folder has taken this name in the meantime. Nothing was deleted.');
     await applyChange(context, { kind: 'file.deleted', path: audited }, () =>
       isDirectory ? new DirectoryDeletion(files).run(path) : files.unlink(path),
     );
   },
-  'GET upload': async ({ files, response, query }) => sendJsonResponse(response, await files.uploaded(uploadOf(query))),
-  'POST upload': async ({ files, request, response, query, note }) => {
+  'GET upload': async ({ uploads, response, query }) =>
+    sendJsonResponse(response, await uploads.progress(uploadOf(query))),
+  'POST upload': async ({ uploads, request, response, query, note }) => {
     const { at, ...about } = uploadOf(query);
-    if (at === 0) await note('file.uploaded', about.path, about.bytes);
-    sendJsonResponse(response, await files.upload(about, at, request));
+    try {
+      if (at === 0) await note('file.uploaded', about.path, about.bytes);
+      sendJsonResponse(response, await uploads.write(about, at, request.iterator({ destroyOnReturn: false })));
+    } catch (error) {
+      // A browser that is still sending would miss the refusal, and report a network failure.
+      await finished(request.resume(), { signal: AbortSignal.timeout(DRAIN_MS) }).catch(() => undefined);
+      throw error;
+    }
+  },
+  'POST stop-upload': async ({ uploads, response, query }) => {
+    await uploads.discard(uploadOf(query));
+    sendJsonResponse(response, {});
   },
 };
 
@@ -138,7 +166,10 @@ export class FilesApi {
     const { url = '' } = request;
     const query = new URLSearchParams(url.slice(url.indexOf('?')));
     const path = query.get('path') ?? '';
-    await this.#deps.logins.use(principal, parsed.target, ({ files, login, isRecorded, auditDetails: session }) => {
+    const account = accountName.safeParse(query.get('login') ?? '');
+    if (!account.success) throw new HttpStatusError(400, 'The query parameter "login" is too long.');
+    await this.#deps.logins.use(principal, parsed.target, account.data, (open) => {
+      const { files, uploads, login, isRecorded, auditDetails: session } = open;
       const note: FileRequest['note'] = (kind, moved, bytes, more) =>
         this.auditTransfer(principal, { kind, address, login, path: moved, bytes, isRecorded, session, ...more }).catch(
           () => {
@@ -148,7 +179,7 @@ export class FilesApi {
             );
           },
         );
-      return act({ files, request, response, query, path, note });
+      return act({ files, uploads, request, response, query, path, note });
     });
   }
 
@@ -208,10 +239,9 @@ function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
   if (!asked.success)
     throw new HttpStatusError(
       400,
-      'One of the query parameters "path", "bytes", "modified" and "at" is missing or invalid.',
+      'One of the query parameters "path", "bytes", "id", "isNew" and "at" is missing or invalid.',
     );
-  const { modified: modifiedMs, ...about } = asked.data;
-  return { ...about, modifiedMs };
+  return asked.data;
 }
 
 /** Sends a file, or the requested range of an interrupted download. */
@@ -225,6 +255,8 @@ async function sendFile({ files, request: { headers }, response, path, note }: F
   const at = Number(start);
   const isPart = at > 0 && at < size;
   const from = isPart ? at : 0;
+  // The status of the response cannot change once the download has begun.
+  files.release(await files.openHandle(path));
   await note('file.downloaded', path, size - from);
   const common = { ...attached(posix.basename(path)), ETag: tag, 'Accept-Ranges': 'bytes' };
   // Send no Content-Length if the size is 0, which virtual files such as those in /proc report.

@@ -68,11 +68,11 @@ describe('file transfers', () => {
     await sshd.dispose();
   });
 
-  test('uploads in pieces, resumes an interrupted upload, and replaces files atomically', async () => {
+  test('uploads in pieces, resumes an interrupted upload, and replaces a file only at the end', async () => {
     const content = randomBytes(3 * MEBIBYTE + 5);
     writeFileSync(join(folder, 'tool'), 'earlier');
     chmodSync(join(folder, 'tool'), 0o751);
-    const about = { bytes: String(content.length), modified: '1700000000123' };
+    const about = { bytes: String(content.length), id: 'first' };
     const send = (at: number, piece: Buffer<ArrayBuffer>): Promise<Response> =>
       fetch(urlOf('upload', 'tool', { ...about, at: String(at) }), { method: 'POST', headers: headers(), body: piece });
     const state = async (answer: Promise<Response>): Promise<UploadState> =>
@@ -80,7 +80,7 @@ describe('file transfers', () => {
     const known = (): Promise<UploadState> => state(fetch(urlOf('upload', 'tool', about), { headers: headers() }));
     assert.deepEqual(await state(send(0, content.subarray(0, MEBIBYTE))), { bytes: MEBIBYTE, isDone: false });
     assert.equal(readFileSync(join(folder, 'tool'), 'utf8'), 'earlier');
-    assert.equal((await send(7, content.subarray(7))).status, 409);
+    assert.equal((await send(MEBIBYTE + 7, content.subarray(MEBIBYTE + 7))).status, 409);
     assert.deepEqual(await known(), { bytes: MEBIBYTE, isDone: false });
     assert.deepEqual(await state(send(MEBIBYTE, content.subarray(MEBIBYTE))), { bytes: content.length, isDone: true });
     assert.ok(readFileSync(join(folder, 'tool')).equals(content));
@@ -111,7 +111,7 @@ describe('file transfers', () => {
     const [office = ''] = await list('old');
     const files = await list(office);
     assert.deepEqual(await Promise.all(files.map(async (file) => (await request('file', file)).text())), ['è', 'é']);
-    const upload = urlOf('upload', files[0] ?? '', { bytes: '3', modified: '0' });
+    const upload = urlOf('upload', files[0] ?? '', { bytes: '3' });
     assert.equal((await fetch(upload, { method: 'POST', headers: headers(), body: 'new' })).status, 200);
     assert.equal(readFileSync(onDisk('/old/Büro/è'), 'utf8'), 'new');
     const archive = await (await request('archive', 'old')).text();

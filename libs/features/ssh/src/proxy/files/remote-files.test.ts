@@ -3,10 +3,12 @@ import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import ssh2 from 'ssh2';
 import { Archive } from './archive.ts';
 import { RemoteFiles } from './remote-files.ts';
+import { Uploads } from './uploads.ts';
 
 test('A43: an endless listing is truncated, and entries that name other directories are dropped', async (t) => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -60,6 +62,14 @@ test('A43: archiving endlessly nested directories stops at a limit', async () =>
   await assert.rejects(once(output.resume(), 'end'), /contains too many files/);
 });
 
+test('an archive has no two entries of one name, even if the node lists a name twice', async () => {
+  const entry = { name: 'twice', kind: 'file', isLink: false, bytes: 1, modifiedMs: 0 };
+  const list = (path: string) => Promise.resolve({ path, entries: [entry, entry], isCut: false });
+  const files = { list, read: () => [Buffer.from('x')] } as unknown as RemoteFiles;
+  const packed = await text(new Archive(files, '/FILES THAT ARE MISSING HERE.txt').output);
+  assert.ok(packed.includes('files/twice') && packed.includes('files/(1) twice'));
+});
+
 test('an upload fails, and replaces nothing, when the node reports an error at close', async (t) => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const changes: string[] = [];
@@ -90,7 +100,11 @@ test('an upload fails, and replaces nothing, when the node reports an error at c
     'ready',
   );
   const files = await RemoteFiles.open(client);
-  const uploaded = files.upload({ path: '/a', bytes: 1, modifiedMs: 0 }, 0, Readable.from([Buffer.from('x')]));
+  const uploaded = new Uploads(files).write(
+    { path: '/a', bytes: 1, id: '', isNew: false },
+    0,
+    Readable.from([Buffer.from('x')]),
+  );
   await assert.rejects(uploaded, /Disk quota exceeded/);
   assert.deepEqual(changes, ['WRITE', 'REMOVE']);
 });

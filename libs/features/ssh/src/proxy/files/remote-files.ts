@@ -1,9 +1,9 @@
-import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { toPrintableAscii } from '@xylem/base';
-import type { Listing, RemoteEntry, UploadState } from './messages.ts';
-import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
+import type { Listing, RemoteEntry } from './messages.ts';
+import type { Client, FileEntryWithStats, InputAttributes, SFTPWrapper, Stats } from 'ssh2';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { describeClosedConnection } from '../closed-connection.ts';
 import { escapeFileNames } from './file-names.ts';
 
 /** Maximum entries in a listing. The web UI shows no more, and a malicious node could list forever. */
@@ -25,16 +25,17 @@ const MAX_PIECES = 32;
 /** SFTP version 3 status codes. */
 const [NO_SUCH_FILE, PERMISSION_DENIED] = [2, 3];
 const MS_PER_SECOND = 1_000;
-const PERMISSIONS = 0o7777;
+/** The flags SSH_FXF_READ, SSH_FXF_WRITE, SSH_FXF_CREAT and SSH_FXF_EXCL. */
+const READ = 0x01;
+export const [WRITE, CREATE, EXCLUSIVE] = [0x02, 0x08, 0x20];
 
 type Done<Answer> = (error: Error | null | undefined, answer: Answer) => void;
 
-/** Describes a file to upload. Path, size and modification time together identify it. */
-export interface Upload {
-  /** Absolute destination path. */
-  readonly path: string;
-  readonly bytes: number;
-  readonly modifiedMs: number;
+/** The SSH connection has closed. The status is 503 unless someone has ended it, so that an upload resumes by itself. */
+export class ConnectionLostError extends HttpStatusError {
+  constructor(denial?: string) {
+    super(denial === undefined ? 503 : 409, describeClosedConnection(denial));
+  }
 }
 
 /** Accesses a node's files over SFTP as one user. Methods reject with a user-facing HttpStatusError. */
@@ -44,16 +45,18 @@ export class RemoteFiles {
   readonly #sftp: SFTPWrapper;
   /** Reject functions of the outstanding requests. */
   readonly #waiting = new Set<(error: Error) => void>();
+  readonly #denial: () => string | undefined;
   #isOver = false;
 
-  private constructor(client: Client, sftp: SFTPWrapper) {
+  private constructor(client: Client, sftp: SFTPWrapper, denial: () => string | undefined) {
+    this.#denial = denial;
     this.#client = client;
     this.#sftp = sftp;
     escapeFileNames(sftp);
     this.closed = new Promise((resolve) => {
       const over = (): void => {
         this.#isOver = true;
-        for (const reject of this.#waiting) reject(lost());
+        for (const reject of this.#waiting) reject(new ConnectionLostError(denial()));
         client.end();
         resolve();
       };
@@ -63,11 +66,12 @@ export class RemoteFiles {
     sftp.on('error', () => client.destroy());
   }
 
-  static open(client: Client): Promise<RemoteFiles> {
+  /** @param denial Returns why the connection was closed on purpose, if it was. */
+  static open(client: Client, denial: () => string | undefined = () => undefined): Promise<RemoteFiles> {
     return new Promise((resolve, reject) => {
-      client.once('close', () => reject(lost()));
+      client.once('close', () => reject(new ConnectionLostError(denial())));
       client.sftp((error, sftp) => {
-        if (error === undefined) return resolve(new RemoteFiles(client, sftp));
+        if (error === undefined) return resolve(new RemoteFiles(client, sftp, denial));
         reject(new HttpStatusError(409, `SFTP could not be started on this node: ${toPrintableAscii(error.message)}`));
         client.destroy();
       });
@@ -99,8 +103,14 @@ export class RemoteFiles {
         }
       }
     } finally {
-      this.#release(handle);
+      this.release(handle);
     }
+    // OpenSSH lists nothing in a directory that may be read, but not entered.
+    if (found.length === 0)
+      await this.stat(`${absolute}/.`).catch((error: unknown) => {
+        if (error instanceof ConnectionLostError || (error instanceof HttpStatusError && error.status === 403))
+          throw error;
+      });
     const entries = await Promise.all(found.slice(0, MAX_ENTRIES).map((entry) => this.#describe(absolute, entry)));
     return { path: absolute, entries, isCut: received >= MAX_ENTRIES };
   }
@@ -127,6 +137,19 @@ export class RemoteFiles {
     return this.#request((done) => this.#sftp.rename(from, to, (error) => done(error)));
   }
 
+  /** Like `rename`, but replaces `to` in one step. */
+  renameOver(from: string, to: string): Promise<void> {
+    return this.#request((done) => this.#sftp.ext_openssh_rename(from, to, (error) => done(error)));
+  }
+
+  hardLink(from: string, to: string): Promise<void> {
+    return this.#request((done) => this.#sftp.ext_openssh_hardlink(from, to, (error) => done(error)));
+  }
+
+  setAttributes(path: string, attributes: InputAttributes): Promise<void> {
+    return this.#request((done) => this.#sftp.setstat(path, attributes, (error) => done(error)));
+  }
+
   removeDirectory(path: string): Promise<void> {
     return this.#request((done) => this.#sftp.rmdir(path, (error) => done(error)));
   }
@@ -137,7 +160,7 @@ export class RemoteFiles {
 
   /** Yields the bytes from `at` to `end` or to the end of the file, reading on demand. */
   async *read(path: string, at: number, end = Infinity): AsyncGenerator<Buffer> {
-    const handle = await this.#request<Buffer>((done) => this.#sftp.open(path, 'r', done));
+    const handle = await this.openHandle(path);
     const ahead: Promise<Buffer>[] = [];
     let next = at;
     try {
@@ -155,62 +178,58 @@ export class RemoteFiles {
         if (piece.length < PIECE_BYTES && end === Infinity) return;
       }
     } finally {
-      this.#release(handle);
+      this.release(handle);
     }
   }
 
-  /**
-   * Returns how much of a file is already uploaded. As in rsync, a destination file with the same size and modification
-   * time counts as complete.
-   */
-  async uploaded(upload: Upload): Promise<UploadState> {
-    const part = await this.stat(partOf(upload)).catch(() => undefined);
-    if (part !== undefined) return { bytes: part.size, isDone: false };
-    const there = await this.stat(upload.path).catch(() => undefined);
-    const isDone = there?.isFile() === true && there.size === upload.bytes && there.mtime === secondsOf(upload);
-    return { bytes: isDone ? upload.bytes : 0, isDone };
+  /** Opens a file, by default for reading. `mode` applies to a file that this creates. */
+  openHandle(path: string, flags = READ, mode?: number): Promise<Buffer> {
+    return this.#request((done) => this.#sftp.open(path, flags, mode === undefined ? {} : { mode }, done));
+  }
+
+  closeHandle(handle: Buffer): Promise<void> {
+    return this.#request((done) => this.#sftp.close(handle, (error) => done(error)));
+  }
+
+  /** Closes a handle without waiting for the outcome. */
+  release(handle: Buffer): void {
+    this.closeHandle(handle).catch(() => undefined);
+  }
+
+  /** Returns the free space of a file's disk, or Infinity if the server does not tell. */
+  async measureFreeBytes(path: string): Promise<number> {
+    const disk = await this.#request<Record<'f_frsize' | 'f_blocks' | 'f_bfree', number>>((done) =>
+      this.#sftp.ext_openssh_statvfs(path, done),
+    ).catch(() => undefined);
+    return disk === undefined || Number(disk.f_blocks) === 0 ? Infinity : Number(disk.f_bfree) * Number(disk.f_frsize);
   }
 
   /**
-   * Appends data to an upload and moves the file into place once complete.
-   *
-   * @param at The offset that `uploaded` returned.
+   * Gives an open file the content of the file `from`, which is `bytes` long. The node finishes the copy even if the
+   * connection is lost. Resolves with false, and changes nothing, if the server cannot copy (OpenSSH before 9.0).
    */
-  async upload(upload: Upload, at: number, source: AsyncIterable<Buffer>): Promise<UploadState> {
-    const part = partOf(upload);
-    const { bytes: known, isDone } = await this.uploaded(upload);
-    if (isDone || known !== at) throw new HttpStatusError(409, 'This file is also being uploaded from another window.');
-    const handle = await this.#request<Buffer>((done) => this.#sftp.open(part, at === 0 ? 'w' : 'r+', done));
-    let bytes: number;
+  async copyOnNode(handle: Buffer, from: string, bytes: number): Promise<boolean> {
+    const source = await this.openHandle(from);
+    const copyFrom = (at: number): Promise<void> =>
+      this.#request((done) => this.#sftp.ext_copy_data(source, at, 0, handle, at, (error) => done(error)));
     try {
-      bytes = await this.#write(handle, at, source);
-      if (bytes > upload.bytes) throw new HttpStatusError(400, 'The upload exceeds the declared file size.');
-    } catch (error) {
-      // Writes run concurrently, so a failure may leave a gap in the partial file. Truncate the file to remove the gap.
-      const cut = this.#request<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
-      await cut.catch(() => undefined);
-      this.#release(handle);
-      throw error;
-    }
-    await this.#closePart(handle, part);
-    if (bytes === upload.bytes) await this.#put(part, upload);
-    return { bytes, isDone: bytes === upload.bytes };
-  }
-
-  /**
-   * Closes the partial file. NFS and quotas report failed writes only on close, in which case the upload must start
-   * over.
-   */
-  async #closePart(handle: Buffer, part: string): Promise<void> {
-    try {
-      await this.#request<void>((done) => this.#sftp.close(handle, (error) => done(error)));
-    } catch (error) {
-      await this.#request<void>((done) => this.#sftp.unlink(part, (problem) => done(problem))).catch(() => undefined);
-      throw error;
+      const { size } = await this.#request<Stats>((done) => this.#sftp.fstat(handle, done));
+      // A copy of nothing shows whether the server can copy.
+      if (!(await succeeds(copyFrom(bytes)))) return false;
+      // The requests travel together. The copy comes last, because OpenSSH drops what is queued when it loses its client.
+      await Promise.all([size > bytes && this.truncate(handle, bytes), copyFrom(0)]);
+      return true;
+    } finally {
+      this.release(source);
     }
   }
 
-  async #write(handle: Buffer, start: number, source: AsyncIterable<Buffer>): Promise<number> {
+  truncate(handle: Buffer, size: number): Promise<void> {
+    return this.#request((done) => this.#sftp.fsetstat(handle, { size }, (error) => done(error)));
+  }
+
+  /** Writes from the offset `start`, and returns the offset of the end. */
+  async write(handle: Buffer, start: number, source: AsyncIterable<Buffer>): Promise<number> {
     const pending = new Set<Promise<void>>();
     let at = start;
     for await (const piece of source) {
@@ -225,23 +244,6 @@ export class RemoteFiles {
     }
     await Promise.all(pending);
     return at;
-  }
-
-  /** Moves the file into place, atomically if the server supports it. A replaced file keeps its permissions. */
-  async #put(part: string, upload: Upload): Promise<void> {
-    const { path } = upload;
-    const earlier = await this.stat(path).catch(() => undefined);
-    if (earlier?.isDirectory() === true) throw new HttpStatusError(409, 'A directory with this name already exists.');
-    const time = secondsOf(upload);
-    const about = { atime: time, mtime: time, ...(earlier === undefined ? {} : { mode: earlier.mode & PERMISSIONS }) };
-    await this.#request<void>((done) => this.#sftp.setstat(part, about, (error) => done(error)));
-    try {
-      await this.#request<void>((done) => this.#sftp.ext_openssh_rename(part, path, (error) => done(error)));
-    } catch (error) {
-      if (earlier !== undefined) throw error;
-      // Fall back to a plain rename for servers without atomic replace.
-      await this.#request<void>((done) => this.#sftp.rename(part, path, (problem) => done(problem)));
-    }
   }
 
   async #readPiece(handle: Buffer, at: number, length: number): Promise<Buffer> {
@@ -265,33 +267,31 @@ export class RemoteFiles {
     return { name, kind, isLink, bytes: own.size, modifiedMs: own.mtime * MS_PER_SECOND };
   }
 
-  #release(handle: Buffer): void {
-    this.#request<void>((done) => this.#sftp.close(handle, (error) => done(error))).catch(() => undefined);
-  }
-
   #request<Answer>(start: (done: Done<Answer>) => void): Promise<Answer> {
-    return new Promise((resolve, reject) => {
-      if (this.#isOver) return reject(lost());
-      this.#waiting.add(reject);
-      start((error, answer) => {
-        this.#waiting.delete(reject);
-        if (error) reject(explained(error));
-        else resolve(answer);
-      });
-    });
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    if (this.#isOver) return Promise.reject(new ConnectionLostError(this.#denial()));
+    this.#waiting.add(reject);
+    try {
+      start((error, answer) => (error ? reject(explained(error, this.#denial())) : resolve(answer)));
+    } catch (error) {
+      // ssh2 throws if the server lacks an extension.
+      reject(error);
+    }
+    return promise.finally(() => this.#waiting.delete(reject));
   }
 }
 
-function secondsOf({ modifiedMs }: Upload): number {
-  return Math.floor(modifiedMs / MS_PER_SECOND);
+/** Resolves with undefined if the path does not exist or may not be examined. */
+export function unlessMissing<Answer>(request: Promise<Answer>): Promise<Answer | undefined> {
+  return request.catch((error: unknown) => {
+    if (error instanceof ConnectionLostError) throw error;
+    return undefined;
+  });
 }
 
-/** Returns the temporary path of an upload. It is in the destination directory, so that the rename is atomic. */
-function partOf({ path, bytes, modifiedMs }: Upload): string {
-  const name = createHash('sha256')
-    .update(`${bytes} ${modifiedMs} ${posix.basename(path)}`)
-    .digest('hex');
-  return posix.join(posix.dirname(path), `.${name.slice(0, 16)}.part`);
+/** Resolves with false if the server refuses the request. Rejects if the connection is lost. */
+export async function succeeds(request: Promise<unknown>): Promise<boolean> {
+  return (await unlessMissing(request.then(() => true))) ?? false;
 }
 
 /** Returns false for an invalid name, including a name with which a malicious node could refer to another directory. */
@@ -303,13 +303,11 @@ function isEnd(error: Error | null | undefined): boolean {
   return error !== null && error !== undefined && 'code' in error && error.code === 1;
 }
 
-function lost(): HttpStatusError {
-  return new HttpStatusError(409, 'The connection to the node was lost. Log in again.');
-}
-
-function explained(error: Error): HttpStatusError {
+function explained(error: Error, denial: string | undefined): HttpStatusError {
   const code = 'code' in error ? error.code : undefined;
+  // Every answer of the server has a status code.
+  if (typeof code !== 'number') return new ConnectionLostError(denial);
   if (code === NO_SUCH_FILE) return new HttpStatusError(404, 'No such file or directory on the node.');
   if (code === PERMISSION_DENIED) return new HttpStatusError(403, 'Permission denied on the node.');
-  return new HttpStatusError(409, `The operation failed on the node: ${error.message}`);
+  return new HttpStatusError(409, `The operation failed on the node: ${error.message.replace(/\.?$/, '.')}`);
 }

@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { errorMessage, findExplanation } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { FilesLogin } from './messages.ts';
 import { InteractiveLogin } from '../../index.ts';
@@ -9,11 +9,13 @@ import { LoginNameRequiredError } from '../node-ssh.ts';
 import type { NodeLogin, NodeSshClient, ReusedLogin } from '../node-ssh.ts';
 import { scheduleLoginExpiry } from '@xylem/proxy/auth/principal';
 import { RemoteFiles } from './remote-files.ts';
+import { Uploads } from './uploads.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 
 interface PooledSession extends ReusedLogin {
   readonly files: RemoteFiles;
+  readonly uploads: Uploads;
   readonly auditDetails: Readonly<Record<string, string>>;
   /** The accounts that the user may choose, and the policy epoch in which they were listed. */
   accounts: { readonly logins: readonly string[]; readonly epoch: string };
@@ -41,21 +43,32 @@ interface PendingLogin {
 }
 
 const IDLE_MS = 10 * 60_000;
+const CLEANUP_MS = 5_000;
 /** Maximum number of SFTP sessions. Each holds an SSH connection, and several megabytes during a transfer. */
 const MAX_LOGINS = 500;
 const MAX_LOGINS_OF_USER = 16;
+const MAX_CHOICES = 5_000;
+/** The outcomes of a dial that may succeed when the agent or the node is back. */
+const TRANSIENT: ReadonlySet<string> = new Set([
+  'leaf-offline',
+  'tunnel-lost',
+  'timed-out',
+  'refused',
+  'unreachable',
+  'overloaded',
+]);
 
 /**
- * Pools the file browser's SFTP sessions, one per Xylem login and node. Different Xylem logins never share a session.
+ * Pools the file browser's SFTP sessions, one per Xylem login, node and account. Different Xylem logins never share a session.
  */
 export class SftpSessionPool {
   readonly #ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession' | 'listAccounts'>;
   readonly #gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>;
-  /** Keyed by user, access token and node address. */
+  /** Keyed by user, access token, node address and account. */
   readonly #pool = new Map<string, PooledSession>();
-  /**
-   * Logins that are waiting for the user's answers, keyed like `#pool`. An entry is removed when its login times out.
-   */
+  /** The account of the latest login, which outlives its session. Keyed by user, access token and node address. */
+  readonly #chosen = new Map<string, string>();
+  /** Logins that wait for the user's answers, keyed like `#chosen`. An entry is removed when its login times out. */
   readonly #pending = new Map<string, PendingLogin>();
 
   constructor(
@@ -67,16 +80,14 @@ export class SftpSessionPool {
   }
 
   /** Logs in to a node, or continues a login with answers. Rejects with HttpStatusError. */
-  async logIn(
-    principal: UserPrincipal,
-    target: Target,
-    request: FilesLoginRequest = { login: '' },
-  ): Promise<FilesLogin> {
+  async logIn(principal: UserPrincipal, target: Target, request: FilesLoginRequest): Promise<FilesLogin> {
     const { login: wanted, proof, answers } = request;
     const key = keyOf(principal, target);
-    const known = this.#pool.get(key);
-    if (known !== undefined && (proof ?? answers) === undefined && (wanted === '' || wanted === known.login)) {
-      await this.#confirm(key, principal);
+    const knownKey = `${key} ${wanted || (this.#chosen.get(key) ?? '')}`;
+    const known = this.#pool.get(knownKey);
+    if (known !== undefined && (proof ?? answers) === undefined) {
+      await this.#confirm(knownKey, principal);
+      this.#choose(key, known.login);
       return { kind: 'open', login: known.login, logins: await this.#listAccounts(known, principal) };
     }
     const { epoch } = this.#gate;
@@ -95,16 +106,32 @@ export class SftpSessionPool {
     if (step.kind === 'failed') {
       if (step.error instanceof LoginNameRequiredError) return { kind: 'login', login: '', problem: '' };
       if (form !== undefined) return form;
-      throw toRefusal(409, step.error);
+      throw toRefusal(step.error);
     }
-    const { client, login, logins, grant, isRecorded, auditDetails, end } = step.node;
-    const files = await RemoteFiles.open(client).catch((error: unknown) => {
+    const { client, login, logins, grant, isRecorded, auditDetails, denial, end } = step.node;
+    const files = await RemoteFiles.open(client, denial).catch((error: unknown) => {
       end();
       throw error instanceof HttpStatusError ? error : new HttpStatusError(409, errorMessage(error));
     });
     const accounts = { logins, epoch };
-    this.#keep(key, principal, { files, target, login, accounts, grant, isRecorded, auditDetails, epoch });
+    this.#choose(key, login);
+    this.#keep(`${key} ${login}`, principal, {
+      files,
+      target,
+      login,
+      accounts,
+      grant,
+      isRecorded,
+      auditDetails,
+      epoch,
+    });
     return { kind: 'open', login, logins };
+  }
+
+  #choose(key: string, login: string): void {
+    this.#chosen.delete(key);
+    const [oldest = ''] = this.#chosen.set(key, login).keys();
+    if (this.#chosen.size > MAX_CHOICES) this.#chosen.delete(oldest);
   }
 
   #startLogin(principal: UserPrincipal, target: Target, { login: wanted, proof }: FilesLoginRequest): PendingLogin {
@@ -129,16 +156,23 @@ export class SftpSessionPool {
 
   /**
    * Runs an operation on the user's session, logging in by certificate if there is none. Rejects with HttpStatusError.
+   *
+   * @param wanted The account, or empty for that of the latest login. No other account ever stands in for it.
    */
   async use(
     principal: UserPrincipal,
     target: Target,
-    work: (open: Pick<PooledSession, 'files' | 'login' | 'isRecorded' | 'auditDetails'>) => Promise<void>,
+    wanted: string,
+    work: (open: Pick<PooledSession, 'files' | 'uploads' | 'login' | 'isRecorded' | 'auditDetails'>) => Promise<void>,
   ): Promise<void> {
     const key = keyOf(principal, target);
-    await this.#confirm(key, principal);
-    if (!this.#pool.has(key) && !this.#pending.has(key)) await this.logIn(principal, target);
-    const pooled = this.#pool.get(key);
+    let login = wanted || (this.#chosen.get(key) ?? '');
+    await this.#confirm(`${key} ${login}`, principal);
+    if (!this.#pool.has(`${key} ${login}`) && !this.#pending.has(key)) {
+      const outcome = await this.logIn(principal, target, { login });
+      if (outcome.kind === 'open') login = outcome.login;
+    }
+    const pooled = this.#pool.get(`${key} ${login}`);
     if (pooled === undefined) throw new HttpStatusError(409, `Log in to ${target.node}.${target.leaf} first.`);
     clearTimeout(pooled.idle);
     pooled.uses += 1;
@@ -171,7 +205,7 @@ export class SftpSessionPool {
         this.#pool.get(key) === pooled
       )
         this.#pool.delete(key);
-      throw toRefusal(409, error);
+      throw toRefusal(error);
     }
   }
 
@@ -190,10 +224,11 @@ export class SftpSessionPool {
       throw new HttpStatusError(429, 'Too many file sessions are open. Try again in ten minutes.');
   }
 
-  #keep(key: string, { notAfterMs }: UserPrincipal, open: Omit<PooledSession, 'uses' | 'idle'>): void {
-    this.#pool.get(key)?.files.close();
+  #keep(key: string, { notAfterMs }: UserPrincipal, open: Omit<PooledSession, 'uploads' | 'uses' | 'idle'>): void {
     const { files } = open;
-    const pooled: PooledSession = { ...open, uses: 0, idle: undefined };
+    // Parallel requests may each have logged in. The first session stays, because it may be in use.
+    if (this.#pool.has(key)) return files.close();
+    const pooled: PooledSession = { ...open, uploads: new Uploads(files), uses: 0, idle: undefined };
     this.#pool.set(key, pooled);
     const stop = scheduleLoginExpiry(notAfterMs, () => files.close());
     this.#rest(pooled);
@@ -206,7 +241,11 @@ export class SftpSessionPool {
 
   #rest(pooled: PooledSession): void {
     clearTimeout(pooled.idle);
-    pooled.idle = setTimeout(() => pooled.files.close(), IDLE_MS);
+    pooled.idle = setTimeout(() => {
+      // The delay lets the removals arrive, and is not extended by a node that does not answer.
+      pooled.idle = setTimeout(() => pooled.files.close(), CLEANUP_MS);
+      void pooled.uploads.discardUnfinished();
+    }, IDLE_MS - CLEANUP_MS);
   }
 }
 
@@ -214,8 +253,9 @@ function keyOf({ user, token }: UserPrincipal, { node, leaf, port }: Target): st
   return `${user} ${token} ${node}.${leaf}:${port}`;
 }
 
-function toRefusal(status: number, error: unknown): HttpStatusError {
+function toRefusal(error: unknown): HttpStatusError {
+  const status = error instanceof NotConnectedError && TRANSIENT.has(error.outcome) ? 503 : 409;
   return needsSecondFactor(error)
     ? new SecondFactorRequiredError(error.message)
-    : new HttpStatusError(status, errorMessage(error));
+    : new HttpStatusError(status, findExplanation(error) ?? errorMessage(error));
 }

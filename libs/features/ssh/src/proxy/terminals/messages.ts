@@ -2,6 +2,7 @@
  * The WebSocket protocol of a web terminal. Text messages are the JSON control messages below. Binary messages are terminal
  * input and output.
  */
+import type { Explanation } from '@xylem/base';
 
 export type TerminalClientMessage =
   /** The first message, for a new or existing session. An empty `login` selects the account from the policy. */
@@ -43,10 +44,15 @@ export type TerminalServerMessage =
   /** Sent to viewers. If `isAnew` is set, the full screen content follows. */
   | ({ readonly kind: 'watching'; readonly isAnew: boolean } & WatchedShell)
   /**
-   * The shell exited or its connection closed. `detail` is shown to the user. `code` is set if the user must verify a
-   * second factor and try again.
+   * The shell exited or its connection closed. `detail`, or `explanation` in its place, is shown to the user. `code`
+   * is set if the user must verify a second factor and try again.
    */
-  | { readonly kind: 'ended'; readonly detail: string; readonly code?: 'mfa-required' }
+  | {
+      readonly kind: 'ended';
+      readonly detail: string;
+      readonly explanation?: Explanation;
+      readonly code?: 'mfa-required';
+    }
   /** The same user attached to the session in another window. */
   | { readonly kind: 'moved' };
 

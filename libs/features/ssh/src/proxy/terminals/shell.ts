@@ -5,6 +5,7 @@ import type { ShellSummary, HopLatency } from './messages.ts';
 import type { ClientChannel, Client } from 'ssh2';
 import { now } from '@xylem/proxy/clock';
 import type { SessionRecording, TerminalSize } from '@xylem/recordings';
+import { describeClosedConnection } from '../closed-connection.ts';
 import type { NodeLogin } from '../node-ssh.ts';
 import type { Viewer } from './viewer.ts';
 import { Watchers } from './watchers.ts';
@@ -266,9 +267,4 @@ export class ScrollbackBuffer {
       }
     }
   }
-}
-
-function describeClosedConnection(denial: string | undefined): string {
-  if (denial === undefined) return 'The connection to the node was lost.';
-  return `The connection was closed: ${denial.replace(/\.?$/, '.')}`;
 }

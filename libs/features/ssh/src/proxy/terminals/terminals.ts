@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { errorMessage, findExplanation } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { ShellSummary, TerminalServerMessage } from './messages.ts';
 import type { Client, ClientChannel } from 'ssh2';
@@ -190,7 +190,13 @@ function isPolicyDenial(error: unknown): boolean {
 }
 
 function describeFailure(error: unknown): TerminalServerMessage {
-  return { kind: 'ended', detail: errorMessage(error), ...(needsSecondFactor(error) && { code: 'mfa-required' }) };
+  const explanation = findExplanation(error);
+  return {
+    kind: 'ended',
+    detail: errorMessage(error),
+    ...(explanation && { explanation }),
+    ...(needsSecondFactor(error) && { code: 'mfa-required' }),
+  };
 }
 
 function openShell(client: Client, { columns, rows }: TerminalSize): Promise<ClientChannel> {

@@ -1,0 +1,57 @@
+/** Gives an existing file new content, so that its name leads to a whole file even if the connection is lost. */
+import { posix } from 'node:path';
+import { succeeds, unlessMissing, WRITE } from './remote-files.ts';
+import type { RemoteFiles } from './remote-files.ts';
+
+interface Replacement {
+  readonly destination: string;
+  /** The file that holds the new content. It may be gone afterwards. */
+  readonly part: string;
+  readonly bytes: number;
+}
+
+const [OWNER, GROUP, OTHERS] = [0o700, 0o070, 0o007];
+const OWNER_READS = 0o400;
+
+/**
+ * If the server cannot copy, the data has to pass through this process. The new file then stands in under the name,
+ * while the old inode is written under a hidden name. A repeated upload finds that name, and continues with it.
+ *
+ * @param handle The destination, open for writing.
+ */
+export async function overwrite(files: RemoteFiles, handle: Buffer, replacement: Replacement): Promise<void> {
+  const { part, bytes } = replacement;
+  if (await files.copyOnNode(handle, part, bytes)) return;
+  const destination = await files.realpath(replacement.destination);
+  const original = posix.join(posix.dirname(destination), `${posix.basename(part)}.old`);
+  const isRepeated = (await unlessMissing(files.lstat(original)))?.isFile() === true;
+  if (isRepeated || (await succeeds(files.hardLink(destination, original)))) {
+    const { uid, gid, mode } = await files.stat(original);
+    await succeeds(files.setAttributes(part, { uid, gid }));
+    await succeeds(files.setAttributes(part, { mode: toStandInMode(mode) }));
+    if (await succeeds(files.renameOver(part, destination))) {
+      await copyThroughProxy(files, destination, original, bytes);
+      return files.renameOver(original, destination);
+    }
+    await files.unlink(original);
+  }
+  // The account may write the file, but not replace it in its folder.
+  await copyThroughProxy(files, part, destination, bytes);
+}
+
+/** The group gets no more than others do, because the group's bits of a file with an ACL are only its mask. */
+function toStandInMode(mode: number): number {
+  return (mode & (OWNER | OTHERS)) | (mode & GROUP & ((mode & OTHERS) << 3)) | OWNER_READS;
+}
+
+async function copyThroughProxy(files: RemoteFiles, from: string, to: string, bytes: number): Promise<void> {
+  const handle = await files.openHandle(to, WRITE);
+  try {
+    await files.write(handle, 0, files.read(from, 0, bytes));
+    await files.truncate(handle, bytes);
+  } catch (error) {
+    files.release(handle);
+    throw error;
+  }
+  await files.closeHandle(handle);
+}
