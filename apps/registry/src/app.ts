@@ -76,6 +76,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     store.mirror.start();
     storeInitialPolicy();
     closers.push(scanClaimsAfterRestore(store));
+    closers.push(services.meshChanges.start());
     await context.maintenance.start(store);
     // Wait for the records before listening, because a store rollback can be detected only once they are loaded.
     await activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
@@ -96,7 +97,10 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
         telemetry.log.info(EVENT.serviceStopping);
         replica.shutDown();
         await servers.grpc.close(CLOSE_LIMIT_MS);
-        await withDeadline(services.accessReports.saveHistory(), CLOSE_LIMIT_MS);
+        await withDeadline(
+          Promise.all([services.accessReports.saveHistory(), services.meshChanges.save()]),
+          CLOSE_LIMIT_MS,
+        );
         if (context.maintenance.isAuditUploaded) await withDeadline(services.roster.leave(), CLOSE_LIMIT_MS);
         await closeAll(closers);
         telemetry.log.info(EVENT.serviceStopped);

@@ -30,11 +30,9 @@ export function toRequestError(error: unknown): RegistryRequestError | undefined
 
 /** Converts an expected error to a StatusError. Others pass through; the server logs them and hides the details. */
 export function toStatusError(error: unknown): unknown {
-  if (error instanceof RegistryRequestError) {
-    const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
-    return new StatusError(error.grpcStatus, detail, { cause: error, reason: error.reason });
-  }
-  if (error instanceof LabelError) return new StatusError(Status.INVALID_ARGUMENT, error.message, { cause: error });
+  if (error instanceof RegistryRequestError)
+    return new StatusError(error.grpcStatus, error.explanation, { cause: error, reason: error.reason });
+  if (error instanceof LabelError) return new StatusError(Status.INVALID_ARGUMENT, error.explanation, { cause: error });
   if (error instanceof UnknownCommitError)
     return new StatusError(Status.UNAVAILABLE, error.message, { cause: error, reason: UNANSWERED });
   if (error instanceof StoreDownError || error instanceof AuditError)

@@ -51,6 +51,7 @@ import { ChangeConfirmations } from './cluster/updates/confirmations.ts';
 import { RegistryInventory, describeKnownAgent, listSshServers } from './machines/inventory/inventory.ts';
 import { scanOfferedNodes } from './machines/inventory/inventory-listing.ts';
 import type { ReplicaObserver } from './cluster/membership/observer.ts';
+import { StoredMeshChanges } from './cluster/membership/stored-mesh-changes.ts';
 import { PublicAddresses } from './cluster/addresses/public-addresses.ts';
 import { startReplica } from './cluster/membership/replica.ts';
 import { RollbackDetector } from './cluster/health/rollback-detector.ts';
@@ -102,6 +103,7 @@ export interface OpenedServices {
 /** The services that `openServices` adds to those of `openAreas`. */
 type LaterService =
   | 'observer'
+  | 'meshChanges'
   | 'attestor'
   | 'apps'
   | 'webCertificate'
@@ -174,6 +176,7 @@ export async function openServices(
       ...areas,
       ...openId,
       observer,
+      meshChanges: new StoredMeshChanges(observer.history, store, replica),
       attestor,
       addresses,
       resources,

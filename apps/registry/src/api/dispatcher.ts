@@ -260,9 +260,10 @@ export class Dispatcher implements Relay {
   #describeFailure(where: string, cause: unknown): EnrolmentResponse & { readonly code: string } {
     const known = toRequestError(cause);
     if (known === undefined) this.#hooks.onError(where, cause);
-    const { status, code, message, remedy, retryAfter, challenge, reason } =
+    const { status, code, message, remedy, explanation, retryAfter, challenge, reason } =
       known ?? new RegistryRequestError('internal', 'internal error', 'see the registry log');
-    return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy, reason, mfa: challenge }) };
+    const body = { code, error: message, remedy, reason, mfa: challenge };
+    return { code, status, retryAfter, text: JSON.stringify(remedy === '' ? body : { ...body, explanation }) };
   }
 
   #bindStream(operation: StreamOperation<RegistryServices>): MethodBinding {

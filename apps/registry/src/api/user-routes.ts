@@ -30,7 +30,7 @@ import {
 } from '@xylem/operations/request-body';
 import { UserService } from '@xylem/wire/admin';
 import * as z from 'zod';
-import { parseJson } from '@xylem/base';
+import { parseJson, suggest } from '@xylem/base';
 import { ACCESS_REQUEST_OPERATIONS, APPROVAL, runAccessCommand } from '../access/requests/operations.ts';
 import { ADMIN_PREFIX } from '../certificates/ca/own-identity.ts';
 import { issueDelegation, listDelegations, revokeDelegationById } from '../accounts/login/delegation-operations.ts';
@@ -127,7 +127,7 @@ export const USER_ROUTES: readonly Operation<Services>[] = [
         throw new RegistryRequestError(
           'denied',
           'a local administrator can only read access requests',
-          'run: xylem login',
+          suggest('sign-in'),
         );
       },
     },
@@ -234,5 +234,5 @@ async function identifyRequester(
   const login = await authenticateToken(body, context);
   if (login.token.content.by !== 'ssh-key') return login;
   const message = 'you cannot manage access requests when logged in with an SSH key';
-  throw new RegistryRequestError('denied', message, 'run: xylem login');
+  throw new RegistryRequestError('denied', message, suggest('sign-in'));
 }

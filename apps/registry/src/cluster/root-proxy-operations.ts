@@ -15,7 +15,7 @@ type Services = Pick<
   | 'directory'
   | 'inventory'
   | 'maintenance'
-  | 'observer'
+  | 'meshChanges'
   | 'receivers'
   | 'replica'
   | 'rollbacks'
@@ -86,7 +86,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation<Services>[] = [
   operation(RegistryService.listMeshChanges, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: (_request, { observer }) => ({ entries: observer.history.list(Date.now()) }),
+    handle: (_request, { meshChanges }) => ({ entries: meshChanges.list() }),
   }),
   operation(AdminService.getHealth, {
     route: 'GET /v1/health',

@@ -7,6 +7,7 @@ import type { RegistryMaintenance } from './health/maintenance.ts';
 import type { CaService } from '../certificates/ca/ca-service.ts';
 import type { SuppliedCertificates } from '../certificates/web/supplied.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
+import type { StoredMeshChanges } from './membership/stored-mesh-changes.ts';
 import type { RegistryInventory } from '../machines/inventory/inventory.ts';
 import type { PublicAddresses } from './addresses/public-addresses.ts';
 import type { RootProxyApiCalls } from './live-state-calls.ts';
@@ -34,6 +35,7 @@ export interface ClusterServices {
   readonly supplied: SuppliedCertificates;
   readonly replica: RegistryRunner;
   readonly observer: ReplicaObserver;
+  readonly meshChanges: StoredMeshChanges;
   readonly inventory: RegistryInventory;
   readonly addresses: PublicAddresses;
   readonly apiCalls: RootProxyApiCalls;

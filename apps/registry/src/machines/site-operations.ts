@@ -1,4 +1,4 @@
-import { isName, quote } from '@xylem/base';
+import { isName, quote, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
@@ -78,7 +78,7 @@ async function removeSite(
     throw new RegistryRequestError(
       'invalid',
       `invalid site or agent name ${quote(isName(leaf) ? agent : leaf)}`,
-      'see: xylem machines ls',
+      suggest('see-machines'),
     );
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   // This comes first, so that no agent can join after the list of agents has been read.

@@ -6,6 +6,7 @@ import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
 import { resources as wire } from '@xylem/wire/admin';
 import type { ActivePolicy } from '../access/policy/active-policy.ts';
+import { summarizeAccess } from '../access/policy/change-summary.ts';
 import { PolicyStore } from '../access/policy/policies.ts';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
@@ -21,7 +22,8 @@ import { NO_SOURCE, formatResource, isUserResource } from './resource.ts';
 import type { Problem } from './resource.ts';
 import { APPLY_COUNT_KEY, APPLY_PROGRESS_KEY } from '../store/records/apply-records.ts';
 import type { OwnerRecord } from '../store/records/apply-records.ts';
-import { NO_ADMINISTRATOR, findPossibleSecrets, reviewPlan } from './review.ts';
+import { NO_ADMINISTRATOR } from '../access/policy/administrators.ts';
+import { findPossibleSecrets, reviewPlan } from './review.ts';
 import { Rollout } from './rollout.ts';
 import type { RolloutDeps } from './rollout.ts';
 import { explainError } from './schema.ts';
@@ -43,6 +45,8 @@ interface Prepared {
   readonly changes: readonly Change[];
   readonly snapshot: StoreSnapshot;
   readonly stage: StagedStore;
+  /** The users whose access the plan changes. */
+  readonly affected: ReadonlySet<string>;
 }
 
 type RunOptions = PlanOptions & { readonly otherDeployment: boolean };
@@ -181,10 +185,10 @@ export class ResourceReconciler {
     const snapshot = await this.#loadSnapshot();
     const deployment = await readDeployment(snapshot);
     const stage = new StagedStore(this.#deps.store, snapshot);
-    const { revision } = deployment;
+    const [{ revision }, affected] = [deployment, new Set<string>()];
     const refuse = (problems: readonly Problem[]): Prepared => {
       const plan = wire.ResourcePlan.fromPartial({ revision, problems: problems.slice(0, MAX_PROBLEMS) });
-      return { plan, changes: [], snapshot, stage };
+      return { plan, changes: [], snapshot, stage, affected };
     };
     if (files.problems.length > 0) return refuse(files.problems);
     const { scope } = files;
@@ -208,7 +212,7 @@ export class ResourceReconciler {
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     problems.push(...(await findNameReuseProblems(new StagedStore(this.#deps.store, snapshot), stage, changes)));
     if (problems.length > 0) return refuse(problems);
-    const review = reviewPlan(planned, deployment, view);
+    const review = reviewPlan(planned, deployment, view, affected);
     const removals = changes.filter(isCountedRemoval);
     // A file may always have been empty, so it must not block an ordinary removal.
     const kinds = new Set([...files.declarations.values()].map(({ resource }) => resource.kind));
@@ -226,7 +230,7 @@ export class ResourceReconciler {
     ];
     const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
     const warnings = [...all.slice(0, MAX_WARNINGS), ...more];
-    return { plan: { ...review, revision, problems: [], warnings }, changes, snapshot, stage };
+    return { plan: { ...review, revision, problems: [], warnings }, changes, snapshot, stage, affected };
   }
 
   async #stageAll(stage: StagedStore, changes: readonly Change[], run: Run): Promise<readonly Problem[]> {
@@ -250,7 +254,7 @@ export class ResourceReconciler {
    * Accepts a run in one transaction, which holds either its writes or the name of its journal. Resolves with undefined
    * on a write conflict.
    */
-  async #write({ changes, snapshot, stage }: Prepared, run: Run): Promise<Written | undefined> {
+  async #write({ plan, changes, snapshot, stage, affected }: Prepared, run: Run): Promise<Written | undefined> {
     if (changes.length === 0) return { finished: true, skipped: [] };
     const { store, audit } = this.#deps;
     const [count, progress] = [snapshot.peek(APPLY_COUNT_KEY), snapshot.peek(APPLY_PROGRESS_KEY)];
@@ -263,7 +267,15 @@ export class ResourceReconciler {
         : planWrite(progress, { ...journal, ...run, next: 0 });
     const tally = (action: Change['action']): number => changes.filter((change) => change.action === action).length;
     const details = { created: tally('create'), updated: tally('update'), removed: tally('remove'), run: runNumber };
-    first.audit.record({ kind: 'resources.applied', actor: run.actor, subject: run.owner, outcome: 'done', details });
+    const access = { changes: plan.access, omitted: plan.accessOmitted, incomplete: plan.accessIncomplete };
+    const event = {
+      kind: 'resources.applied',
+      actor: run.actor,
+      subject: run.owner,
+      outcome: 'done',
+      details,
+    } as const;
+    first.audit.record({ ...event, ...summarizeAccess(access, affected) });
     if (!(await first.flush(audit, mergeTransactions(planWrite(count, String(runNumber)), start)))) return undefined;
     // The run is now committed, so swallow later errors. Rejecting would wrongly suggest that nothing was applied.
     const skipped = await (journal === undefined

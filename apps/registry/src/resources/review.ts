@@ -11,6 +11,7 @@ import type { resources as wire } from '@xylem/wire/admin';
 import type { PolicyView } from '../access/policy/policy-view.ts';
 import { parsePublishedTarget } from '../access/publications/publications.ts';
 import { fingerprintSshKey } from '../accounts/users/ssh-key.ts';
+import { hasLoginCredential, NO_ADMINISTRATOR } from '../access/policy/administrators.ts';
 import { getUserGroups } from '../store/records/user-record.ts';
 import { findPastedKeyWarnings } from '../accounts/workloads/pasted-keys.ts';
 import type { Deployment } from './deployed.ts';
@@ -25,22 +26,26 @@ type ChangeOfResource = Pick<Change, 'action' | 'before' | 'after'>;
 
 type RankedChange = wire.ResourceAccessChange & { readonly risk: AccessRisk };
 
-export const NO_ADMINISTRATOR =
-  'no administrator remains; users and the policy can then be changed only on the server or a registry host';
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
-export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment, view: PolicyView): Review {
+/** @param affected Receives the name of every user whose access changes. */
+export function reviewPlan(
+  { changes, outcome }: Plan,
+  deployment: Deployment,
+  view: PolicyView,
+  affected: Set<string>,
+): Review {
   const deployed = [...deployment.resources.values()].map(({ resource }) => resource);
   const listed = changes.filter(({ action }) => action !== 'forget');
   const [before, after] = [toAccessState(deployed, deployment), toAccessState([...outcome.values()], deployment)];
-  const diff = diffAccess(before, after, Date.now());
+  const diff = diffAccess(before, after, Date.now(), affected);
   const direct = [...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess);
   return {
     changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change, view) })),
     access: sortByRisk([...diff.changes, ...direct]),
     accessOmitted: diff.omitted,
     accessIncomplete: diff.incomplete,
-    warnings: [...findLockout(before, after), ...changes.flatMap((change) => findWarnings(change, after))],
+    warnings: [...findLockout(before, after, deployment), ...changes.flatMap((change) => findWarnings(change, after))],
   };
 }
 
@@ -148,11 +153,17 @@ export function findPossibleSecrets(resource: Resource): string[] {
     );
 }
 
-function findLockout(before: AccessState, after: AccessState): string[] {
-  const hasAdmin = ({ policy, users }: AccessState): boolean =>
-    [...users].some(([name, groups]) => groups !== undefined && isAdmin(policy, name, groups));
-  if (!hasAdmin(before) || hasAdmin(after)) return [];
-  return [NO_ADMINISTRATOR];
+/** Warns if the last administrator goes, or the last one who can sign in. Files can declare users who cannot yet. */
+function findLockout(before: AccessState, after: AccessState, { users: records }: Deployment): string[] {
+  const [old = [], wanted = []] = [before, after].map(({ policy, users }) =>
+    [...users].flatMap(([name, groups]) => (groups !== undefined && isAdmin(policy, name, groups) ? name : [])),
+  );
+  const canSignIn = (name: string): boolean => {
+    const record = records.get(name);
+    return record !== undefined && hasLoginCredential(record, true);
+  };
+  const isLockout = old.some(canSignIn) ? !wanted.some(canSignIn) : old.length > 0 && wanted.length === 0;
+  return isLockout ? [NO_ADMINISTRATOR] : [];
 }
 
 function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {

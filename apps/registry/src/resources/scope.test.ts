@@ -73,6 +73,15 @@ test('a forgotten file does not remove the last administrator', async (t) => {
   assert.deepEqual(listChanges(await bench.diff(partial, { prune: true })), ['remove User alice']);
 });
 
+test('an administrator who cannot sign in does not replace the last one who can', async (t) => {
+  const bench = await open(t);
+  const partial = `${COMPLETE}---\nadmins: [alice, bob]\nrules: []\n`;
+  await bench.apply(partial + users('alice', 'bob'));
+  await bench.putUser('alice');
+  assert.match(describeProblems(await bench.diff(partial + users('bob'))), /no administrator would remain/);
+  assert.deepEqual(listChanges(await bench.diff(partial + users('alice'))), ['remove User bob']);
+});
+
 test('a run that exceeds maxRemovals changes nothing, however it prunes', async (t) => {
   const bench = await open(t);
   await bench.apply(users('alice', 'b', 'c', 'd', 'e', 'f', 'g', 'h'));

@@ -132,7 +132,7 @@ class ResourceWriter {
     this.#settings = settings;
     const deps = { ...settings, store, audit: store.audit, now: Date.now };
     const releaseServiceAccount = (name: string): Promise<void> => this.#rules.removeForAccount(name, actor);
-    this.#users = new PlannedUserStore({ ...deps, releaseServiceAccount });
+    this.#users = new PlannedUserStore({ ...deps, releaseServiceAccount, isPartOfPlan: true });
     this.#policies = new PolicyStore({ ...deps, unpublish: this.#users.unpublish.bind(this.#users) });
     this.#rules = new WorkloadRuleStore({ ...deps, users: this.#users });
   }
@@ -276,7 +276,7 @@ class ResourceWriter {
    * labels.
    */
   async #setLabels({ name, labels, nodes }: LabelsResource): Promise<void> {
-    const store = new LabelStore(this.#store, this.#store.audit);
+    const store = new LabelStore(this.#store, this.#store.audit, { isPartOfPlan: true });
     const { record: site = emptySiteLabels(name) } = await this.#store.read(labelsKey(name), decodeLabelRecord);
     const wanted = new Map(nodes.map((each) => [each.node, parseLabels(each.labels)]));
     const listRemoved = (from: Labels, to: Labels = NO_LABELS): string[] =>

@@ -89,3 +89,42 @@ test('refuses a filter that it does not understand, instead of reporting on some
     assert.deepEqual([status, out], [2, ''], `${flags}: ${err}`);
   }
 });
+
+const changes = (...args: readonly string[]) => run('carol', 'audit', '--changes', ...args);
+
+test('the audit log says what a grant gave, after its version has left the history', async () => {
+  await run('alice', 'users', 'add', 'dora', '--password-file', server.writeFile('typed', PASSWORD));
+  await run('alice', 'policy', 'grant', 'dora', '--site', 'first', '--node', 'vault:443');
+  const { version, yaml } = JSON.parse(await run('alice', 'policy', 'get', '--json'));
+  for (let index = 0; index < 21; index += 1)
+    await run('alice', 'policy', 'set', server.writeFile('policy.yaml', `# Edit ${index}\n${yaml}`));
+  assert.notEqual((await server.runAs('alice', 'policy', 'get', '--version-number', String(version))).status, 0);
+  const sentence = `alice set the policy (version ${version}; user:dora gains vault.first port 443)`;
+  const read = (text: string) =>
+    text
+      .trim()
+      .split('\n')
+      .map((line) => line.split('  ')[2]);
+  assert.deepEqual(read(await changes('--user', 'dora')), [sentence, 'alice added dora']);
+  for (const words of ['vault', 'dora gains', sentence])
+    assert.deepEqual(read(await changes('--search', words, '--since', 'today', '--until', 'today')), [sentence]);
+  assert.ok((await changes('--user', 'dora', '--csv')).includes(`,"${sentence}"\r\n`));
+  const [{ diff }] = JSON.parse(await changes('--user', 'dora', '--json'));
+  assert.match(diff.join('\n'), /^\+.*dora/m);
+  const { lines } = JSON.parse(await run('carol', 'api', '/v1/audit-events?user=dora'));
+  assert.match(lines[0], /user:dora gains vault/);
+});
+
+test('the audit log says who gained and lost access by a role, a group, a label or files', async () => {
+  const newest = (user: string) => changes('--user', user, '--limit', '1');
+  await run('alice', 'policy', 'role', 'group:leads', 'admin');
+  await run('alice', 'users', 'set', 'dora', '--add-group', 'leads');
+  assert.match(await newest('dora'), /changed dora \(joins group leads; user:dora gains administrator rights\)/);
+  await run('alice', 'labels', 'set', 'first', 'env=test');
+  assert.match(await newest('bob'), /changed the labels of first \(from env=prod to env=test; .*user:bob loses /);
+  const text = (await run('alice', 'policy', 'get')).replace('group:leads', 'bob');
+  await run('alice', 'apply', server.writeFile('policy.yaml', text));
+  const applied = await changes('--user', 'dora', '--limit', '2');
+  assert.match(applied, /set the policy \(.*group:leads \(dora\) loses administrator rights/);
+  assert.match(applied, /applied the files of default \(.*user:bob gains administrator rights/);
+});

@@ -1,11 +1,14 @@
 /** Tests the public JSON API through `xylem api`, and through the manual's examples for curl and Python. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { eventually } from '@xylem/testkit/eventually';
+import { buildUserUpdate, toUserForm } from '@xylem/web/user-form';
+import * as fc from 'fast-check';
 import { runCommand } from '../../testing/run.ts';
 import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
 
@@ -60,6 +63,90 @@ before(async () => {
   await server.logIn('bob', '--user', 'bob', '--password-file', join(server.directory, 'password'));
 });
 after(() => server.stop());
+
+function createSshKey(): string {
+  const key = generateKeyPairSync('ed25519').publicKey.export({ format: 'der', type: 'spki' }).subarray(-32);
+  return `ssh-ed25519 ${Buffer.concat([Buffer.from('\0\0\0\x0bssh-ed25519\0\0\0\x20'), key]).toString('base64')}`;
+}
+
+describe('two changes to a user', () => {
+  const PATH = '/v1/users/carol';
+  const send = (method: string, path: string, body: object) =>
+    curl('alice', path, '-X', method, '--json', JSON.stringify(body));
+  const read = async () => (await api('alice', PATH)).user;
+  const [oldKey, newKey] = [createSshKey(), createSshKey()];
+  const START = { groups: ['old'], logins: ['old'], sshKeys: [oldKey] };
+
+  /** One change as each interface expresses it. Adding to a list and removing from it count as different fields. */
+  function listChanges(wasDisabled: boolean) {
+    const lists = [
+      ['groups', 'Groups', 'group', ', ', 'old', 'new'],
+      ['logins', 'Logins', 'login', ', ', 'old', 'new'],
+      ['sshKeys', 'SshKeys', 'ssh-key', '\n', oldKey, newKey],
+    ].flatMap(([field, noun, flag, separator, old, added]) => {
+      const toFlag = (value: string) => (field === 'sshKeys' ? server.writeFile(`${value === old}.pub`, value) : value);
+      return [
+        {
+          web: { [field]: [old, added].join(separator) },
+          cli: ['set', `--add-${flag}`, toFlag(added)],
+          json: { [`add${noun}`]: [added] },
+          expect: (state) => ({ ...state, [field]: [...state[field], added].map(String).sort() }),
+        },
+        {
+          web: { [field]: '' },
+          cli: ['set', `--remove-${flag}`, toFlag(old)],
+          json: { [`remove${noun}`]: [old] },
+          expect: (state) => ({ ...state, [field]: state[field].filter((each) => each !== old) }),
+        },
+      ];
+    });
+    const toggled = { disabled: !wasDisabled };
+    const cli = [wasDisabled ? 'enable' : 'disable'];
+    return [...lists, { web: toggled, cli, json: toggled, expect: (state) => ({ ...state, ...toggled }) }];
+  }
+
+  it('both hold, in any order and by any interface', async () => {
+    const step = fc.record({ change: fc.nat(6), via: fc.constantFrom('web', 'stale web', 'cli', 'json') });
+    const steps = fc.uniqueArray(step, { minLength: 2, maxLength: 2, selector: ({ change }) => change });
+    const property = fc.property(fc.boolean(), steps, async (disabled, pair) => {
+      const lists = { groups: START.groups, logins: { names: START.logins }, sshKeys: { lines: START.sshKeys } };
+      await send('POST', '/v1/users', { name: 'carol', replace: true, disabled, ...lists });
+      const shown = await read();
+      let expected = { ...START, disabled };
+      for (const { change, via } of pair) {
+        const { web, cli, json, expect } = listChanges(disabled)[change];
+        expected = expect(expected);
+        if (via === 'cli') {
+          const { status, err } = await server.runAs('alice', 'users', ...cli, 'carol');
+          assert.equal(status, 0, err);
+          continue;
+        }
+        // The form reads the user again before it saves, and the other change may arrive even later.
+        const current = via === 'web' ? await read() : shown;
+        const update = via === 'json' ? json : buildUserUpdate(shown, { ...toUserForm(shown), ...web }, current);
+        const { status, body } = await send('PATCH', PATH, { ...update, name: undefined });
+        assert.equal(status, 200, JSON.stringify(body));
+      }
+      const user = await read();
+      const [groups, logins, sshKeys] = [user.groups, user.details.logins, user.sshKeys].map((all) => all.toSorted());
+      assert.deepEqual({ groups, logins, sshKeys, disabled: user.disabled }, expected);
+    });
+    await fc.assert(property, { seed: 4, numRuns: 40, endOnFailure: true });
+    await api('alice', 'DELETE', PATH);
+  });
+
+  it('an edit of a removed user fails, also if the name has a new holder', async () => {
+    await send('POST', '/v1/users', { name: 'carol', logins: { names: ['a', 'b'] } });
+    const { details } = (await send('PATCH', PATH, { firstLogin: 'b' })).body.user;
+    assert.deepEqual(details.logins, ['b', 'a']);
+    const edit = async () => (await send('PATCH', PATH, { expectedId: details.id, addGroups: ['ops'] })).status;
+    await api('alice', 'DELETE', PATH);
+    assert.equal(await edit(), 404);
+    await send('POST', '/v1/users', { name: 'carol' });
+    assert.deepEqual([await edit(), (await read()).groups], [409, []]);
+    await api('alice', 'DELETE', PATH);
+  });
+});
 
 describe('the JSON API', () => {
   it('creates, reads, changes and removes a user', async () => {

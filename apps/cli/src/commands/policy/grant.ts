@@ -24,10 +24,12 @@ interface GrantFlags {
   readonly until?: string;
   readonly mfa?: string;
   readonly record?: boolean;
+  readonly approver?: string[];
+  readonly maxDuration?: string;
   readonly name?: string;
 }
 
-type Edit = Partial<Pick<admin.EditPolicyRequest, 'grant' | 'revoke' | 'role'>>;
+type Edit = Partial<Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role'>>;
 
 export function addPolicyEditCommands(policy: Command, terminal: Terminal): void {
   const addEdit = (usage: string, description: string): Command =>
@@ -49,15 +51,12 @@ export function addPolicyEditCommands(policy: Command, terminal: Terminal): void
     .option('--until <time>', 'end the access after this date or time, such as 2030-01-31')
     .option('--mfa <age>', 'require a second factor that is at most this old, such as 1h')
     .option('--record', 'also add a rule that records their sessions on these nodes')
+    .option('--approver <who>', 'only on request, which this user or group:NAME approves (repeatable)', append)
+    .option('--max-duration <time>', 'with --approver: the longest access that a request may ask for, such as 4h')
     .option('--name <rule>', "the rule's name (default: derived from the user or group, and the site or label)")
-    .action((subject: string, flags: GrantFlags, self: Command) => {
-      const { site: sites = [], node: nodes = [], label: labels = [], login: logins = [] } = flags;
-      // An unset shell variable must not give access that never ends, or that needs no second factor.
-      const empty = (['until', 'mfa'] as const).find((flag) => flags[flag] === '');
-      if (empty !== undefined) throw new CommandError(STATUS.usage, `--${empty} is empty; give it a value, or omit it`);
-      const { until = '', mfa = '', record = false, name = '' } = flags;
-      return editPolicy({ grant: { subject, sites, nodes, labels, logins, until, mfa, record, name } }, self, terminal);
-    });
+    .action((subject: string, flags: GrantFlags, self: Command) =>
+      editPolicy(readGrant(subject, flags), self, terminal),
+    );
   addEdit('revoke <who> <rule>', 'remove a user, group:NAME or everyone from a rule (see xylem policy ls)').action(
     (subject: string, rule: string, _flags: object, self: Command) =>
       editPolicy({ revoke: { subject, rule } }, self, terminal),
@@ -67,6 +66,19 @@ export function addPolicyEditCommands(policy: Command, terminal: Terminal): void
     .action((subject: string, role: string, { force = false }: { force?: boolean }, self: Command) =>
       editPolicy({ role: { subject, role, force } }, self, terminal),
     );
+}
+
+function readGrant(subject: string, flags: GrantFlags): Edit {
+  const { site: sites = [], node: nodes = [], label: labels = [], login: logins = [] } = flags;
+  // An unset shell variable must not give access that never ends, or that needs no second factor.
+  const empty = (['until', 'mfa'] as const).find((flag) => flags[flag] === '');
+  if (empty !== undefined) throw new CommandError(STATUS.usage, `--${empty} is empty; give it a value, or omit it`);
+  const { until = '', mfa = '', record = false, name = '', approver: approvers, maxDuration } = flags;
+  const grant = { subject, sites, nodes, labels, logins, until, mfa, record, name };
+  if (approvers === undefined && maxDuration === undefined) return { grant };
+  if (approvers === undefined || maxDuration === undefined)
+    throw new CommandError(STATUS.usage, 'access on request needs both --approver and --max-duration');
+  return { grantOnRequest: { grant, approvers, maxDuration } };
 }
 
 async function editPolicy(edit: Edit, self: Command, terminal: Terminal): Promise<void> {
@@ -118,12 +130,13 @@ async function listEntries({ channel, deadlineMs }: Registry, json: boolean): Pr
   return `${formatColumns([['WHO', 'EFFECT', 'RULE', 'SCOPE'], ...rows]).join('\n')}\n`;
 }
 
-function describeScope({ sites, targets, labels, logins, untilMs, mfaMs, text }: RuleOutline): string {
+function describeScope({ sites, targets, labels, logins, untilMs, mfaMs, requestTerms, text }: RuleOutline): string {
   return [
     `${targets.join(', ')} at ${sites.join(', ')}`,
     labels !== '' && `with ${labels}`,
     logins.length > 0 && `as ${logins.join(', ')}`,
     mfaMs !== undefined && `with a second factor within ${formatAccessDuration(mfaMs)}`,
+    requestTerms !== '' && `on request ${requestTerms}`,
     untilMs !== undefined && `until ${formatExpiry(untilMs)}`,
     text !== undefined && '(and more: see xylem policy get)',
   ]

@@ -10,6 +10,7 @@ import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@x
 import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
 import { warnIfManaged } from '../../shared/admin/preview.ts';
 import { INHERIT_OPTION } from '../../shared/options/user-name.ts';
+import { previewGroups } from '../../shared/admin/preview.ts';
 import { warningLines } from '../../shared/output/warnings.ts';
 
 interface AddFlags extends JsonFlag {
@@ -27,6 +28,7 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
     .option(...JSON_OPTION)
     .action((name: string, { group = [], inherit, json }: AddFlags, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
+        if (group.length > 0) await previewGroups({ channel, deadlineMs }, name, group, terminal);
         const added = await channel.unary(
           WorkloadService.addServiceAccount,
           { name, groups: group, inherit },

@@ -11,7 +11,7 @@ import { promptYesNoIfAttended } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
-import { warnIfManaged } from '../../shared/admin/preview.ts';
+import { previewGroups, warnIfManaged } from '../../shared/admin/preview.ts';
 import { fetchUser } from '../../shared/admin/admin-lists.ts';
 import { INHERIT_OPTION } from '../../shared/options/user-name.ts';
 import { warningLines } from '../../shared/output/warnings.ts';
@@ -84,9 +84,10 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
         inherit: flags.inherit,
         ttlSeconds: readSeconds(flags),
       };
-      const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
-        channel.unary(AdminService.inviteUser, request, deadlineMs),
-      );
+      const { link } = await withRegistry(adminFlags(self), async (registry) => {
+        if (flags.group !== undefined) await previewGroups(registry, name, flags.group, terminal);
+        return registry.channel.unary(AdminService.inviteUser, request, registry.deadlineMs);
+      });
       printLink(link, `user ${escapeUnprintable(name)} invited`, flags, terminal);
       await assertEmailStored(self, name);
     });

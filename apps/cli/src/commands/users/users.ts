@@ -1,8 +1,7 @@
 import { formatGroupList, normalizeGroupName, escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { Secret } from '@xylem/pki';
-import { AdminService } from '@xylem/wire/admin';
-import type { admin } from '@xylem/wire/admin';
+import { AdminService, admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
@@ -15,7 +14,7 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../shared/admin/admin-lists.ts';
 import { USER_LOGIN_HELP, addInvitationCommands, EMAIL_OPTION, assertEmailStored } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
-import { fetchAccessState, previewAccess, warnIfManaged } from '../../shared/admin/preview.ts';
+import { previewGroups, previewUser, warnIfManaged } from '../../shared/admin/preview.ts';
 import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from '../../shared/output/unix-accounts.ts';
 import { addDelegationsCommand } from './delegations.ts';
@@ -103,6 +102,7 @@ function summarizeUser(user: admin.User): object {
   const { name, groups, hasPassword, disabled, externalGroups, issuer, sshKeys, details } = user;
   const more = details && {
     ...details,
+    explainedWarnings: undefined,
     lastLoginMs: Number(details.lastLoginMs),
     linkExpiresAtMs: Number(details.linkExpiresAtMs),
   };
@@ -124,11 +124,17 @@ async function removeUser({ channel, deadlineMs }: Registry, name: string): Prom
 }
 
 /** Disables or enables a user and returns the confirmation message. */
-async function setUserDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
+async function setUserDisabled(
+  registry: Registry,
+  name: string,
+  disabled: boolean,
+  terminal: Terminal,
+): Promise<string> {
   const { channel, deadlineMs } = registry;
-  await requireUser(registry, name);
-  const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };
-  const { unconfirmed, warnings } = await channel.unary(AdminService.putUser, request, deadlineMs);
+  const user = await requireUser(registry, name);
+  if (!disabled) await previewUser(registry, user, { ...user, disabled }, terminal);
+  const request = admin.UpdateUserRequest.fromPartial({ name, disabled, expectedId: user.details?.id });
+  const { unconfirmed, warnings } = await channel.unary(AdminService.updateUser, request, deadlineMs);
   return disabled
     ? `user ${name} disabled; ${describeRevocation(unconfirmed === undefined)}\n${formatAccountLockNotice([name])}${warningLines(warnings)}`
     : `user ${name} may log in again\n`;
@@ -201,6 +207,7 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       await printFromRegistry(terminal, self, async (registry) => {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
+        if (groups !== undefined) await previewGroups(registry, known, groups, terminal);
         const added = await addUser(registry, user);
         if (options.json === true) return formatJsonOutput({ name: known, ...added });
         // Print this warning to standard error, because scripts read the login command from the last line of standard
@@ -255,22 +262,16 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
       const groups = [...before.groups.filter((group) => !edit.removeGroups.includes(group)), ...edit.addGroups];
       await withRegistry(adminFlags(self), async (registry) => {
         if (edit.addGroups.length + edit.removeGroups.length > 0)
-          await previewGroups(registry, { ...before, groups }, terminal);
+          await previewUser(registry, before, { ...before, groups }, terminal);
         if (Object.values(edit).flat().length > 0) await warnIfManaged(registry, { kind: 'User', name }, terminal);
       });
       if (edit.removeGroups.length > 0) await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
       const password = await readChangedPassword(flags, name, terminal);
-      const request = { name, ...edit, keepPublications: true, password: password?.reveal() ?? '' };
+      const expectedId = before.details?.id;
+      const request = { name, expectedId, ...edit, keepPublications: true, password: password?.reveal() ?? '' };
       await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, before, flags.json === true));
       await assertEmailStored(self, name);
     });
-}
-
-async function previewGroups(registry: Registry, changed: admin.User, terminal: Terminal): Promise<void> {
-  const { name, groups, externalGroups, disabled } = changed;
-  const before = await fetchAccessState(registry);
-  const users = new Map(before.users).set(name, disabled ? undefined : [...groups, ...externalGroups]);
-  previewAccess(before, { ...before, users }, terminal);
 }
 
 /** Throws a CommandError if the flags change nothing, or if a key file is invalid. */
@@ -353,7 +354,9 @@ function addUserLifecycleCommands(users: Command, terminal: Terminal): void {
       .action(async (name: string, _: unknown, self: Command) => {
         if (disabled)
           await confirmUserChange(self, { name: readUserName(name), deactivate: true, groups: [] }, terminal);
-        await printFromRegistry(terminal, self, (registry) => setUserDisabled(registry, readUserName(name), disabled));
+        await printFromRegistry(terminal, self, (registry) =>
+          setUserDisabled(registry, readUserName(name), disabled, terminal),
+        );
       });
   }
 }

@@ -1,15 +1,15 @@
 /** Shows the effect of a single change before it is made, as `xylem diff` does for files. */
-import { escapeUnprintable, isName } from '@xylem/base';
+import { escapeUnprintable, isName, normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { readPolicy } from '@xylem/policy';
 import { changeSiteLabels, emptySiteLabels, formatLabels, parseLabels } from '@xylem/policy/labels';
 import { diffAccess } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import { AdminService, ResourceService, fetchAllPages } from '@xylem/wire/admin';
-import type { resources } from '@xylem/wire/admin';
+import type { admin, resources } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { listAccessChanges } from './access-changes.ts';
-import { fetchAgents, fetchUsers } from './admin-lists.ts';
+import { fetchAgents, fetchUser, fetchUsers } from './admin-lists.ts';
 import { fetchSiteLabels } from './site-labels.ts';
 
 interface FetchedState extends AccessState {
@@ -17,6 +17,7 @@ interface FetchedState extends AccessState {
   readonly isUnreadable: boolean;
 }
 
+type Member = Pick<admin.User, 'name' | 'groups' | 'externalGroups' | 'disabled'>;
 type ResourceName = Pick<resources.ResourceOwner, 'kind' | 'name'>;
 
 /** Returns the policy with its labels, and the users. */
@@ -26,12 +27,20 @@ export async function fetchAccessState(registry: Registry): Promise<FetchedState
     fetchUsers(registry),
     fetchSiteLabels(registry),
   ]);
+  const state = toAccessState(yaml, users);
+  return { ...state, policy: { ...state.policy, siteLabels } };
+}
+
+function toAccessState(yaml: string, users: readonly Member[]): FetchedState {
   const read = readPolicy(yaml);
   const policy = read.ok ? read.policy : { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
-  const groups = users.map(
-    (user) => [user.name, user.disabled ? undefined : [...user.groups, ...user.externalGroups]] as const,
+  return { policy, users: indexGroups(users), isUnreadable: !read.ok && yaml !== '' };
+}
+
+function indexGroups(users: readonly Member[]): AccessState['users'] {
+  return new Map(
+    users.map((user) => [user.name, user.disabled ? undefined : [...user.groups, ...user.externalGroups]]),
   );
-  return { policy: { ...policy, siteLabels }, users: new Map(groups), isUnreadable: !read.ok && yaml !== '' };
 }
 
 /**
@@ -47,6 +56,31 @@ export function previewAccess(before: FetchedState, after: AccessState, terminal
   if (isDryRun || diff.changes.length > 0 || diff.incomplete)
     terminal.note(`${listAccessChanges(diff).map(escapeUnprintable).join('\n')}\n`);
   return diff.incomplete || diff.changes.some(({ risk }) => risk === 'protection-removed');
+}
+
+/** Like `previewAccess`, for one user. `user` is undefined for a new user. */
+export async function previewUser(
+  { channel, deadlineMs }: Registry,
+  user: Member | undefined,
+  changed: Member,
+  terminal: Terminal,
+): Promise<void> {
+  const { yaml } = await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs);
+  const before = toAccessState(yaml, user === undefined ? [] : [user]);
+  previewAccess(before, { ...before, users: indexGroups([changed]) }, terminal);
+}
+
+/** Like `previewUser`, for a new or existing user who is to have exactly these groups. */
+export async function previewGroups(
+  registry: Registry,
+  typedName: string,
+  typedGroups: readonly string[],
+  terminal: Terminal,
+): Promise<void> {
+  const name = normalizeUserName(typedName) ?? typedName;
+  const groups = typedGroups.map((group) => normalizeGroupName(group) ?? group);
+  const user = await fetchUser(registry, name);
+  await previewUser(registry, user, { name, externalGroups: [], disabled: false, ...user, groups }, terminal);
 }
 
 /** Warns if the labels of a token or workload rule will change a site that has machines. A failed lookup is ignored. */

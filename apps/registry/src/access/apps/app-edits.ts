@@ -1,5 +1,6 @@
 /** Changes one app in the text of the policy, and leaves the other lines as they are. */
 import { hash } from 'node:crypto';
+import { suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { APP_KEYS, appSchema, formatSubject } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
@@ -50,7 +51,13 @@ export function putApp(
   if (absent !== undefined)
     throw new RegistryRequestError(
       'invalid',
-      `the app's own rule does not list ${JSON.stringify(absent)}; to change another rule, edit the output of xylem policy get, and run: xylem policy set FILE`,
+      `the app's own rule does not list ${JSON.stringify(absent)}`,
+      suggest(
+        'edit-policy',
+        'FILE',
+        'to change another rule,',
+        'to change another rule, edit the output of xylem policy get, and run: xylem policy set FILE',
+      ),
     );
   const isKept = (subject: unknown): boolean => !disallow.map(normalizeSubject).includes(normalizeSubject(subject));
   const target = { sites: [app.leaf], nodes: [`${app.node}:${app.port}`] };
@@ -73,6 +80,7 @@ function assertNotAddress(host: string, upstream: string): void {
 
 function describeIssue(issue: z.core.$ZodIssue, wanted: Readonly<Record<string, unknown>>): string {
   const option = String(issue.path[0] ?? 'app');
+  if (issue.code === 'custom' && issue.params?.['namesOption'] === true) return issue.message;
   const wantsOne = issue.code === 'invalid_value' || (issue.code === 'invalid_type' && issue.expected === 'string');
   return wantsOne && issue.path.length === 1 && Array.isArray(wanted[option])
     ? `${option} takes one value, but was given more than once`

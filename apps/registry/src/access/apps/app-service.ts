@@ -1,4 +1,4 @@
-import { formatTarget, listFirst } from '@xylem/base';
+import { formatTarget, listFirst, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import {
@@ -10,6 +10,7 @@ import {
   describeLosses,
 } from '@xylem/policy';
 import type { ExposedApp, WebApp } from '@xylem/policy';
+import { diffAccess } from '@xylem/policy/review';
 import type { YamlText } from '@xylem/service/yaml-text';
 import { selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -21,6 +22,7 @@ import { getWebUiHostNames } from '../../config.ts';
 import type { RegistrySettings } from '../../config.ts';
 import { describeKnownAgent, listFailedAppChecks } from '../../machines/inventory/inventory.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { readState } from '../policy/access-forms.ts';
 import { findAppKey } from '../policy/app-key.ts';
 import { listOwnSubjects, makeExclusive, putApp, removeApp } from './app-edits.ts';
 import { findOldAppAgents } from '../policy/listed-nodes.ts';
@@ -51,6 +53,14 @@ interface AppServiceDeps {
   readonly replica: RegistryRunner;
   readonly acme: AcmeRenewer | undefined;
   readonly supplied: SuppliedCertificates;
+}
+
+type EditConditions = Partial<Pick<admin.EditPolicyRequest, 'expectedVersion' | 'checkOnly'>>;
+
+interface AppEdit extends Awaited<ReturnType<typeof editPolicyText>> {
+  /** The policy's text before the edit. */
+  readonly before: string;
+  readonly revokedKeys: string[];
 }
 
 const MAX_LISTED_USERS = 100;
@@ -100,29 +110,51 @@ export class AppService {
     const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;
     const restricted = `rule ${rule} requires recorded or sealed connections, which a browser cannot open; exempt ${formatTarget(app)} from the rule`;
     return {
-      app: rule === undefined ? described : { ...described, upstreamProblem: restricted },
+      app:
+        rule === undefined ? described : { ...described, upstreamProblem: restricted, upstreamExplanation: undefined },
       users: users.sort().slice(0, MAX_LISTED_USERS),
       userCount: users.length,
       portUsers: portUsers.sort().slice(0, MAX_LISTED_USERS),
       portUserCount: portUsers.length,
       subjects: listOwnSubjects(activePolicy.rules.policy, host),
       root: settings.root ?? '',
+      policyVersion: BigInt(activePolicy.rules.version),
     };
   }
 
   async put(request: admin.PutAppRequest, actor: string): Promise<admin.AppChange> {
+    return toAppChange(await this.#put(request, actor));
+  }
+
+  /** Like `put`, but reports who gains and loses access, and can do so without storing the change. */
+  async review(app: admin.PutAppRequest, actor: string, conditions: EditConditions): Promise<admin.EditPolicyResponse> {
+    const { activePolicy } = this.#deps;
+    const { before, text, baseVersion, version, managedBy, lines, warnings } = await this.#put(app, actor, conditions);
+    const [earlier, later] = [readState({ text: before }, activePolicy), readState({ text }, activePolicy)];
+    const { changes, omitted, incomplete } = diffAccess(earlier, later, Date.now());
+    return {
+      baseVersion: BigInt(baseVersion),
+      version: BigInt(version),
+      managedBy,
+      lines: [...lines],
+      access: [...changes],
+      accessOmitted: omitted,
+      accessIncomplete: incomplete,
+      warnings: [...warnings],
+    };
+  }
+
+  async #put(request: admin.PutAppRequest, actor: string, conditions?: EditConditions): Promise<AppEdit> {
     const host = readAppHost(request.host);
-    const change = await this.#edit(host, actor, (policy) => {
+    const edit = (policy: YamlText): YamlText => {
       const exists = findAppKey(policy, host) !== undefined;
       if (request.isUpdate && !exists) throw missingAppError(host);
       if (!request.isUpdate) this.#assertFree(host, exists);
       return putApp(policy, { ...request, host });
-    });
-    const { apps = new Map<string, WebApp>() } = this.#deps.activePolicy.rules.policy;
-    return {
-      ...change,
-      warnings: [...change.warnings, ...(request.allow.length > 0 ? warnOfPortRule(apps, host) : [])],
     };
+    const edited = await this.#edit(host, actor, edit, conditions);
+    const ofPort = request.allow.length > 0 ? warnOfPortRule(readApps(edited.text) ?? new Map(), host) : [];
+    return { ...edited, warnings: [...edited.warnings, ...ofPort] };
   }
 
   async retryCertificate(text: string): Promise<admin.RetryAppCertificateResponse> {
@@ -133,12 +165,13 @@ export class AppService {
     return { isRetrying: (await acme?.retryEarly(host)) ?? false };
   }
 
-  remove(text: string, actor: string): Promise<admin.AppChange> {
+  async remove(text: string, actor: string): Promise<admin.AppChange> {
     const host = readAppHost(text);
-    return this.#edit(host, actor, (policy) => {
+    const edited = await this.#edit(host, actor, (policy) => {
       if (findAppKey(policy, host) === undefined) throw missingAppError(host);
       return removeApp(policy, host);
     });
+    return toAppChange(edited);
   }
 
   #assertFree(host: string, isApp: boolean): void {
@@ -147,7 +180,8 @@ export class AppService {
     if (isApp)
       throw new RegistryRequestError(
         'exists',
-        `${host} is already an app; to change it, run: xylem apps set ${host} NODE.SITE:PORT`,
+        `${host} is already an app`,
+        suggest('edit-app', `${host} NODE.SITE:PORT`, 'to change it,'),
       );
     if (publisher !== undefined) throw new RegistryRequestError('exists', describePublishedHost(host, publisher));
     if (getWebUiHostNames(settings).includes(host) || `.${host}`.endsWith(`.${settings.domain}`))
@@ -157,12 +191,19 @@ export class AppService {
       );
   }
 
-  async #edit(host: string, actor: string, edit: (policy: YamlText) => YamlText): Promise<admin.AppChange> {
+  async #edit(
+    host: string,
+    actor: string,
+    edit: (policy: YamlText) => YamlText,
+    { expectedVersion, checkOnly = false }: EditConditions = {},
+  ): Promise<AppEdit> {
     const { activePolicy, publications, store } = this.#deps;
     await activePolicy.catchUp();
     let heirs: readonly ExposedApp[] = [];
+    let before = '';
     // The apps that stay on the port of an exclusive app keep it closed, and so keep their identity headers.
     const change = (policy: YamlText): YamlText => {
+      before = policy.text;
       const edited = edit(policy);
       if (activePolicy.rules.policy.apps?.get(host)?.options?.exclusive !== 'true') return edited;
       heirs = listExposedApps(readApps(policy.text), readApps(edited.text)).filter(({ isSideEffect }) => isSideEffect);
@@ -174,20 +215,21 @@ export class AppService {
       publications.listAppKeys(host).flatMap(({ keys = [] }) => keys.map(({ name }) => name));
     const keys = listKeys();
     const shared = listPublications(activePolicy.users).filter(({ isApp }) => isApp);
-    const { version, text, managedBy, lines, warnings } = await editPolicyText(this.#deps, { actor, change });
-    if (version === 0) return { managedBy, lines: [...lines], revokedKeys: [], warnings: [] };
+    const edited = await editPolicyText(this.#deps, { actor, change, expectedVersion, checkOnly });
+    const warnings = [
+      ...edited.warnings,
+      ...heirs.map((heir) => `${heir.host} becomes exclusive, so that ${heir.upstream} stays closed`),
+    ];
+    if (edited.version === 0) return { ...edited, before, revokedKeys: [], warnings };
     await publications.removeObsoleteAppKeys();
     await activePolicy.catchUp();
     // `revokedKeys` replaces the warnings about them.
-    const losses = describeLosses([undefined, readApps(text)], shared);
+    const losses = describeLosses([undefined, readApps(edited.text)], shared);
     return {
-      managedBy,
-      lines: [],
+      ...edited,
+      before,
       revokedKeys: listKeys().length === 0 ? keys : [],
-      warnings: [
-        ...warnings.filter((each) => !losses.includes(each)),
-        ...heirs.map((heir) => `${heir.host} is now exclusive, so that ${heir.upstream} stays closed`),
-      ],
+      warnings: warnings.filter((each) => !losses.includes(each)),
     };
   }
 
@@ -230,6 +272,15 @@ export class AppService {
       ...(acme !== undefined && supplied.displacesAcme && { isAcmeDisplaced: true }),
     };
   }
+}
+
+function toAppChange({ version, managedBy, lines, revokedKeys, warnings }: AppEdit): admin.AppChange {
+  return {
+    managedBy,
+    lines: version === 0 ? [...lines] : [],
+    revokedKeys,
+    warnings: managedBy === '' ? [...warnings] : [],
+  };
 }
 
 /** Names everything that a rule for an app's port grants besides the app. */

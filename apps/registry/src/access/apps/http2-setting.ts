@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { HTTP2_KEY } from '@xylem/pki';
@@ -72,7 +73,8 @@ export class Http2SettingStore {
       throw new RegistryRequestError('invalid', `${host.value} uses TLS passthrough; set up HTTP/2 on its own server`);
     throw notFoundError(
       'invalid',
-      `there is no app or published host ${host.value}; see xylem apps ls and xylem publish ls`,
+      `there is no app or published host ${host.value}`,
+      suggest('see-apps', '', '', 'see xylem apps ls and xylem publish ls'),
     );
   }
 

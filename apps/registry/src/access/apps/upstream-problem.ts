@@ -1,5 +1,5 @@
-import { formatPort, isNetworkHost } from '@xylem/base';
-import type { Target } from '@xylem/base';
+import { formatPort, isNetworkHost, explain, formatExplanation, suggest } from '@xylem/base';
+import type { Target, Remedy } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import type { admin } from '@xylem/wire/admin';
@@ -9,7 +9,7 @@ export interface ReportingAgent extends access.KnownAgent {
   readonly failedChecks: readonly tunnel.FailedAppCheck[];
 }
 
-type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'isDown'>;
+type UpstreamProblem = Pick<admin.App, 'upstreamProblem' | 'upstreamExplanation' | 'isDown'>;
 
 const NONE: UpstreamProblem = { upstreamProblem: '' };
 
@@ -20,9 +20,10 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
   const offers = online.flatMap(({ nodes }) => nodes.filter(({ name }) => name === node));
   const [offer] = offers.filter(({ ports }) => ports.includes(port));
   if (atSite.length === 0)
-    return {
-      upstreamProblem: `no machine has joined site ${leaf}; check the name, or run: xylem tokens add --site ${leaf}`,
-    };
+    return explained(
+      `no machine has joined site ${leaf}`,
+      suggest('add-machine', `--site ${leaf}`, 'check the name, or'),
+    );
   if (online.length === 0) return { upstreamProblem: `site ${leaf} is offline; start its agent` };
   if (offer?.restriction === 'locked')
     return {
@@ -52,9 +53,15 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
     return down(
       `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`,
     );
-  return down(
-    `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}; check the name with xylem ls, or on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (with Docker, add the app to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command)`,
-  );
+  const add = `on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (with Docker, add the app to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command)`;
+  const remedy = suggest('see-nodes', '', `${add}, or, to check the name,`, `check the name with xylem ls, or ${add}`);
+  const cause = `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}`;
+  return { ...explained(cause, remedy), isDown: true };
+}
+
+function explained(cause: string, remedy: Remedy): UpstreamProblem {
+  const upstreamExplanation = explain(cause, remedy);
+  return { upstreamProblem: formatExplanation(upstreamExplanation), upstreamExplanation };
 }
 
 function down(upstreamProblem: string): UpstreamProblem {

@@ -66,7 +66,7 @@ export class OpenIdClients {
 
   async put(request: admin.PutOpenIdClientRequest, actor: string): Promise<admin.PutOpenIdClientResponse> {
     const { activePolicy, audit, root } = this.#deps;
-    const { isUpdate, replacesSecret } = request;
+    const { isUpdate, replacesSecret, expectedRedirectUris: expected } = request;
     const host = readAppHost(request.host);
     await activePolicy.catchUp();
     const app = activePolicy.rules.policy.apps?.get(host);
@@ -88,6 +88,12 @@ export class OpenIdClients {
           throw new RegistryRequestError(
             'exists',
             `${host} already has an OpenID client; to change it, run: xylem apps openid set ${host}`,
+          );
+        if (known !== undefined && expected !== undefined && expected !== known.redirectUris.join(' '))
+          throw new RegistryRequestError(
+            'conflict',
+            `nothing was saved, because someone else has changed the redirect addresses to ${known.redirectUris.join(' ')}`,
+            'check your list, and save it again',
           );
         const record = {
           host,

@@ -42,8 +42,21 @@ test('the last administrator is removed only by force', async (t) => {
 test('an administrator who cannot sign in does not count', async (t) => {
   const { bench, edit } = await open(t);
   await bench.putUser('ghost', {});
-  await edit({ role: { subject: 'ghost', role: 'admin' } });
+  await bench.call(AdminService.inviteUser, admin.InviteUserRequest.fromPartial({ name: 'guest' }));
+  for (const subject of ['ghost', 'guest']) await edit({ role: { subject, role: 'admin' } });
+  const { warnings } = await bench.call(AdminService.checkUserChange, { name: 'ada', deactivate: true, groups: [] });
+  assert.match(warnings.join(), /ada is the last administrator/);
   await assert.rejects(edit({ role: { subject: 'ada', role: 'none' } }), /no administrator would remain/);
+});
+
+test('a policy text that loses its last administrator says so', async (t) => {
+  const { bench } = await open(t);
+  await bench.call(AdminService.inviteUser, admin.InviteUserRequest.fromPartial({ name: 'guest' }));
+  for (const admins of ['adda', 'guest', '', 'bob']) {
+    const request = { yaml: POLICY.replace('ada', admins), expectedVersion: 1n, checkOnly: true };
+    const { warnings } = await bench.call(AdminService.setPolicy, request);
+    assert.equal(warnings.join().includes('no administrator remains'), admins !== 'bob', admins);
+  }
 });
 
 test('taking a role warns if a group still gives it, or if there is no such user', async (t) => {

@@ -6,8 +6,8 @@ import { diffAccess } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import type { YamlText } from '@xylem/service/yaml-text';
 import type { admin } from '@xylem/wire/admin';
-import { canSignIn, getUserGroups } from '../../store/records/user-record.ts';
-import { getServiceAccountId } from '../../store/records/workload-records.ts';
+import { hasAdministrator } from './administrators.ts';
+import { getUserGroups } from '../../store/records/user-record.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import { editPolicyText } from './policy-editor.ts';
 import type { PolicyEditServices } from './policy-editor.ts';
@@ -24,15 +24,17 @@ export async function editAccess(
   services: AccessFormServices,
   actor: string,
 ): Promise<admin.EditPolicyResponse> {
-  const { activePolicy } = services;
+  const { activePolicy, hasSingleSignOn } = services;
+  const isAdministered = ({ policy }: AccessState): boolean =>
+    hasAdministrator(activePolicy.users, { policy, hasSingleSignOn, nowMs: Date.now() });
+  const grant = request.grant ?? request.grantOnRequest?.grant;
   let diff: ReturnType<typeof diffAccess> | undefined;
   let roleWarnings: readonly string[] = [];
   const change = (text: YamlText): YamlText => {
     const before = readState(text, activePolicy);
     const edited = applyEdit(text, before, request);
     const after = readState(edited, activePolicy);
-    const isLockout = hasAdministrator(before, services) && !hasAdministrator(after, services);
-    if (isLockout && request.role?.force !== true)
+    if (isAdministered(before) && !isAdministered(after) && request.role?.force !== true)
       throw new RegistryRequestError(
         'invalid',
         'no administrator would remain',
@@ -55,19 +57,26 @@ export async function editAccess(
     access: [...(diff?.changes ?? [])],
     accessOmitted: diff?.omitted ?? 0,
     accessIncomplete: diff?.incomplete ?? false,
-    warnings: [...warnings, ...roleWarnings, ...(request.grant ? warnOfUnknownNodes(request.grant, services) : [])],
+    warnings: [...warnings, ...roleWarnings, ...(grant ? warnOfUnknownNodes(grant, services) : [])],
   };
 }
 
 export function applyEdit(
   text: YamlText,
   state: AccessState,
-  { grant, revoke, role }: Pick<admin.EditPolicyRequest, 'grant' | 'revoke' | 'role'>,
+  { grant, grantOnRequest, revoke, role }: admin.EditPolicyRequest,
 ): YamlText {
-  if (grant && !revoke && !role) return grantAccess(text, state.policy, checkSubject(grant, state));
-  if (revoke && !grant && !role) return revokeAccess(text, state.policy, revoke);
-  if (role && !grant && !revoke) return setRole(text, role.role === 'none' ? role : checkSubject(role, state));
-  throw new RegistryRequestError('invalid', 'set exactly one of grant, revoke and role');
+  if ([grant, grantOnRequest, revoke, role].filter(Boolean).length === 1) {
+    if (grant) return grantAccess(text, state.policy, checkSubject(grant, state));
+    if (revoke) return revokeAccess(text, state.policy, revoke);
+    if (role) return setRole(text, role.role === 'none' ? role : checkSubject(role, state));
+    if (grantOnRequest?.grant) {
+      const approvers = grantOnRequest.approvers.map((subject) => checkSubject({ subject }, state).subject);
+      const requestable = { approvers, maxDuration: grantOnRequest.maxDuration };
+      return grantAccess(text, state.policy, checkSubject(grantOnRequest.grant, state), requestable);
+    }
+  }
+  throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest.grant, revoke and role');
 }
 
 /** A bare name means a user, so the name of a group would give its members nothing, and a future user everything. */
@@ -87,7 +96,7 @@ function checkSubject<Edit extends { readonly subject: string }>(edit: Edit, { p
   );
 }
 
-function readState({ text }: YamlText, { users, rules }: ActivePolicy): AccessState {
+export function readState({ text }: Pick<YamlText, 'text'>, { users, rules }: ActivePolicy): AccessState {
   const read = readPolicy(text);
   if (!read.ok)
     throw new RegistryRequestError(
@@ -99,18 +108,6 @@ function readState({ text }: YamlText, { users, rules }: ActivePolicy): AccessSt
     policy,
     users: new Map(users.map((user) => [user.name, user.disabled ? undefined : getUserGroups(user, Date.now())])),
   };
-}
-
-/** Counts only the people who exist and can log in. */
-function hasAdministrator(
-  { policy, users }: AccessState,
-  { activePolicy, hasSingleSignOn }: AccessFormServices,
-): boolean {
-  return activePolicy.users.some((user) => {
-    const groups = users.get(user.name);
-    if (groups === undefined || !isAdmin(policy, user.name, groups)) return false;
-    return getServiceAccountId(user) === undefined && canSignIn(user, { hasSingleSignOn, nowMs: Date.now() });
-  });
 }
 
 /** Warns if taking a role from a user misses its aim. */

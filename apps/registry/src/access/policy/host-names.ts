@@ -2,7 +2,7 @@
  * A host name belongs to the server, to an app or to a publication. The stores of all three check a new claim here.
  * Only an app may take a name over, from a publication, which then ends; see `displacesPublication`.
  */
-import { formatTarget, parsePort } from '@xylem/base';
+import { formatTarget, parsePort, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX, userKey } from '@xylem/pki';
@@ -100,7 +100,7 @@ export function readAppHost(text: string): string {
 }
 
 export function missingAppError(host: string): RegistryRequestError {
-  return notFoundError('invalid', `there is no app ${host}; see: xylem apps ls`);
+  return notFoundError('invalid', `there is no app ${host}`, suggest('see-apps'));
 }
 
 /** @param root The deployment's public address, whose port the apps share. */

@@ -54,7 +54,7 @@ test('the last exclusive app of a port stays while other users would gain that p
     const value = JSON.stringify({ leaf: 'home', nodes, addresses: { hosts, machineAddresses: [] } });
     const check = (): void =>
       assertStaysClosed(activePolicy, { range: () => [{ value }] }, 'a.test', format(apps, rules));
-    if (isRefused) assert.throws(check, /web.home:80 opens to bob, .* --unset exclusive$/);
+    if (isRefused) assert.throws(check, { message: /web.home:80 opens to bob, /, remedy: / --unset exclusive$/ });
     else assert.doesNotThrow(check);
   }
 });

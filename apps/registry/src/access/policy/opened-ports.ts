@@ -1,5 +1,5 @@
 /** Keeps a policy change from opening the port of an exclusive app by accident. */
-import { formatTarget, listFirst } from '@xylem/base';
+import { formatTarget, listFirst, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { evaluatePolicy, listClosedUpstreams, listExposedApps, readPolicy } from '@xylem/policy';
 import type { AppsChange } from '@xylem/policy';
@@ -57,8 +57,15 @@ export function assertStaysClosed(activePolicy: ActivePolicy, mirror: StoreMirro
     return names.some((name) => evaluatePolicy(policy, { ...asked, ...name }).allowed) ? user : [];
   });
   if (users.length === 0) return;
+  const first = 'first stop offering the port or add a rule that denies it';
   throw new RegistryRequestError(
     'invalid',
-    `without the exclusive app ${host}, ${upstream} opens to ${listFirst(users.sort(), MAX_NAMED)}, who could forge Xylem-User there; first stop offering the port or add a rule that denies it, or open it with: xylem apps set ${host} --unset exclusive`,
+    `without the exclusive app ${host}, ${upstream} opens to ${listFirst(users.sort(), MAX_NAMED)}, who could forge Xylem-User there`,
+    suggest(
+      'edit-app',
+      `${host} --unset exclusive`,
+      `${first}, or, to open it,`,
+      `${first}, or open it with: xylem apps set ${host} --unset exclusive`,
+    ),
   );
 }

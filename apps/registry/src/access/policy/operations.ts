@@ -6,6 +6,7 @@ import {
   normalizeGroupName,
   normalizeUserName,
   SUPPORT_WINDOW,
+  suggest,
 } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
@@ -30,7 +31,13 @@ import { editAccess } from './access-forms.ts';
 import type { AccessFormServices } from './access-forms.ts';
 import { describeUnknownTarget } from './unknown-targets.ts';
 
-export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
+interface PolicyServices extends AccessFormServices {
+  readonly apps: {
+    review(app: admin.PutAppRequest, actor: string, edit: admin.EditPolicyRequest): Promise<admin.EditPolicyResponse>;
+  };
+}
+
+export const POLICY_OPERATIONS: readonly Operation<PolicyServices>[] = [
   operation(AdminService.getPolicy, {
     route: 'GET /v1/policy',
     caller: 'auditor',
@@ -70,7 +77,12 @@ export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
     mayRemoveAccess: ({ checkOnly }) => !checkOnly,
     // Each edit parses the policy several times.
     rateLimit: { perSecond: 0.5, burst: 60 },
-    handle: (request, context) => editAccess(request, context, context.actor),
+    handle: ({ app, ...request }, context) => {
+      if (app === undefined) return editAccess(request, context, context.actor);
+      if ((request.grant ?? request.grantOnRequest ?? request.revoke ?? request.role) !== undefined)
+        throw new RegistryRequestError('invalid', 'set exactly one of grant, grantOnRequest, revoke, role and app');
+      return context.apps.review(app, context.actor, request);
+    },
   }),
   operation(AdminService.listPolicies, {
     route: 'GET /v1/policy/versions',
@@ -94,7 +106,7 @@ export const POLICY_OPERATIONS: readonly Operation<AccessFormServices>[] = [
       const { policy } = activePolicy.rules;
       const app = asked.app ?? findMeantApp(store.mirror, policy, { ...asked, port: 0 });
       if (app !== undefined && activePolicy.known && policy.apps?.has(app) !== true)
-        throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}; see: xylem apps ls`);
+        throw notFoundError('invalid', `there is no app ${JSON.stringify(app)}`, suggest('see-apps'));
       const request = { ...asked, ...policy.apps?.get(app ?? ''), app };
       const decision = checkPolicy(activePolicy, request);
       const unknownTarget = describeUnknownTarget(store.mirror, {
@@ -204,9 +216,13 @@ function describeShrinkage(active: StoredPolicy, yaml: string, expectedVersion: 
 }
 
 function shorterPolicyError(shrinkage: string): RegistryRequestError {
-  const remedy =
+  const remedy = suggest(
+    'edit-policy',
+    'FILE --yes',
+    'nothing was changed; if this is intended,',
     'nothing was changed; check it with xylem policy diff, and if this is intended, ' +
-    'add --yes to xylem policy set (release 0.9 or later), or allowShorter: true to the API request';
+      'add --yes to xylem policy set (release 0.9 or later), or allowShorter: true to the API request',
+  );
   return new RegistryRequestError('invalid', shrinkage, remedy, { reason: 'shorter-policy' });
 }
 

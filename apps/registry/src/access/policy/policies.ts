@@ -22,11 +22,13 @@ import {
 import type { AppsChange, KnownNames, Policy } from '@xylem/policy';
 import { reviewOpenedPorts } from './opened-ports.ts';
 import { listOpenIdClients, removeOpenIdClients } from './app-clients.ts';
+import { summarizePolicyChange } from './change-summary.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { listJoinedSites } from '../../machines/inventory/joined-agents.ts';
 import { advanceSignInLimits } from './sign-in-limits.ts';
 import { readPolicyKeys, signPolicy } from './signed-policy.ts';
 import { SiteLabelReader } from './site-labels.ts';
+import { hasAdministrator, NO_ADMINISTRATOR } from './administrators.ts';
 import { runAudited } from '../../store/audited-change.ts';
 import {
   MAX_HISTORY,
@@ -153,7 +155,7 @@ export class PolicyStore {
       ...opened.warnings,
       ...findOldAppAgents(this.#deps.store.mirror, outcome.policy).values(),
       ...outcome.warnings,
-      ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now()),
+      ...findLockoutWarnings(read.record?.yaml, outcome.policy, users, actor, this.#deps.now()),
     ];
     if (checkOnly) {
       const clientLosses = describeClientLosses(change, await listOpenIdClients(this.#deps.store));
@@ -173,7 +175,7 @@ export class PolicyStore {
     // The client of a removed app may have been left behind, and a new app of that name must not inherit it. An
     // unreadable policy may well have had the app.
     if (readPolicy(read.record?.yaml ?? '').ok) await removeOpenIdClients(this.#deps, (host) => !had(host), actor);
-    const version = await this.#replace(read, yaml, actor, change);
+    const version = await this.#replace(read, yaml, actor, change, users);
     // A client without its app signs nobody in, so a failure is harmless.
     for (const host of await removeOpenIdClients(this.#deps, (each) => !has(each), actor).catch(() => []))
       warnings.push(`the OpenID client of ${host} was removed with the app`);
@@ -209,7 +211,7 @@ export class PolicyStore {
     const read = await this.#read();
     if (read.record !== undefined) return false;
     try {
-      await this.#replace(read, yaml, source, [undefined, undefined]);
+      await this.#replace(read, yaml, source, [undefined, undefined], await this.#users());
       return true;
     } catch (error) {
       if (error instanceof RegistryRequestError && error.code === 'conflict') return false;
@@ -222,6 +224,7 @@ export class PolicyStore {
     written: string,
     actor: string,
     apps: AppsChange,
+    users: readonly UserRecord[],
   ): Promise<number> {
     // Strip byte order marks, because earlier releases also read the stored text and reject a mark anywhere but at its
     // start.
@@ -249,7 +252,8 @@ export class PolicyStore {
     const details = { version, before: version - 1, sha256: createHash('sha256').update(change.yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [compareUnchanged(read)], steps: [put] };
-    const entry = { kind: 'policy.set', actor, subject: 'policy', details, change } as const;
+    const summary = summarizePolicyChange([before?.yaml ?? '', yaml], users, now());
+    const entry = { kind: 'policy.set', actor, subject: 'policy', details, change, ...summary } as const;
     const done = await runAudited(audit, entry, () => store.commit(plan));
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
     if (done) return version;
@@ -293,11 +297,18 @@ function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownName
 }
 
 function findLockoutWarnings(
+  activeText: string | undefined,
   policy: Policy,
   users: readonly UserRecord[],
   actor: string,
   nowMs: number,
 ): readonly string[] {
+  const isAdministered = (each: Policy): boolean =>
+    hasAdministrator(users, { policy: each, hasSingleSignOn: true, nowMs });
+  if (!isAdministered(policy)) {
+    const active = readPolicy(activeText ?? '');
+    if (active.ok && isAdministered(active.policy)) return [NO_ADMINISTRATOR];
+  }
   if (policy.admins.length === 0) return [];
   const members = new Set([...policy.groups.values()].flat());
   const named = policy.admins.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));

@@ -33,12 +33,20 @@ rules:
   - { name: ports, allow: [bob], sites: [berlin], nodes: [web], publish: ['20000'] }
 `;
 const web = { sites: ['berlin'], nodes: ['web'] };
+const onRequest = (approvers, maxDuration) => ({
+  grantOnRequest: { grant: { subject: 'eve', ...web, record: true }, approvers, maxDuration },
+});
 
 for (const [what, request, expected] of [
   ['a grant that a rule has already', { grant: { subject: 'user:eve', ...web } }, POLICY],
   ['a grant for other ports', { grant: { subject: 'eve', ...web, nodes: ['web:22'] } }, /name: eve-berlin\n.*web:22/s],
   ['values of one label', { grant: { subject: 'eve', labels: ['env=a', 'env=b'] } }, /env:\s+(\[ ?a, b|- a\s+- b)/],
   ['a recording', { grant: { subject: 'group:Équipe 1', ...web, record: true } }, /-1-berlin-recorded\n +record:/],
+  [
+    'a grant on request',
+    onRequest(['group:ops'], '4h'),
+    /requestable:\s+approvers:[\s[-]+"?group:ops.*maxDuration: "4h"/s,
+  ],
   ['a subject with a comment', { revoke: { subject: 'eve', rule: 'web' } }, /group:ops\n.*# until May\n +sites/],
   ['the last subject', { revoke: { subject: 'bob', rule: 'db' } }, /^(?!.*\n +- { name: db).*# by request/s],
   ['a second administrator', { role: { subject: 'bob', role: 'admin' } }, /^admins: \[ada, "bob"\] # the owner\n/],
@@ -50,6 +58,10 @@ for (const [what, request, expected] of [
 
 for (const [request, message] of [
   [{}, /exactly one of/],
+  [{ ...onRequest(['ada'], '4h'), grant: { subject: 'eve', ...web } }, /exactly one of/],
+  [onRequest([], '4h'), /^requestable/],
+  [onRequest(['ada'], ''), /^requestable: invalid duration/],
+  [onRequest(['family'], '4h'), /no user family, but there is a group/],
   [{ grant: { subject: 'family', ...web } }, /no user family, but there is a group/],
   [{ role: { subject: 'OPS', role: 'admin' } }, /no user OPS, but there is a group/],
   [{ grant: { subject: 'anonymous', ...web } }, /needs a login/],
@@ -63,6 +75,40 @@ for (const [request, message] of [
   [{ role: { subject: 'bob', role: 'toString' } }, /no role "toString"/],
 ])
   test(`refuses ${JSON.stringify(request)}`, () => assert.throws(() => edit(POLICY, request), { message }));
+
+const grantEve = (keys) => ({ grant: { subject: 'eve', ...web, record: true, ...keys } });
+const revokeEve = (rule) => ({ revoke: { subject: 'Eve', rule } });
+
+for (const [what, edits, remaining] of [
+  ['goes with its grant', [grantEve({}), revokeEve('eve-berlin')], ''],
+  ['goes with a grant on request', [onRequest(['ada'], '4h'), revokeEve('eve-berlin')], ''],
+  ['may be revoked after its grant', [grantEve({}), revokeEve('eve-berlin'), revokeEve('eve-berlin-recorded')], ''],
+  ['can go alone', [grantEve({}), revokeEve('eve-berlin-recorded')], 'eve-berlin'],
+  [
+    'stays for another grant that shares it',
+    [grantEve({}), grantEve({ nodes: ['web:22'] }), revokeEve('eve-berlin')],
+    'eve-berlin-recorded eve-berlin-2',
+  ],
+  [
+    'goes with the last grant that shares it',
+    [grantEve({}), grantEve({ logins: ['root'] }), revokeEve('eve-berlin'), revokeEve('eve-berlin-2')],
+    '',
+  ],
+  [
+    'of other nodes stays',
+    [grantEve({}), grantEve({ nodes: ['db'] }), revokeEve('eve-berlin-2')],
+    'eve-berlin eve-berlin-recorded',
+  ],
+])
+  test(`a grant's record rule ${what as string}`, () => {
+    const { rules } = readPolicy(edits.reduce(edit, 'rules: []\n')).policy;
+    assert.equal(rules.map(({ name }) => name).join(' '), remaining);
+  });
+
+test('a record rule that no grant has added stays', () => {
+  const text = edit('rules: [{ name: watch, record: [eve], sites: [berlin], nodes: [web] }]', grantEve({}));
+  assert.match(edit(text, revokeEve('eve-berlin')), /record: \[eve\]/);
+});
 
 test('the comment of a rule that is removed from a list in brackets leaves the policy valid', () => {
   const rule = (name) => `  {\n    name: ${name}, # ${name}\n    allow: [bob], sites: [a], nodes: [b]\n  }`;

@@ -1,7 +1,8 @@
 /** The edits of the policy's text that forms and commands make. Each throws a RegistryRequestError for invalid input. */
 import { isDeepStrictEqual } from 'node:util';
+import { suggest } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
-import { formatSubject, parseRuleSubject, ruleSchema } from '@xylem/policy';
+import { formatSubject, parseRuleSubject, ruleSchema, toRecordedTarget } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { isSimpleRule } from '@xylem/policy/review';
 import type { YamlText } from '@xylem/service/yaml-text';
@@ -10,8 +11,11 @@ import type { admin } from '@xylem/wire/admin';
 /** Leaves room for a number and for `-recorded` in a rule's name. */
 const MAX_STEM = 44;
 const ROLE_LISTS = { admin: 'admins', auditor: 'auditors' } as const;
+/** The name of a record rule that `grantAccess` has added. */
+const RECORDED_NAME = /-recorded(?:-\d+)?$/;
 
-export function grantAccess(text: YamlText, policy: Policy, grant: admin.PolicyGrant): YamlText {
+/** @param requestable The rule's key of that name, if the access needs an approved request. */
+export function grantAccess(text: YamlText, policy: Policy, grant: admin.PolicyGrant, requestable = {}): YamlText {
   const { subject, sites, nodes, labels, logins, until, mfa } = grant;
   if (labels.length === 0 && (sites.length === 0 || nodes.length === 0))
     throw new RegistryRequestError('invalid', 'name both a site and a node, or a label', "'*' stands for all");
@@ -19,7 +23,7 @@ export function grantAccess(text: YamlText, policy: Policy, grant: admin.PolicyG
     throw new RegistryRequestError('exists', `a rule is already named ${grant.name}`, 'choose another name');
   const scope = { sites, nodes, labels: groupLabels(labels) };
   const stem = grant.name || toStem(`${subject.replace(/^(user|group):/, '')}-${labels[0] ?? sites[0]}`);
-  const allowed = addRule(text, policy, { name: stem, allow: [subject], ...scope, logins, until, mfa });
+  const allowed = addRule(text, policy, { name: stem, allow: [subject], ...scope, logins, until, mfa, requestable });
   const name = `${stem.slice(0, MAX_STEM)}-recorded`;
   return grant.record ? addRule(allowed, policy, { name, record: [subject], ...scope, until }) : allowed;
 }
@@ -73,16 +77,42 @@ export function revokeAccess(
   { rules }: Policy,
   { subject, rule: name }: admin.PolicyRevocation,
 ): YamlText {
-  const [rule, index] = [rules.find((each) => each.name === name), findRule(text, name)];
-  if (rule === undefined || index === -1)
-    throw notFoundError('invalid', `the policy has no rule ${JSON.stringify(name)}`, 'see: xylem policy ls');
+  const rule = rules.find((each) => each.name === name);
+  // The record rule has gone with its grant. A failure would stop a script before its next revocation.
+  if (rule === undefined && RECORDED_NAME.test(name)) return text;
+  if (rule === undefined || findRule(text, name) === -1)
+    throw notFoundError('invalid', `the policy has no rule ${JSON.stringify(name)}`, suggest('see-policy'));
   if (!isSimpleRule(rule))
     throw new RegistryRequestError(
       'invalid',
       `rule ${name} has keys that a summary does not show`,
       "edit the policy's text",
     );
-  const path = ['rules', index, rule.effect];
+  const ended = [rule, ...findOwnRecordRules(rules, rule, subject)];
+  return ended.reduce((edited, each) => removeSubject(edited, each, subject), text);
+}
+
+/** Returns the record rules that came with a grant. Grants for the same nodes share one, which goes with the last of them. */
+function findOwnRecordRules(rules: readonly Rule[], grant: Rule, subject: string): readonly Rule[] {
+  const scopeOf = ({ leaves, targets, labels, untilMs }: Rule) => [
+    leaves,
+    targets.map(toRecordedTarget),
+    labels,
+    untilMs,
+  ];
+  const alike = rules.filter(
+    (rule) =>
+      rule !== grant &&
+      isDeepStrictEqual(scopeOf(rule), scopeOf(grant)) &&
+      rule.subjects.some((each) => formatSubject(each) === normalizeSubject(subject)),
+  );
+  if (grant.effect !== 'allow' || alike.some(({ effect }) => effect === 'allow')) return [];
+  return alike.filter((rule) => rule.effect === 'record' && RECORDED_NAME.test(rule.name) && isSimpleRule(rule));
+}
+
+function removeSubject(text: YamlText, { name, effect }: Rule, subject: string): YamlText {
+  const index = findRule(text, name);
+  const path = ['rules', index, effect];
   const [all, others] = [listItems(text, path), listOthers(text, path, subject)];
   if (others.length === all.length)
     throw notFoundError('invalid', `rule ${name} does not list ${subject}`, `it lists: ${all.join(', ')}`);

@@ -12,13 +12,14 @@ import {
 } from '@xylem/policy';
 import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
-import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
+import { isName, formatTarget, isUdp, parsePort, formatPort, parseTarget, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
 import {
   addPublication,
   assertSupportsPassthrough,
   createPublicationKey,
+  nameAppKey,
 } from '../../accounts/users/publication-keys.ts';
 import { parseSources, withSources } from '../../accounts/users/publication-sources.ts';
 import type { PublicationRecord } from '../../store/records/user-record.ts';
@@ -145,7 +146,7 @@ export class PublicationService {
       throw new RegistryRequestError('denied', 'only an administrator can share an app; ask one for a link');
     const app = policy.apps?.get(host);
     if (app === undefined)
-      throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}; see: xylem apps ls`);
+      throw notFoundError('invalid', `there is no app ${JSON.stringify(host)}`, suggest('see-apps'));
     const [user, issuedAtMs] = isLocal ? [this.#findKeyOwner(host, app), Date.now()] : [caller, callerIssuedAtMs];
     const at = `${host}/${isName(user) && user.length <= 16 ? user : hash('sha256', user).slice(0, 17)}`;
     if (at.length > MAX_PLACE_LENGTH)
@@ -156,13 +157,10 @@ export class PublicationService {
     this.#assertAdmitsVisitors({ ...this.#buildQuery(user, app), app: host });
     const keys = this.listAppKeys(host).flatMap((one) => one.keys ?? []);
     const replaced = key.isPublic && keys.find(({ isPublic }) => isPublic);
-    if (keys.some((each) => each !== replaced && each.name === key.name && each.expiresAtMs > Date.now()))
-      throw new RegistryRequestError(
-        'exists',
-        `${host} already has the key ${key.name}; choose another --name, or revoke it: xylem apps unshare ${host} ${key.name}`,
-      );
+    const taken = keys.flatMap((each) => (each !== replaced && each.expiresAtMs > Date.now() ? each.name : []));
+    const named = { ...key, name: nameAppKey(host, key, taken) };
     const { leaf, node, port } = app;
-    const added = replaced && keepsSources ? withSources(key, replaced.sources) : key;
+    const added = replaced && keepsSources ? withSources(named, replaced.sources) : named;
     const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), keys: [added] };
     await this.#change(user, `user/${caller}`, at, (own) => addPublication(own, published), issuedAtMs);
     // Another administrator's entry would keep the app open to its own sources.
@@ -183,7 +181,8 @@ export class PublicationService {
     if (owner !== undefined) return owner;
     throw new RegistryRequestError(
       'denied',
-      `a key belongs to an administrator who may open ${host}, and there is none; run: xylem apps set ${host} --open-to ADMINISTRATOR`,
+      `a key belongs to an administrator who may open ${host}, and there is none`,
+      suggest('edit-app', `${host} --open-to ADMINISTRATOR`),
     );
   }
 
@@ -248,15 +247,15 @@ export class PublicationService {
     if (shared.length > 0) return;
     if (activePolicy.rules.policy.apps?.has(at) === true && !activePolicy.rules.published.has(at)) {
       const cause = keyName === undefined ? 'is an app, not a publication' : 'has no key of that name';
-      throw notFoundError('invalid', `${at} ${cause}; see: xylem apps show ${at}`);
+      throw notFoundError('invalid', `${at} ${cause}`, suggest('see-app', at));
     }
     const publication = activePolicy.rules.published.get(at);
     const isAdmin =
       activePolicy.isAdmin(user) || (user.startsWith(ADMIN_PREFIX) && findSharedAppHost(at) !== undefined);
     if (publication === undefined || (publication.user !== user && !isAdmin))
-      throw notFoundError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
+      throw notFoundError('invalid', `you have not published anything at ${at}`, suggest('see-publications'));
     if (keyName !== undefined && publication.keys?.some(({ name }) => name === keyName) !== true)
-      throw notFoundError('invalid', `${at} has no key of that name; see: xylem publish ls`);
+      throw notFoundError('invalid', `${at} has no key of that name`, suggest('see-publications'));
     const reduce = (one: PublicationRecord): PublicationRecord[] =>
       keyName === undefined || (findSharedAppHost(at) !== undefined && one.keys?.length === 1)
         ? []
@@ -343,7 +342,12 @@ export class PublicationService {
     if (!places.some((place) => matchesPublishLocation(place, parsePort(at) ?? at)))
       throw new RegistryRequestError(
         'denied',
-        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists the allowed locations, and run: xylem policy set FILE`,
+        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}`,
+        suggest(
+          'edit-policy',
+          'FILE',
+          'an administrator can add it to "publish" in the rule that lists the allowed locations, and',
+        ),
       );
     const holder = published.get(at)?.user ?? user;
     if (holder !== user)

@@ -2,7 +2,7 @@ import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import type { AccessServices } from '../services.ts';
-import { formatTarget, parseTarget } from '@xylem/base';
+import { formatTarget, parseTarget, explain, formatExplanation, suggest } from '@xylem/base';
 import { findMeantApp } from '../policy/listed-nodes.ts';
 
 type Services = Pick<AccessServices, 'accessReports' | 'activePolicy' | 'store'>;
@@ -23,11 +23,16 @@ export const GET_ACCESS_REPORT: Operation<Services> = operation(AdminService.get
     const isOtherApp = (name = ''): boolean => name !== host && policy.apps?.has(name) === true;
     if (app === undefined) return accessReports.getPage(request);
     const { summary, ...page } = await accessReports.getPage({ ...request, target: formatTarget(app) });
-    const message = `this report covers ${formatTarget(app)}, which is the app's upstream today; a row for that port does not show app rules that deny; to test one user, run: xylem policy check USER ${request.target}`;
+    const explanation = explain(
+      `this report covers ${formatTarget(app)}, which is the app's upstream today`,
+      'a row for that port does not show app rules that deny',
+      suggest('check-access', `USER ${request.target}`, 'to test one user,'),
+    );
+    const notice = { code: 'app-upstream', message: formatExplanation(explanation), explanation };
     return {
       ...page,
       rows: page.rows.filter((row) => !isOtherApp(row.app) && !isOtherApp(row.publishedAt.split('/')[0])),
-      summary: summary && { ...summary, notices: [...summary.notices, { code: 'app-upstream', message }] },
+      summary: summary && { ...summary, notices: [...summary.notices, notice] },
     };
   },
 });

@@ -1,4 +1,4 @@
-import { isName, normalizeUserName, parseTarget } from '@xylem/base';
+import { isName, normalizeUserName, parseTarget, suggest } from '@xylem/base';
 import { invalidError } from '@xylem/operations/errors';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { Period, ReportFilter } from '@xylem/policy/report';
@@ -20,7 +20,7 @@ const CLOCK_TOLERANCE_MS = 60_000;
 /** Throws a RegistryRequestError for invalid input. A period ends at `nowMs` at the latest. */
 export function readReportInput(request: admin.GetAccessReportRequest, nowMs: number): ReportInput {
   const user = request.user === '' ? undefined : normalizeUserName(request.user.replace(/^user[/:]/, ''));
-  if (user === undefined && request.user !== '') throw invalidError('invalid user name', 'see: xylem users ls');
+  if (user === undefined && request.user !== '') throw invalidError('invalid user name', suggest('see-users'));
   const labels = rejectInvalidLabels(() => parseLabelSelector(request.labels));
   return {
     user,

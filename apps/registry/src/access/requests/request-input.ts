@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { MAX_REQUEST_TARGETS } from '@xylem/api';
 import type { AccessCommand } from '@xylem/api';
-import { escapeUnprintable, parseDuration, parseTarget } from '@xylem/base';
+import { escapeUnprintable, parseDuration, parseTarget, suggest } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import {
@@ -148,7 +148,13 @@ function readParts(
     const which = input.rule === undefined ? 'no rule of the policy' : 'no rule of that name';
     return new RegistryRequestError(
       'denied',
-      `${which} lets you request ${what}; check the spelling with xylem ls, or ask an administrator`,
+      `${which} lets you request ${what}`,
+      suggest(
+        'see-nodes',
+        '',
+        'ask an administrator, or, to check the spelling,',
+        'check the spelling with xylem ls, or ask an administrator',
+      ),
     );
   };
   if (input.wholeRule === true) {

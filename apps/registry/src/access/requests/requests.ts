@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { RateQuota } from '@xylem/base';
+import { RateQuota, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { VersionedRecord } from '@xylem/pki';
@@ -327,7 +327,11 @@ export class AccessRequestService {
     const id = matches[0]?.id ?? text;
     const read = REQUEST_ID.test(id) ? await this.#requests.find(id) : undefined;
     if (read && this.#isVisible(read.record, user)) return read;
-    throw notFoundError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');
+    throw notFoundError(
+      'invalid',
+      'no access request with that ID is visible to you',
+      suggest('see-requests', '', '', 'run: xylem access ls'),
+    );
   }
 
   async #write(read: VersionedRecord<AccessRequestRecord>, next: AccessRequestRecord, user: string): Promise<boolean> {

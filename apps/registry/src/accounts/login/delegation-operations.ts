@@ -4,7 +4,15 @@
 import { randomInt } from 'node:crypto';
 import { delegationRequestSchema } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
-import { escapeUnprintable, formatTarget, isNetworkHost, isUdp, normalizeUserName, parseTarget } from '@xylem/base';
+import {
+  escapeUnprintable,
+  formatTarget,
+  isNetworkHost,
+  isUdp,
+  normalizeUserName,
+  parseTarget,
+  suggest,
+} from '@xylem/base';
 import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -159,7 +167,7 @@ export async function revokeDelegationById(
 function readUserName(text: string): string {
   const name = normalizeUserName(text);
   if (name !== undefined) return name;
-  throw new RegistryRequestError('invalid', `invalid user name "${escapeUnprintable(text)}"`, 'see: xylem users ls');
+  throw new RegistryRequestError('invalid', `invalid user name "${escapeUnprintable(text)}"`, suggest('see-users'));
 }
 
 function toWire(user: string, { id, name, untilMs, scope }: Delegation): admin.Delegation {
@@ -363,7 +371,12 @@ function resolveTarget(
     throw new RegistryRequestError(
       'denied',
       `${app} is an app, which a delegated login cannot open`,
-      `an administrator can create a key instead: xylem apps share ${app}`,
+      suggest(
+        'share-app',
+        app,
+        'to create a key instead, an administrator can',
+        `an administrator can create a key instead: xylem apps share ${app}`,
+      ),
     );
   const [only, ...others] = new Set(findReportedPorts(store.mirror, wanted)?.ports);
   const port =
@@ -403,7 +416,7 @@ function findEnforcer(
   const { ports = [], sshPorts = [] } = findReportedPorts(mirror, target) ?? {};
   if (port === SSH_PORT || sshPorts.includes(port) || activePolicy.decisions.isDatabase(target)) return 'agent';
   if (isClusterTarget({ ...target, isCluster: findIsCluster(mirror, target) })) return 'kubernetes';
-  // Agents report SSH ports only for listed nodes with several ports, so on any other node a TCP port may still be SSH.
+  // Agents up to 0.8 report SSH ports only for listed nodes with several ports. Elsewhere a TCP port may still be SSH.
   return isUdp(port) || new Set(ports).size > 1 ? 'nothing' : 'unknown';
 }
 

@@ -479,7 +479,7 @@ describe('adding a passkey', () => {
       pendingCode,
     );
     const forged = await sendRaw(bench.registry, post(APPROVE_PASSKEY_PATH, JSON.stringify(signed)));
-    assert.match(forged.body, /only a new command line login can approve/);
+    assert.match(forged.body, /only a new command line login .* can approve/);
     await assert.rejects(approvePasskey(own.directory, '0'.repeat(20)), isRefused('invalid', /no pending passkey/));
     assert.deepEqual((await relay(PASSKEYS_PATH, { accessToken })).passkeys, []);
 

@@ -1,5 +1,5 @@
 import { randomBytes, randomUUID } from 'node:crypto';
-import { backoffMs, escapeUserName } from '@xylem/base';
+import { backoffMs, escapeUserName, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { Secret, TOTP } from 'otpauth';
@@ -24,7 +24,7 @@ export interface FactorStoreDeps {
 export type CodeVerdict =
   | { readonly kind: 'totp' }
   | { readonly kind: 'recovery-code'; readonly left: number }
-  | { readonly kind: 'wrong' | 'replayed' }
+  | { readonly kind: 'wrong' | 'replayed' | 'wrong-recovery-code' }
   | { readonly kind: 'throttled'; readonly waitMs: number };
 
 type FactorChange<Result> = RecordChange<FactorRecord, Result> & { readonly record?: FactorRecord };
@@ -138,7 +138,7 @@ export class FactorStore {
   async reset(name: string, actor: string, keepsPublications = false): Promise<void> {
     const { users } = this.#deps;
     await users.change(name, ({ record }) => {
-      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
+      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, suggest('see-users'));
       return {
         record: { ...record, passkeys: [] },
         steps: [{ type: 'delete', key: factorKey(name) }],
@@ -179,7 +179,7 @@ function spendTotp(record: FactorRecord, code: string, nowMs: number): FactorCha
 function spendRecovery(record: FactorRecord, code: string): FactorChange<CodeVerdict> {
   const spent = hashCode(code);
   const recoveryCodes = record.recoveryCodes.filter((hash) => hash !== spent);
-  if (recoveryCodes.length === record.recoveryCodes.length) return { result: { kind: 'wrong' } };
+  if (recoveryCodes.length === record.recoveryCodes.length) return { result: { kind: 'wrong-recovery-code' } };
   return { result: { kind: 'recovery-code', left: recoveryCodes.length }, record: { ...record, recoveryCodes } };
 }
 

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
-import { RateQuota } from '@xylem/base';
+import { RateQuota, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { PresentedToken } from '@xylem/operations/proofs';
@@ -185,7 +185,7 @@ export class MfaService {
     if (!hasTotp && !(passkeysCount && hasPasskey)) return;
     if (Date.now() - (await this.sessions.read(accessToken)) < RECENT_LOGIN_MS) return;
     const message = 'second factor required: this change requires verification within the last 15 minutes';
-    throw new RegistryRequestError('mfa-stale', message, 'run: xylem mfa verify');
+    throw new RegistryRequestError('mfa-stale', message, suggest('verify-second-factor'), { reason: 'mfa-stale' });
   }
 
   async #hasFactor({ name, passkeys }: UserRecord): Promise<boolean> {
@@ -278,6 +278,10 @@ export class MfaService {
 
 function codeError(verdict: CodeVerdict): RegistryRequestError {
   if (verdict.kind === 'throttled') return throttledError('incorrect codes', verdict.waitMs);
+  if (verdict.kind === 'wrong-recovery-code') {
+    const cause = 'the code is incorrect, or is a recovery code that has been used or replaced';
+    return new RegistryRequestError('mfa-refused', cause, 'check it, or try another');
+  }
   return verdict.kind === 'replayed'
     ? new RegistryRequestError('mfa-refused', 'this code has already been used', 'wait for the next one')
     : new RegistryRequestError('mfa-refused', 'the code is incorrect', "check it, and your device's clock");
@@ -294,6 +298,11 @@ function reauthenticateError(): RegistryRequestError {
 }
 
 function noFactorError(): RegistryRequestError {
-  const remedy = 'add one in the web UI under Your account, or run: xylem mfa add';
+  const remedy = suggest(
+    'add-second-factor',
+    '',
+    '',
+    'add one in the web UI under Your account, or run: xylem mfa add',
+  );
   return new RegistryRequestError('mfa-missing', 'a second factor is required, but you have not set one up', remedy);
 }

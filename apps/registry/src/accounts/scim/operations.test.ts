@@ -266,7 +266,9 @@ test('A133: a wrong or removed SCIM token is refused at every registry', async (
   await r1.call(ScimService.removeScimToken, { name: 'okta' });
   assert.equal(await statusWith(token), 401);
   await stop();
-  assert.equal(readFileSync(join(logs, 'r2.audit'), 'utf8').match(/scim\.refused/g).length, 4);
+  const refusals = readFileSync(join(logs, 'r2.audit'), 'utf8').match(/^.*scim\.refused.*$/gm);
+  const counts = refusals.map((line) => JSON.parse(line).details.repeats ?? 1);
+  assert.deepEqual(counts, [1, 3]);
 });
 
 test('lists are filtered and paged, and names are unique', async (t) => {

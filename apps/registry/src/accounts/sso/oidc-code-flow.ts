@@ -56,6 +56,8 @@ export async function buildAuthorizationUrl(flow: CodeFlow, parameters: Record<s
 export async function redeemCode(http: ProviderHttpClient, redemption: Redemption): Promise<Tokens> {
   const { metadata, clientId, redirect, verifier, credential, signal } = redemption;
   const { code, iss, error: refusal, error_description: description } = redemption.response;
+  if (refusal === 'access_denied' && !description)
+    throw loginRefused('the login was cancelled or denied at the OpenID provider; log in again');
   if (refusal !== undefined)
     throw loginRefused(`the OpenID provider refused the login: ${[refusal, description].filter(Boolean).join(': ')}`);
   if (!code) throw loginRefused('the OpenID provider returned no authorization code; log in again');

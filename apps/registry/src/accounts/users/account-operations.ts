@@ -5,6 +5,7 @@
  * `describeAccount`. `authorizeChange` guards every action.
  */
 import type { RegistrationResponseJSON } from '@simplewebauthn/server';
+import { suggest } from '@xylem/base';
 import { INVITATION_PATH } from '@xylem/api';
 import type { AccountSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -27,7 +28,7 @@ import type { AccountOwner } from './own-credentials.ts';
 import { fingerprintSshKey } from './ssh-key.ts';
 import { getUserGroups, hasUsablePassword } from '../../store/records/user-record.ts';
 import type { UserRecord } from '../../store/records/user-record.ts';
-import { isEnabledAdmin } from './user-warnings.ts';
+import { isEnabledAdmin } from '../../access/policy/administrators.ts';
 
 type Services = ProofServices &
   Pick<
@@ -174,8 +175,12 @@ export async function approvePasskey(
   { user, key, issuedAtMs }: SignedLogin,
   { logins }: Services,
 ): Promise<{ user: string; name: string }> {
-  if (!(await logins.listLogins(user)).some(({ approverKey }) => approverKey === key))
-    throw new RegistryRequestError('denied', 'only a new command line login can approve a passkey', 'run: xylem login');
+  if (!(await logins.listLogins(user)).some(({ approverKey }) => approverKey === key)) {
+    const cause =
+      'only a new command line login with a password or single sign-on can approve a passkey, not a login with a code';
+    const remedy = `run: xylem login --user ${user}, or xylem login --oidc --reauthenticate`;
+    throw new RegistryRequestError('denied', cause, remedy);
+  }
   checkMayChangeCredentials(await logins.readAccount(user, issuedAtMs), {});
   return { user, name: await logins.passkeys.approve(user, code) };
 }
@@ -223,7 +228,11 @@ export async function answerAccountRequest(
   else if (change !== undefined) result = await changeFactor(context, owner, token, change, currentPassword);
   const { record, ...secrets } = result;
   const passkeys = { pendingCode: await logins.passkeys.pendingCode(user), question: logins.passkeys.question() };
-  return { ...(await describeAccount(context, record)), ...secrets, ...passkeys };
+  // The approval may be the user's first use of the CLI.
+  const login = passkeys.pendingCode && {
+    loginTarget: { root: context.root, domain: context.domain, pin: context.pin() },
+  };
+  return { ...(await describeAccount(context, record)), ...secrets, ...passkeys, ...login };
 }
 
 async function accountToWire(services: Services, record: UserRecord): Promise<wire.GetAccountResponse> {
@@ -296,7 +305,11 @@ async function changeFactor(
       return { record };
     case 'new-recovery-codes':
       if (record.passkeys.length === 0 && (await factors.of(record.name)).totp === undefined)
-        throw new RegistryRequestError('invalid', 'recovery codes require a second factor', 'run: xylem mfa add');
+        throw new RegistryRequestError(
+          'invalid',
+          'recovery codes require a second factor',
+          suggest('add-second-factor'),
+        );
       return { record, recoveryCodes: await factors.renewRecoveryCodes(record.name, address) };
     case 'add-passkey':
       await logins.passkeys.propose(owner.record.name, change.name, change.response);

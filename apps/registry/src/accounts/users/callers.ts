@@ -1,4 +1,6 @@
 /** Checks that a caller's credential is still valid. Every registry operation runs this check first. */
+import { suggest } from '@xylem/base';
+import type { Remedy } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { ADMIN_PREFIX } from '../../certificates/ca/own-identity.ts';
@@ -27,13 +29,13 @@ export interface CallerCheckerDeps {
 /** Why a login is invalid, and what its holder can do. */
 export interface LoginRefusal {
   readonly detail: string;
-  readonly remedy: string;
+  readonly remedy: Remedy | string;
 }
 
 /** Temporary refusals. Unlike all others, they do not mean that the credential is invalid. */
 export const NOT_LOADED = 'the registry has not loaded its users yet; try again';
 export const ROLLED_BACK = 'the store was rolled back';
-const LOG_IN = 'run: xylem login';
+const LOG_IN = suggest('sign-in');
 const ASK_ADMINISTRATOR = 'your account is disabled or was removed, so ask an administrator';
 const USER = 'user/';
 const REVOKED = 'its certificate was revoked';
@@ -90,7 +92,7 @@ export class CallerChecker {
 }
 
 /** Returns the remedy for a reason from `findUserRefusal`. */
-export function chooseLoginRemedy({ record }: UserView): string {
+export function chooseLoginRemedy({ record }: UserView): Remedy | string {
   return record === undefined || record.disabled ? ASK_ADMINISTRATOR : LOG_IN;
 }
 

@@ -1,4 +1,4 @@
-import { RateQuota, isUserName } from '@xylem/base';
+import { RateQuota, isUserName, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { addressLimitKey } from '@xylem/service';
@@ -79,7 +79,7 @@ export class InvitationService {
       name,
       ({ record: earlier }) => {
         if (earlier !== undefined && earlier.invitation?.purpose !== 'invite') {
-          const remedy = `to let the user choose a new password, run: xylem users reset ${name}`;
+          const remedy = suggest('reset-user', name, 'to let the user choose a new password,');
           throw new RegistryRequestError('exists', `user ${name} already exists`, remedy);
         }
         const changed: UserRecord = {
@@ -191,9 +191,9 @@ export class InvitationService {
 
 function requireResettable(name: string, record: UserRecord | undefined): UserRecord {
   if (record === undefined)
-    throw notFoundError('absent', `user ${name} not found`, `to add them, run: xylem users invite ${name}`);
+    throw notFoundError('absent', `user ${name} not found`, suggest('invite-user', name, 'to add them,'));
   if (record.disabled)
-    throw new RegistryRequestError('absent', `user ${name} is disabled`, `first run: xylem users enable ${name}`);
+    throw new RegistryRequestError('absent', `user ${name} is disabled`, suggest('enable-user', name, 'first'));
   if (record.external !== undefined && record.password === undefined) {
     const remedy = `reset the password at ${record.external.issuer}`;
     throw new RegistryRequestError('invalid', `user ${name} logs in with single sign-on`, remedy);

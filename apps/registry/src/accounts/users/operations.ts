@@ -1,4 +1,5 @@
-import { normalizeGroupName, normalizeUserName } from '@xylem/base';
+import { normalizeGroupName, normalizeUserName, suggest, explain, formatExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { notFoundError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import type { Operation } from '@xylem/operations/operation';
@@ -10,8 +11,9 @@ import type { IssuedInvitation } from './invitations.ts';
 import { isMfaRequiredFor } from '../../access/policy/unconfirmed-groups.ts';
 import { getServiceAccountId } from '../../store/records/workload-records.ts';
 import type { UserEdit } from './user-edit.ts';
-import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from './user-warnings.ts';
-import type { UserWarningContext } from './user-warnings.ts';
+import { isEnabledAdmin } from '../../access/policy/administrators.ts';
+import { explainUserWarnings, findLastAdminWarnings, findUserWarnings } from './user-warnings.ts';
+import type { AccountContext } from '../../access/policy/administrators.ts';
 import { describePublications, trackLosses } from './user-losses.ts';
 import { readLastLogin } from './last-login.ts';
 import { decodeUser, getUserGroups, hasUsablePassword, getUserEmail } from '../../store/records/user-record.ts';
@@ -55,8 +57,9 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
         { ...update, password: password === '' ? undefined : password },
         context.actor,
       );
-      const warnings = [...((await listLosses?.()) ?? []), ...findUserWarnings(record, warningContext(context))];
-      return { pin: context.pin(), root: context.root, warnings, logins: { names: record.logins ?? [] } };
+      const losses = ((await listLosses?.()) ?? []).map((loss) => explain(loss));
+      const warnings = warningsToWire([...losses, ...explainUserWarnings(record, warningContext(context))]);
+      return { pin: context.pin(), root: context.root, ...warnings, logins: { names: record.logins ?? [] } };
     },
   }),
   operation(AdminService.updateUser, {
@@ -95,7 +98,7 @@ export const USER_OPERATIONS: readonly Operation<Services>[] = [
     viaRootProxy: 'any-login',
     handle: async ({ name }, context) => {
       const { record } = await context.users.find(normalizeName(name));
-      if (record === undefined) throw notFoundError('absent', 'user not found', 'see: xylem users ls');
+      if (record === undefined) throw notFoundError('absent', 'user not found', suggest('see-users'));
       return { user: userToWire(record, context) };
     },
   }),
@@ -177,6 +180,8 @@ function linkToWire({ token, expiresAtMs, record }: IssuedInvitation, services: 
 function editFromWire(request: admin.UpdateUserRequest): UserEdit {
   return {
     name: normalizeName(request.name),
+    expectedId: request.expectedId,
+    firstLogin: request.firstLogin,
     groups: { add: normalizeGroups(request.addGroups), remove: normalizeGroups(request.removeGroups) },
     logins: { add: request.addLogins, remove: request.removeLogins },
     sshKeys: { add: request.addSshKeys, remove: request.removeSshKeys },
@@ -196,8 +201,13 @@ function normalizeGroups(groups: readonly string[]): string[] {
   return groups.map((group) => normalizeGroupName(group) ?? group);
 }
 
-function warningContext({ activePolicy, hasSingleSignOn }: Services): UserWarningContext {
+function warningContext({ activePolicy, hasSingleSignOn }: Services): AccountContext {
   return { policy: activePolicy.requestContext.policy, hasSingleSignOn, nowMs: Date.now() };
+}
+
+function warningsToWire(explanations: Explanation[]): Pick<admin.UserDetails, 'warnings' | 'explainedWarnings'> {
+  const warnings = explanations.map((warning) => formatExplanation(warning));
+  return warnings.length === 0 ? { warnings } : { warnings, explainedWarnings: { explanations } };
 }
 
 function userToWire(record: UserRecord, services: Services): admin.User {
@@ -226,7 +236,7 @@ function userToWire(record: UserRecord, services: Services): admin.User {
       isAuditor: !disabled && !isEnabledAdmin(record, context) && mayAudit(context.policy, name, all),
       lastLoginMs: BigInt(readLastLogin(services.store.mirror, record)),
       linkExpiresAtMs: BigInt(invitation?.expiresAtMs ?? 0),
-      warnings: findUserWarnings(record, context),
+      ...warningsToWire(explainUserWarnings(record, context)),
     },
   };
 }

@@ -1,3 +1,4 @@
+import { suggest } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { AccessToken } from '@xylem/pki/statements';
 import { extractSshKey } from '../../store/records/user-record.ts';
@@ -97,7 +98,7 @@ function changedConcurrently(): RegistryRequestError {
 export function checkMayChangeCredentials(record: UserRecord, { by }: Pick<AccessToken, 'by'>): void {
   if (by === 'ssh-key') {
     const message = 'you cannot change credentials when logged in with an SSH key or as a service account';
-    throw new RegistryRequestError('denied', message, 'run: xylem login');
+    throw new RegistryRequestError('denied', message, suggest('sign-in'));
   }
   if (record.invitation !== undefined)
     throw new RegistryRequestError('denied', 'your credentials were reset', 'use the link from your administrator');

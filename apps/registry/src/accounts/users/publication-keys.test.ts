@@ -6,6 +6,7 @@ import {
   assertSupportsPassthrough,
   createPublicationKey,
   describeKeyChange,
+  nameAppKey,
 } from './publication-keys.ts';
 import { MAX_PUBLISHED } from '../../store/records/user-record.ts';
 
@@ -110,4 +111,13 @@ test('a change names the added and revoked keys, and whether the publication sta
     ],
   ])
     assert.deepEqual(describeKeyChange(before, after).details, details);
+});
+
+test('no key of an app is named public, and a stored key of that name does not keep the app private', () => {
+  const entry = { name: 'public', isPublic: true } as const;
+  assert.equal(nameAppKey(HOST, entry, ['guest']), 'public');
+  assert.equal(nameAppKey(HOST, entry, ['public', 'public-2']), 'public-3');
+  assert.equal(nameAppKey(HOST, { name: 'guest' }, ['public']), 'guest');
+  assert.throws(() => nameAppKey(HOST, { name: 'public' }, []), /cannot be named public/);
+  assert.throws(() => nameAppKey(HOST, { name: 'guest' }, ['guest']), /already has the key guest/);
 });

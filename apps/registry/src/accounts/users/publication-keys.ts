@@ -1,8 +1,8 @@
 /** The keys of a user's published hosts. */
 import { randomBytes } from 'node:crypto';
-import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
+import { isUnambiguousPath, PUBLICATION_KEY_PREFIX, PUBLIC_KEY_NAME, hashPublicationKey } from '@xylem/api';
 import type { NewPublicationKey } from '@xylem/api';
-import { formatTarget, isName, parsePort } from '@xylem/base';
+import { formatTarget, isName, parsePort, suggest } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import * as z from 'zod';
 import { MAX_PUBLISHED } from '../../store/records/user-record.ts';
@@ -58,6 +58,39 @@ export function createPublicationKey(
     secret: isPublic || publicKeyHash !== undefined ? undefined : secret,
     record: withSources(record, sources && parseSources(sources)),
   };
+}
+
+/**
+ * Returns the name under which an app lists a new key. The name `public` is reserved for the entry that makes the app
+ * public, which gets a number if a stored key has that name. Throws a RegistryRequestError.
+ */
+export function nameAppKey(
+  host: string,
+  { name, isPublic }: Pick<PublicationKey, 'name' | 'isPublic'>,
+  taken: readonly string[],
+): string {
+  if (name !== PUBLIC_KEY_NAME) {
+    if (!taken.includes(name)) return name;
+    throw new RegistryRequestError(
+      'exists',
+      `${host} already has the key ${name}`,
+      suggest(
+        'unshare-app',
+        `${host} ${name}`,
+        'choose another name, or',
+        `choose another --name, or revoke it: xylem apps unshare ${host} ${name}`,
+      ),
+    );
+  }
+  if (isPublic !== true)
+    throw new RegistryRequestError(
+      'invalid',
+      `a key cannot be named ${name}, because that name stands for an app that is open to anyone`,
+      'choose another name',
+    );
+  let free = name;
+  for (let number = 2; taken.includes(free); number += 1) free = `${name}-${number}`;
+  return free;
 }
 
 export function assertSupportsKeys(at: string): void {

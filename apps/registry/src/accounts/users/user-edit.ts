@@ -13,8 +13,12 @@ interface ListEdit {
 /** An administrator's request to change some fields of a user. */
 export interface UserEdit {
   readonly name: string;
+  /** The ID of the user whom the administrator was shown. */
+  readonly expectedId?: string | undefined;
   readonly groups: ListEdit;
   readonly logins: ListEdit;
+  /** The login that becomes the default. */
+  readonly firstLogin?: string | undefined;
   /** See `editEmail`. */
   readonly email?: string | undefined;
   /** Keys in `authorized_keys` format. A key to remove may also be given by its fingerprint. */
@@ -30,7 +34,7 @@ export interface UserEdit {
 /** Returns the user's lists after an edit. Throws a RegistryRequestError if an entry cannot be removed. */
 export function applyUserEdit(
   record: UserRecord,
-  { groups, logins, sshKeys }: UserEdit,
+  { groups, logins, firstLogin, sshKeys }: UserEdit,
 ): Record<'groups' | 'logins' | 'sshKeys', readonly string[]> {
   const { name, external } = record;
   const fromProvider = groups.remove.find(
@@ -41,9 +45,11 @@ export function applyUserEdit(
     throw new RegistryRequestError('invalid', problem, `remove the membership at ${external?.issuer}`);
   }
   const identifyKey = (text: string): string => (extractSshKey(text) === '' ? text : fingerprintSshKey(text));
+  const all = editList(name, 'SSH login', record.logins ?? [], logins);
+  const others = editList(name, 'SSH login', all, { add: [], remove: firstLogin === undefined ? [] : [firstLogin] });
   return {
     groups: editList(name, 'group', record.groups, groups),
-    logins: editList(name, 'SSH login', record.logins ?? [], logins),
+    logins: firstLogin === undefined ? all : [firstLogin, ...others],
     sshKeys: editList(name, 'SSH key', record.sshKeys, sshKeys, identifyKey),
   };
 }

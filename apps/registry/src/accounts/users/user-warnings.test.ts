@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readPolicy } from '@xylem/policy';
 import type { UserRecord } from '../../store/records/user-record.ts';
+import { hasAdministrator } from '../../access/policy/administrators.ts';
 import { findUserWarnings } from './user-warnings.ts';
 
 const POLICY = `admins: ['group:admins']
@@ -29,6 +30,25 @@ function warningsFor(group: string): readonly string[] {
 for (const group of 'admins auditors mfa allowed denied recorded sealed requesters approvers'.split(' ')) {
   test(`does not say that group ${group} grants nothing`, () => assert.deepEqual(warningsFor(group), []));
 }
+
+const password = { hash: 'usable' };
+const external = { groups: [], untilMs: Infinity };
+
+for (const [who, fields, hasSingleSignOn, counts] of [
+  ['a password', { password }, false, true],
+  ['a passkey', { passkeys: [{}] }, false, true],
+  ['an earlier single sign-on', { external }, true, true],
+  ['a single sign-on that is turned off', { external }, false, false],
+  ['no single sign-on so far', {}, true, false],
+  ['an unused invitation', { invitation: { expiresAtMs: Infinity } }, true, false],
+  ['only an SSH key', { sshKeys: ['key'] }, false, false],
+  ['a password, but disabled', { password, disabled: true }, false, false],
+  ['a password, but not the role', { password, groups: [] }, false, false],
+] as const)
+  test(`an administrator with ${who} ${counts ? 'counts' : 'does not count'}`, () => {
+    const user = { name: 'bob', groups: ['admins'], disabled: false, passkeys: [], sshKeys: [], ...fields };
+    assert.equal(hasAdministrator([user], { policy: readPolicy(POLICY).policy, hasSingleSignOn, nowMs: 0 }), counts);
+  });
 
 test('warns about a group that the policy does not name, and suggests the approvers', () => {
   assert.match(warningsFor('Approvers').join(), /^no policy rule names group Approvers.*did you mean approvers\?$/);

@@ -1,4 +1,4 @@
-import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isGroupName } from '@xylem/base';
+import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isGroupName, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
@@ -10,7 +10,7 @@ import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
-import { describeEffect, describeUserChange } from './user-change.ts';
+import { describeEffect, describeUserChange, summarizeUserChange } from './user-change.ts';
 import { applyUserEdit, checkMayHavePassword, editEmail } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
@@ -25,6 +25,7 @@ import { Collection } from '../../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../../store/transaction.ts';
 import type { ChangeEntry } from '../../store/transaction.ts';
 import { describeKeyChange } from './publication-keys.ts';
+import { listUserAccessChanges } from '../../access/policy/change-summary.ts';
 import { findHostConflict } from '../../access/policy/host-names.ts';
 import type { HostNameDeps } from '../../access/policy/host-names.ts';
 
@@ -41,6 +42,8 @@ export interface UserStoreDeps extends HostNameDeps {
   readonly checkExternalUser?: (login: ExternalLogin) => Promise<void>;
   /** Rejects if a new user of this name would inherit from an earlier one. `xylem apply` checks its whole plan instead. */
   readonly checkNewName?: (name: string) => Promise<void>;
+  /** Set by `xylem apply`, which logs the effect of its whole plan on access. */
+  readonly isPartOfPlan?: boolean;
 }
 
 export interface UserUpdate extends DisablingUpdate {
@@ -139,8 +142,10 @@ export class UserStore {
     checkUserName(name);
     const added = edit.sshKeys.add.length === 0 ? [] : await this.checkedSshKeys(name, edit.sshKeys.add);
     const password = await this.#hash(name, edit.password);
-    return this.change(name, ({ record }) => {
-      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
+    return this.change(name, ({ record, state }) => {
+      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, suggest('see-users'));
+      if ((edit.expectedId ?? state?.id) !== state?.id)
+        throw new RegistryRequestError('conflict', `user ${name} was removed, and another user has the name now`);
       if (password !== undefined) checkMayHavePassword(record);
       const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
       if (lists.sshKeys.length > MAX_SSH_KEYS)
@@ -208,7 +213,8 @@ export class UserStore {
       if (read.record === undefined) return false;
       if (getServiceAccountId(read.record) !== undefined) await this.#deps.releaseServiceAccount?.(name, actor);
       const plan = read.plan(undefined, { reason: REMOVAL_REASON });
-      const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
+      const summary = this.#listAccessChanges(read.record, undefined);
+      const entry = { kind: 'user.removed', actor, subject: `user/${name}`, summary } as const;
       return (await commitAudited(this.#deps, plan, entry)) || undefined;
     });
   }
@@ -377,12 +383,18 @@ export class UserStore {
       const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
       const entry = given && {
         change: describeUserChange(record),
+        ...summarizeUserChange(read.record, record, given, this.#listAccessChanges(read.record, record)),
         ...given,
         details: { ...given.details, ...withdrawals },
       };
       const plan = mergeTransactions(read.plan(record, revocation), { compares: [], steps });
       return (await commitAudited(this.#deps, plan, entry)) ? record : undefined;
     });
+  }
+
+  #listAccessChanges(before: UserRecord | undefined, after: UserRecord | undefined): readonly string[] {
+    const { store, now, isPartOfPlan } = this.#deps;
+    return isPartOfPlan === true ? [] : listUserAccessChanges(store.mirror, [before, after], now());
   }
 }
 

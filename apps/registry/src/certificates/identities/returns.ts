@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { suggest } from '@xylem/base';
 import { formatNewestKeyReason } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
@@ -169,7 +170,7 @@ export class ReturnQueue {
     await retryOnConflict(async () => {
       const read = await this.#deps.store.read(identityKey(name), decodeIdentity);
       if (read.record === undefined || read.record.revoked !== undefined)
-        throw notFoundError('invalid', 'the machine has not joined, or was removed', 'see: xylem machines ls');
+        throw notFoundError('invalid', 'the machine has not joined, or was removed', suggest('see-machines'));
       const plan = planWrite(read, markUnattended(read.record, unattendedReturn));
       const entry = { kind: 'machine.changed', actor, subject: name, details: { unattendedReturn } } as const;
       return (await commitAudited(this.#deps, plan, entry)) || undefined;

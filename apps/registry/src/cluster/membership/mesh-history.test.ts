@@ -6,7 +6,8 @@ import { MeshHistory } from './mesh-history.ts';
 /** Records a step such as `3 claimed p1 berlin/a1`, which starts with its time in seconds. */
 function record(history: MeshHistory, step: string): void {
   const [seconds, kind, proxy, leaf, agent] = step.split(/[ /]/);
-  history.record([{ kind, proxy, ...(leaf && { leaf, agent }) } as ViewTransition], Number(seconds) * 1_000);
+  const moment = { timeMs: Number(seconds) * 1_000, revision: Number(seconds) };
+  history.record([{ kind, proxy, ...(leaf && { leaf, agent }) } as ViewTransition], moment);
 }
 
 function summarize(history: MeshHistory, seconds = 100_000): string[] {
@@ -79,4 +80,24 @@ test('10,000 machines are one entry, and their changes do not push out those of 
   assert.equal(entries.length, 51);
   const { kind, machines, machineCount } = entries.at(-1) ?? assert.fail();
   assert.deepEqual([kind, machines, machineCount], ['joined', ['s0/a', 's1/a', 's2/a'], 10_000]);
+});
+
+test('takes from the stored list only what precedes its own first change, whatever the clock says', () => {
+  const [older, restarted] = [new MeshHistory(), new MeshHistory()];
+  for (const step of ['10 joined p1', '20 joined p2']) record(older, step);
+  const list = () => restarted.list(0, older.list(0)).map(({ proxies, timeMs }) => `${proxies.join()} ${timeMs}`);
+  assert.deepEqual(list(), ['p2 20000', 'p1 10000']);
+  restarted.record([{ kind: 'joined', proxy: 'p2' } as ViewTransition], { timeMs: 5, revision: 20 });
+  assert.deepEqual(list(), ['p2 5', 'p1 10000']);
+});
+
+test('the limits apply to stored and new entries together', () => {
+  const [older, restarted] = [new MeshHistory(), new MeshHistory()];
+  record(older, '0 joined p0');
+  for (let step = 1; step <= 40; step += 1) {
+    record(older, `${100 * step} claimed p1 s/a`);
+    record(restarted, `${10_000 + 100 * step} claimed p1 s/a`);
+  }
+  const entries = restarted.list(1e9, older.list(1e9));
+  assert.deepEqual([entries.length, entries.at(-2)?.revision, entries.at(-1)?.kind], [51, 3_100, 'joined']);
 });

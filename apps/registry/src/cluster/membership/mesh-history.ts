@@ -10,58 +10,79 @@ const HANDOVER_MS = 5_000;
 const GROUP_MS = 10_000;
 /** For this long after a root proxy joins or leaves, its entry counts the claims that follow from that. */
 const AFTERMATH_MS = 60_000;
+const CLAIM_KINDS = new Set(['claimed', 'released', 'taken-over']);
 
-interface Claim {
+/** When a change was seen. Unlike the time, the store's revision is the same at every replica. */
+interface Moment {
+  readonly timeMs: number;
+  readonly revision: number;
+}
+
+interface Claim extends Moment {
   readonly proxy: string;
   readonly machine: string;
-  readonly timeMs: number;
+}
+
+export interface MeshEntry extends access.MeshChange {
+  revision: number;
 }
 
 /** An entry that still accepts claims. */
 interface Group {
-  readonly entry: access.MeshChange;
+  readonly entry: MeshEntry;
   untilMs: number;
   readonly proxiesByMachine: Map<string, string[]>;
   readonly proxies: Set<string>;
 }
 
-/** Summarizes the latest changes of root proxies and claims, in memory. Every replica sees all of them in the store. */
+/** Summarizes the latest changes of root proxies and claims. Every replica sees all of them in the store. */
 export class MeshHistory {
-  readonly #proxyEntries: access.MeshChange[] = [];
-  readonly #claimEntries: access.MeshChange[] = [];
+  readonly #proxyEntries: MeshEntry[] = [];
+  readonly #claimEntries: MeshEntry[] = [];
   readonly #groupsByProxy = new Map<string, Group>();
   readonly #groupsByKind = new Map<string, Group>();
   /** The claims that wait for their next holder, by leaf cluster and root proxy, oldest first. */
   readonly #released = new Map<string, Claim>();
+  #firstRevision = Infinity;
 
-  record(transitions: readonly ViewTransition[], nowMs: number): void {
-    this.#settle(nowMs);
+  record(transitions: readonly ViewTransition[], moment: Moment): void {
+    this.#firstRevision = Math.min(this.#firstRevision, moment.revision);
+    this.#settle(moment.timeMs);
     for (const transition of transitions) {
       const { kind, proxy } = transition;
       if (!('leaf' in transition)) {
-        this.#proxyChanged(kind, proxy, nowMs);
+        this.#proxyChanged(kind, proxy, moment);
         continue;
       }
       const key = `${transition.leaf}/${proxy}`;
-      const claim = { proxy, machine: `${transition.leaf}/${transition.agent}`, timeMs: nowMs };
+      const claim = { proxy, machine: `${transition.leaf}/${transition.agent}`, ...moment };
       if (kind === 'claimed') this.#claimed(key, claim);
       else this.#release(key, claim);
     }
   }
 
-  /** Returns the entries, newest first. */
-  list(nowMs: number): access.MeshChange[] {
+  /**
+   * Returns the entries, newest first.
+   *
+   * @param stored The result of any replica's `list`. It supplies the changes that precede the first one seen here.
+   */
+  list(nowMs: number, stored: readonly MeshEntry[] = []): MeshEntry[] {
     this.#settle(nowMs);
-    return [...this.#proxyEntries, ...this.#claimEntries].reverse().sort((a, b) => Number(b.timeMs - a.timeMs));
+    const own = [...this.#proxyEntries, ...this.#claimEntries]
+      .reverse()
+      .sort((a, b) => b.revision - a.revision || Number(b.timeMs - a.timeMs));
+    const all = [...own, ...stored.filter(({ revision }) => revision < this.#firstRevision)];
+    const counts = { claims: 0, proxies: 0 };
+    return all.filter(({ kind }) => ++counts[CLAIM_KINDS.has(kind) ? 'claims' : 'proxies'] <= MAX_ENTRIES);
   }
 
-  #proxyChanged(kind: string, proxy: string, nowMs: number): void {
+  #proxyChanged(kind: string, proxy: string, moment: Moment): void {
     const earlier = this.#groupsByProxy.get(proxy);
     const isDrained =
       kind === 'left' && earlier?.entry.kind === 'draining' && this.#proxyEntries.includes(earlier.entry);
-    const group = isDrained ? earlier : openGroup(this.#proxyEntries, kind, nowMs);
-    Object.assign(group.entry, { kind, timeMs: BigInt(nowMs) });
-    group.untilMs = kind === 'draining' ? Infinity : nowMs + AFTERMATH_MS;
+    const group = isDrained ? earlier : openGroup(this.#proxyEntries, kind, moment);
+    Object.assign(group.entry, { kind, timeMs: BigInt(moment.timeMs), revision: moment.revision });
+    group.untilMs = kind === 'draining' ? Infinity : moment.timeMs + AFTERMATH_MS;
     addProxy(group, proxy);
     this.#groupsByProxy.set(proxy, group);
     if (kind === 'joined') return;
@@ -93,7 +114,7 @@ export class MeshHistory {
     // A takeover that reverses one in the open entry must be listed after it.
     const isOpen = open !== undefined && claim.timeMs < open.untilMs && !open.proxiesByMachine.has(replaced);
     if (isOpen && addClaim(open, claim)) return;
-    const group = openGroup(this.#claimEntries, kind, claim.timeMs);
+    const group = openGroup(this.#claimEntries, kind, claim);
     group.entry.replaced = replaced;
     addClaim(group, claim);
     this.#groupsByKind.set(kind, group);
@@ -109,10 +130,11 @@ export class MeshHistory {
   }
 }
 
-function openGroup(entries: access.MeshChange[], kind: string, nowMs: number): Group {
+function openGroup(entries: MeshEntry[], kind: string, { timeMs, revision }: Moment): Group {
   const entry = {
     kind,
-    timeMs: BigInt(nowMs),
+    timeMs: BigInt(timeMs),
+    revision,
     proxies: [],
     proxyCount: 0,
     machines: [],
@@ -120,7 +142,7 @@ function openGroup(entries: access.MeshChange[], kind: string, nowMs: number): G
     replaced: '',
   };
   if (entries.push(entry) > MAX_ENTRIES) entries.shift();
-  return { entry, untilMs: nowMs + GROUP_MS, proxiesByMachine: new Map(), proxies: new Set() };
+  return { entry, untilMs: timeMs + GROUP_MS, proxiesByMachine: new Map(), proxies: new Set() };
 }
 
 /** Returns false if the group has this claim already. The claim has changed in between, so it needs a later entry. */

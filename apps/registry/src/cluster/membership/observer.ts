@@ -83,7 +83,7 @@ export class ReplicaObserver {
         return log.info(EVENT.claimReleased, { ...report });
       case 'viewChanged':
         if (this.#telemetry.tracing.isEnabled) this.#traceChanges(report);
-        return this.history.record(report.transitions, Date.now());
+        return this.history.record(report.transitions, { timeMs: Date.now(), revision: Number(report.revision) });
       case 'storeAnswers':
         return log.info(EVENT.storeRecovered, { revision: Number(report.revision) });
       case 'storeFailing':

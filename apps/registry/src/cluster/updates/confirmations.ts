@@ -8,7 +8,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
-import { parseJson } from '@xylem/base';
+import { parseJson, REMEDY_COMMANDS, explain, formatExplanation, suggest } from '@xylem/base';
+import type { Remedy } from '@xylem/base';
 import type { RegistryRunner } from '@xylem/discovery';
 import { AUTHORITY_PREFIX, decodeIdentity, decodeRevocation, identityKey, revocationKey } from '@xylem/pki';
 import { METRIC } from '@xylem/service';
@@ -139,13 +140,17 @@ export class ChangeConfirmations {
     const unconfirmed = await this.#collect(Math.min(maxMs, CONFIRMATION_DEADLINE_MS));
     if (unconfirmed.length === 0) return undefined;
     const lost = unconfirmed.filter(({ cause }) => cause === 'lost').map(({ proxy }) => `proxy/${proxy}`);
-    const gone = `; if ${lost.length > 1 ? 'they are' : 'it is'} gone for good, copy the audit files and recordings, and run`;
+    const gone = `if ${lost.length > 1 ? 'they are' : 'it is'} gone for good, copy the audit files and recordings, and`;
+    const commands = lost.map((identity) => `${REMEDY_COMMANDS['revoke-certificate']} ${identity}`).join('; ');
     const remedy =
       lost.length === 0
-        ? '; xylem doctor names each one until it enforces the change'
-        : `${gone}: ${lost.map((identity) => `xylem identities revoke ${identity}`).join('; ')}`;
-    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}${remedy}`;
-    return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
+        ? 'xylem doctor names each one until it enforces the change'
+        : suggest('revoke-certificate', lost[0], gone, `${gone} run: ${commands}`);
+    const explanation = explain(
+      `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}`,
+      remedy,
+    );
+    return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning: formatExplanation(explanation), explanation };
   }
 
   /** Records that a second process has asked to register under the name of a live root proxy. */
@@ -156,25 +161,32 @@ export class ChangeConfirmations {
   /** Describes the root proxies that did not confirm a change in time, or that are lost or cloned. */
   listWarnings(): access.HealthProblem[] {
     const overdue = this.#listOverdue();
-    const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): string => {
+    const remedy = (proxy: string, cause: UnconfirmedProxy['cause']): Remedy | string => {
       if (cause === 'revoked') return 'reconnect it or switch it off';
       // A root proxy that is still a member holds a lease, so it is running.
       if (cause !== 'lost') return 'it is still registered, so check its load and the latency of the store';
       return this.#seemsGone(proxy)
-        ? `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`
+        ? suggest('revoke-certificate', `proxy/${proxy}`, 'restart or reconnect it, or if it is gone for good,')
         : 'check that it is running, and the latency of the store';
+    };
+    const report = (cause: string, next: Remedy | string): Pick<access.HealthProblem, 'detail' | 'explanation'> => {
+      const explanation = explain(cause, next);
+      return { detail: formatExplanation(explanation), explanation };
     };
     const lost = this.listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
     return [
       ...overdue.map(({ proxy, cause }) => ({
         component: 'confirmation',
         subject: proxy,
-        detail: `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ${remedy(proxy, cause)}`,
+        ...report(
+          `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn`,
+          remedy(proxy, cause),
+        ),
       })),
       ...lost.map((proxy) => ({
         component: 'membership',
         subject: proxy,
-        detail: `root proxy ${proxy} ${CAUSES.lost}; ${remedy(proxy, 'lost')}`,
+        ...report(`root proxy ${proxy} ${CAUSES.lost}`, remedy(proxy, 'lost')),
       })),
       ...[...this.#clones].map(([proxy, { address }]) => ({
         component: 'membership',

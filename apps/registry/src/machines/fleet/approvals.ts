@@ -1,3 +1,4 @@
+import { suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { decodeIdentity, identityKey } from '@xylem/pki';
@@ -31,7 +32,7 @@ export async function decideFleetDevice(
     throw notFoundError(
       'invalid',
       `device ${JSON.stringify(id.slice(0, 64))} not found`,
-      'see: xylem machines ls --pending',
+      suggest('see-machines', '--pending'),
     );
   const { leaf, agent, state, token: hash } = read.record;
   if (decision === 'remove' && state !== 'joined') {
@@ -51,7 +52,7 @@ export async function decideFleetDevice(
     throw new RegistryRequestError(
       'conflict',
       `device ${id} has already joined site ${leaf}`,
-      'to remove it, see: xylem machines rm --help',
+      suggest('remove-machine', '--help', 'to remove it,', 'to remove it, see: xylem machines rm --help'),
     );
   const { record: token } = await store.read(fleetTokenKey(hash), decodeFleetToken);
   if (token === undefined || token.expiresAtMs <= Date.now())

@@ -110,6 +110,18 @@ test("an agent's version is written only when it changes, and outlasts reports t
   assert.deepEqual([shownToUsers.version, shownToUsers.installation], ['0.8.0', undefined]);
 });
 
+test('addresses and failed checks go only to a root proxy that asks for them', async () => {
+  const failedAppChecks = { checks: [{ node: 'wiki', port: 80, outcome: 'refused' }] };
+  const addresses = { hosts: [], machineAddresses: ['10-0-0-5'], failedAppChecks };
+  const plain = entry('a', 'a1');
+  const mirror = await load([
+    identity('a', 'a1'),
+    { ...plain, value: JSON.stringify({ ...JSON.parse(plain.value), addresses }) },
+  ]);
+  assert.deepEqual(readAgentPage(mirror, { includesAddresses: true }).agents[0].storedAddresses, addresses);
+  assert.equal(readAgentPage(mirror, {}).agents[0].storedAddresses, undefined);
+});
+
 test('agents below the support window are found, also in entries without a version', async () => {
   const stored = {
     old: { software: { version: '0.6.0', ...INSTALLATION } },

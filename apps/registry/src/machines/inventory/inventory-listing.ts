@@ -20,7 +20,7 @@ type AgentPage = Pick<wire.DescribeResponse, 'agents'> & { readonly page: wire.I
 /** Returns one page of agents, in key order. See DescribeRequest. */
 export function readAgentPage(
   mirror: StoreMirror,
-  { leaf = '', changedAfter = 0n, pageSize = 0, pageToken = '' }: wire.DescribeRequest,
+  { leaf = '', changedAfter = 0n, pageSize = 0, pageToken = '', includesAddresses = false }: wire.DescribeRequest,
 ): AgentPage {
   const scope = leaf === '' ? 'leaf/' : `leaf/${leaf}/`;
   const limit = Math.min(pageSize || Infinity, MAX_PAGE_SIZE);
@@ -44,7 +44,7 @@ export function readAgentPage(
     if (identity === undefined || identity.revoked !== undefined) revoked.push(name);
     else {
       const entry = mirror.get(inventoryKey(name));
-      agents.push(describeToRootProxy(identity, entry));
+      agents.push(describeToRootProxy(identity, entry, includesAddresses));
       characters += entry?.length ?? 0;
     }
   }

@@ -201,12 +201,15 @@ export function listFailedAppChecks(
 }
 
 /** Describes an agent as if it were offline, because root proxies know which agents are connected. */
-export function describeToRootProxy(identity: IdentityRecord, entryText: string | undefined): access.KnownAgent {
+export function describeToRootProxy(
+  identity: IdentityRecord,
+  entryText: string | undefined,
+  includesAddresses: boolean,
+): access.KnownAgent {
   const entry = entryText === undefined ? undefined : decodeInventoryEntry(entryText);
   if (entry === undefined) return neverAttached(identity);
   const validity = { notBeforeMs: BigInt(identity.issuedAtMs), notAfterMs: BigInt(identity.notAfterMs) };
-  const { addresses } = entry;
-  const stored = addresses && { storedAddresses: { ...addresses, failedAppChecks: undefined } };
+  const stored = includesAddresses && entry.addresses && { storedAddresses: entry.addresses };
   const agent = { ...toKnownAgent(entry, identity.issuedAtMs), ...validity, ...stored };
   // Give an expired agent a `detail`. If `detail` is empty, a root proxy assumes that the agent was connected until
   // that root proxy started.

@@ -18,7 +18,7 @@ import {
   computeRootPin,
 } from '@xylem/pki';
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/pki';
-import { isName, isProxyName } from '@xylem/base';
+import { isName, isProxyName, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { reachableHost } from '@xylem/service';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -176,7 +176,7 @@ export class JoinTokenStore {
       throw new RegistryRequestError(
         'invalid',
         'invalid token fingerprint: expected 8 hex digits',
-        'see: xylem tokens ls',
+        suggest('see-tokens'),
       );
     }
     return retryOnConflict(async () => {
@@ -219,7 +219,7 @@ function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn, 
   const invalid = (detail: string, remedy: string): RegistryRequestError =>
     new RegistryRequestError('invalid', detail, remedy);
   const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
-  if (role === 'agent' && !isName(leaf)) throw invalid('an agent join token requires a valid site name', names);
+  if (role === 'agent' && leaf === '') throw invalid('an agent join token requires a valid site name', names);
   if (leaf !== '' && !isName(leaf)) throw invalid('invalid site name', names);
   if (role !== 'agent' && unattendedReturn === true)
     throw invalid('only agents can return unattended', 'omit --unattended-return');

@@ -4,7 +4,7 @@ import { LabelError, changeSiteLabels, emptySiteLabels, getLabel } from '@xylem/
 import type { Labels } from '@xylem/policy/labels';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
-import { quoteShellWord } from '@xylem/base';
+import { quoteShellWord, suggest } from '@xylem/base';
 import {
   decodeLabelRecord,
   decodeLabelRemovals,
@@ -23,7 +23,7 @@ export function rejectInvalidLabels<Result>(read: () => Result): Result {
     return read();
   } catch (error) {
     throw error instanceof LabelError
-      ? new RegistryRequestError('invalid', error.message, '', { cause: error })
+      ? new RegistryRequestError('invalid', error.explanation.cause, error.explanation.remedies[0], { cause: error })
       : error;
   }
 }
@@ -60,10 +60,12 @@ export async function checkTokenLabels(store: RegistryStore, leaf: string, label
   for (const [key, value] of Object.entries(labels)) {
     const current = getLabel(record.labels, key) ?? value;
     if (current === value) continue;
+    const lead = 'all machines of a site share its labels, so use another site, or';
+    const args = `${leaf} ${quoteShellWord(`${key}=${value}`)} --dry-run`;
     throw new RegistryRequestError(
       'invalid',
       `site ${leaf} already has the label ${key}=${current}, and joining cannot overwrite an existing label`,
-      `all machines of a site share its labels, so use another site, or see what a change would do: xylem machines label ${leaf} ${quoteShellWord(`${key}=${value}`)} --dry-run`,
+      suggest('label-machine', args, lead, `${lead} see what a change would do: xylem machines label ${args}`),
     );
   }
   rejectInvalidLabels(() => changeSiteLabels(record, { node: '', set: labels, remove: [] }));

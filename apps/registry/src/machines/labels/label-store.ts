@@ -1,10 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { isName, quote } from '@xylem/base';
+import { isName, quote, suggest } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { NO_LABELS, changeSiteLabels, emptySiteLabels, formatLabels } from '@xylem/policy/labels';
 import type { LabelChange, SiteLabels } from '@xylem/policy/labels';
 import type { TransactionPlan } from '@xylem/pki';
+import { summarizeLabelChange } from '../../access/policy/change-summary.ts';
 import { rejectInvalidLabels } from '../joining/token-labels.ts';
 import {
   decodeLabelRecord,
@@ -25,9 +26,12 @@ export interface LabelUpdateResult {
 /** Changes trusted labels. Every method rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class LabelStore {
   readonly #deps: { readonly store: RegistryStore; readonly audit: AuditLog };
+  readonly #isPartOfPlan: boolean;
 
-  constructor(store: RegistryStore, audit: AuditLog) {
+  /** @param options.isPartOfPlan Set by `xylem apply`, which logs the effect of its whole plan on access. */
+  constructor(store: RegistryStore, audit: AuditLog, { isPartOfPlan = false } = {}) {
     this.#deps = { store, audit };
+    this.#isPartOfPlan = isPartOfPlan;
   }
 
   /** Sets and removes labels of a leaf cluster or of one node. */
@@ -37,7 +41,7 @@ export class LabelStore {
       throw new RegistryRequestError(
         'invalid',
         `invalid site or node name ${quote(isName(leaf) ? node : leaf)}`,
-        'see: xylem machines ls',
+        suggest('see-machines'),
       );
     const list = ({ labels, nodes }: SiteLabels): string[] =>
       formatLabels(node === '' ? labels : (nodes.get(node) ?? NO_LABELS));
@@ -49,7 +53,17 @@ export class LabelStore {
       const subject = node === '' ? leaf : `${node}.${leaf}`;
       const [set, removed] = [formatLabels(change.set).join(','), change.remove.join(',')];
       const details = { before: list(before).join(','), after: list(site).join(','), set, removed };
-      const entry = { kind: 'labels.changed', actor, subject, details, change: { labels: list(site) } } as const;
+      const summary = this.#isPartOfPlan
+        ? {}
+        : summarizeLabelChange(this.#deps.store.mirror, [before, site], Date.now());
+      const entry = {
+        kind: 'labels.changed',
+        actor,
+        subject,
+        details,
+        change: { labels: list(site) },
+        ...summary,
+      } as const;
       const plan = mergeTransactions(planLabelWrite(read, site), await this.#planRemovals(before, site));
       return (await commitAudited(this.#deps, plan, entry)) ? { site, isChanged: true } : undefined;
     });

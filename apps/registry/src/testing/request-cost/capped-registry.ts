@@ -9,8 +9,6 @@ import type { TestContext } from 'node:test';
 import { createTempDir } from '../world.ts';
 
 export const MEMORY_CAP_MB = 512;
-/** Collects garbage on request, so that a request cannot hide its cost in memory that an earlier one left behind. */
-const COLLECTOR = `process.on('message', () => { gc({ type: 'major', flavor: 'last-resort' }); process.send('done'); });`;
 const MS_PER_TICK = 10;
 
 export interface Cost {
@@ -37,7 +35,7 @@ export async function startCappedRegistry(t: TestContext): Promise<CappedRegistr
     `--max-old-space-size=${MEMORY_CAP_MB / 2}`,
     '--max-semi-space-size=1',
     '--expose-gc',
-    `--import=data:text/javascript,${COLLECTOR}`,
+    `--import=${import.meta.resolve('./preload.ts')}`,
   ];
   const listeners = ['listen', 'enrol-listen', 'ops-listen'].map((name) => `--${name}=127.0.0.1:0`);
   const store = ['--store-kind=embedded', `--store-data-dir=${dataDir}`, `--data-dir=${dataDir}`];
