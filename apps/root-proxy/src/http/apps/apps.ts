@@ -246,7 +246,7 @@ export class WebAppProxy {
       const hasSignIn = this.#deps.authorizer.served.apps.has(request.host);
       if (hasSignIn && request.path === APP_SIGN_IN_PATH) return await redeemSignInPass(request, this.#deps);
       if (hasSignIn && request.path === APP_LEAVE_PATH) return await serveLeave(request, this.#deps);
-      if (request.publications[0]?.keys !== undefined && isShareLink(request)) {
+      if ((hasSignIn || request.publications[0]?.keys !== undefined) && isShareLink(request)) {
         const home = hasSignIn ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
         return await this.#keys.serveShareLink(request, home, hasSignIn && (await this.#isMember(request)));
       }
@@ -459,7 +459,13 @@ export class WebAppProxy {
       this.#deps.onFailure({ app, to: formatTarget(request.app), user, source, status, cause, detail });
     }
     const reply = { ...failure, headers: addCorsHeaders(failure.headers, request) };
-    const home = request.authMethod === 'sign-in' ? formatOrigin(request.scheme, this.#deps.browsers.page) : '';
-    exchange.fail(explainToBrowser(exchange, reply, { name: request.app.title ?? request.host, home }));
+    const { authMethod, host, path } = request;
+    const origin = formatOrigin(request.scheme, this.#deps.browsers.page);
+    const maySignIn = authMethod === 'key' && origin !== '' && this.#deps.authorizer.served.apps.has(host);
+    const signIn = maySignIn
+      ? `${origin}/open/${host}#${encodeURIComponent(exchange.method === 'GET' ? path : '/')}`
+      : undefined;
+    const home = authMethod === 'sign-in' ? origin : '';
+    exchange.fail(explainToBrowser(exchange, reply, { name: request.app.title ?? host, home, signIn }));
   }
 }

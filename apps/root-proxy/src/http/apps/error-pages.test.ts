@@ -25,6 +25,22 @@ test('a browser gets a page with the same status and headers, in which text stay
   }
 });
 
+test('a guest is offered the sign-in only where it can help', () => {
+  const signIn = 'https://home.example/open/photos.example#%2F';
+  for (const [status, context, isOffered] of [
+    [401, { signIn }, true],
+    [403, { signIn }, true],
+    [502, { signIn }, false],
+    [403, {}, false],
+  ] as const) {
+    const { text } = explainToBrowser({ method: 'GET', headers: BROWSER }, fail(status, 'x'), {
+      ...CONTEXT,
+      ...context,
+    });
+    assert.equal(text.includes(`href="${signIn}"`), isOffered, String(status));
+  }
+});
+
 test('programs, scripts and redirects keep the plain text', () => {
   for (const [status, headers] of [
     [502, {}],

@@ -11,6 +11,8 @@ interface PageContext {
   readonly name: string;
   /** The origin of the web UI, or empty if the visitor has no account. */
   readonly home: string;
+  /** Where a guest whose key is refused can sign in instead, if the host has a sign-in. */
+  readonly signIn?: string | undefined;
 }
 
 const TRY_LATER = 'Try again in a few minutes. If the problem stays, tell the person who runs it.';
@@ -37,7 +39,7 @@ function describeFailure({ status, cause }: Failure, name: string): readonly [he
 export function explainToBrowser(request: Request, failure: Failure, context?: PageContext): ErrorReply {
   const { status, text, headers } = failure;
   if (status < 400 || !showsPage(request)) return failure;
-  const { name, home } = context ?? { name: 'This app', home: '' };
+  const { name, home, signIn } = context ?? { name: 'This app', home: '' };
   const [title, advice] = describeFailure(failure, name);
   // A link would turn a form into a GET, and the web UI cannot be shown in a frame.
   const links = [
@@ -45,6 +47,9 @@ export function explainToBrowser(request: Request, failure: Failure, context?: P
       ? '<a href="">Try again</a>'
       : '',
     home === '' ? '' : `<a href="${escapeHtml(home)}/apps" target="_top">Your apps</a>`,
+    signIn === undefined || status >= 500
+      ? ''
+      : `<a href="${escapeHtml(signIn)}" target="_top">Sign in with an account</a>`,
   ];
   const details = advice && text && `<details><summary>Details</summary>${escapeHtml(text)}</details>`;
   const html = `<h1>${escapeHtml(title)}</h1><p>${escapeHtml(advice ?? text)}</p><nav>${links.join('')}</nav>`;

@@ -43,6 +43,11 @@ test('a key opens its path and the paths below it, and no other', () => {
     ['hooks', '/hooks/a', 'hooks'],
     ['hooks', '/hooks?next=/../a', 'hooks'],
     ['hooks', '/hooksx', 403],
+    ['hooks', '/hooks/a', 'hooks', { Destination: `https://${HOST}:7200/hooks/b%20c` }],
+    ['hooks', '/hooks/a', 'hooks', { destination: '/hooks/b' }],
+    ['hooks', '/hooks/a', 403, { Destination: `https://${HOST}/admin` }],
+    ['hooks', '/hooks/a', 403, { destination: '/hooks/../admin' }],
+    ['all', '/hooks/a', 'all', { destination: '/admin' }],
     ['hooks', '/a/hooks/', 403],
     ['hooks', '/', 403],
     ['hooks', '/hooks/../admin', 400],
@@ -130,14 +135,14 @@ test('wrong keys are limited by address and audited up to a limit, while valid k
   assert.deepEqual(causes, ['expired key', ...Array(19).fill('unknown key')]);
 });
 
-test('an invalid cookie is deleted only if the visitor could sign in instead', () => {
-  for (const [at, headers, isDeleted] of [
-    [`${HOST}/alice`, { ...cookie('old'), ...NAVIGATION }, true],
-    [`${HOST}/alice`, cookie('old'), false],
-    [`${HOST}/alice`, { ...cookie('all'), ...header('old'), ...NAVIGATION }, false],
-    [HOST, { ...cookie('old'), ...NAVIGATION }, false],
-  ])
-    assert.equal('Set-Cookie' in attempt(headers, { at }).headers, isDeleted, JSON.stringify([at, headers]));
+test('a guest keeps the cookie of a link that is refused, so that every reload says why', () => {
+  for (const [name, status] of [
+    ['old', 401],
+    ['hooks', 403],
+  ]) {
+    const refusal = attempt({ ...cookie(name), ...NAVIGATION }, { at: `${HOST}/alice`, path: '/admin' });
+    assert.deepEqual([refusal.status, 'Set-Cookie' in refusal.headers], [status, false]);
+  }
 });
 
 test('an app that also has a sign-in checks a key only if the request presents one', () => {
@@ -149,7 +154,7 @@ test('an app that also has a sign-in checks a key only if the request presents o
     [{ ...header('all'), 'xylem-authorization': 'Bearer token' }, '/', false],
     [cookie('hooks'), '/admin', true],
     [{ ...cookie('hooks'), ...NAVIGATION }, '/hooks?a=b', true],
-    [{ ...cookie('hooks'), ...NAVIGATION }, '/hooksx', false],
+    [{ ...cookie('hooks'), ...NAVIGATION }, '/hooksx', true],
     [{ ...cookie('all'), ...NAVIGATION }, '/admin', true],
   ])
     assert.equal(presentsKey(request(headers, { path })), expected, JSON.stringify([headers, path]));

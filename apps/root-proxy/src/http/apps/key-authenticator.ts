@@ -6,7 +6,7 @@ import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { addressLimitKey } from '@xylem/service';
 import type { registry } from '@xylem/wire/registry';
-import { formatExpiredCookie, formatSessionCookie } from '../../auth/cookies.ts';
+import { formatSessionCookie } from '../../auth/cookies.ts';
 import {
   acceptsCertificates,
   findCertificateKey,
@@ -15,14 +15,16 @@ import {
   readAuthorizationKey,
 } from '../../published/keys.ts';
 import { explainCrossSiteRefusal, isForbiddenCrossOrigin } from './cors.ts';
-import { isFromProgram, isNavigation, isOwnForm } from './fetch-metadata.ts';
+import { isFromProgram, isOwnForm } from './fetch-metadata.ts';
 import { createShareLinkPage, sendPage } from './pages.ts';
 import type { AppRequest } from './types.ts';
 import { readAppCookie } from './form-posts.ts';
-import { foldHeaderName } from '@xylem/http-proxy';
+import { foldHeaderName, headerValues } from '@xylem/http-proxy';
 
 const WRONG_KEYS = { perSecond: 0.2, burst: 20 };
 const MAX_TRACKED = 10_000;
+/** How long a link's cookie outlasts its key, so that the guest is told that the link has expired. */
+const EXPIRED_COOKIE_MS = 30 * 86_400_000;
 const INVALID =
   'This key or link is wrong, has expired or was revoked. Ask the person who gave it to you for a new one.';
 const MISSING =
@@ -67,16 +69,10 @@ export function isShareLink({ path }: AppRequest): boolean {
  * Reports whether a request for an app is to be authenticated by a key. Returns false if the request has an access
  * token.
  */
-export function presentsKey(request: Pick<AppRequest, 'app' | 'exchange' | 'path' | 'publications'>): boolean {
+export function presentsKey(request: Pick<AppRequest, 'app' | 'exchange' | 'path'>): boolean {
   const { headers } = request.exchange;
   if (headers['xylem-authorization'] !== undefined) return false;
-  if (hasKeyHeader(headers)) return true;
-  const cookie = readAppCookie(request);
-  if (!cookie.startsWith(PUBLICATION_KEY_PREFIX)) return false;
-  // Opening a share link overwrites the sign-in cookie with the link's key. Ignore that key for navigations outside its
-  // path prefix, so that the user is sent to the sign-in page.
-  const [prefix = '/'] = request.publications.flatMap((published) => findKey(published, cookie)?.pathPrefix ?? []);
-  return !isNavigation(request.exchange) || isWithinPrefix(request.path.replace(/\?.*/, ''), prefix);
+  return hasKeyHeader(headers) || readAppCookie(request).startsWith(PUBLICATION_KEY_PREFIX);
 }
 
 export function isWithinPrefix(path: string, prefix: string): boolean {
@@ -102,7 +98,13 @@ function assertWithinPrefix({ path: target, exchange }: AppRequest, prefix: stri
       'This key is limited to a path, so the request must have no dot segments, encoded separators or headers that replace the path.',
     );
   if (!isWithinPrefix(path, prefix))
-    throw new HttpStatusError(403, `This key opens only ${prefix} and the paths below it.`);
+    throw new HttpStatusError(403, `This key or link opens only ${prefix} and the paths below it.`);
+  // WebDAV's COPY and MOVE write to a second path.
+  for (const url of headerValues(exchange.fields, 'destination')) {
+    const destination = url.replace(/^https?:\/\/[\w.:[\]-]+/i, '');
+    if (!isUnambiguousPath(destination) || !isWithinPrefix(destination, prefix))
+      throw new HttpStatusError(403, `With this key or link, Destination must be a plain path within ${prefix}.`);
+  }
 }
 
 export class KeyAuthenticator {
@@ -172,7 +174,7 @@ export class KeyAuthenticator {
     if (exchange.method !== 'POST') return sendPage(exchange, 200, createShareLinkPage(home));
     const secret = String(exchange.headers['xylem-key'] ?? '');
     const { expiresAtMs, pathPrefix = '/' } = this.#verify(request, [secret], 'Bearer').key;
-    const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
+    const cookie = formatSessionCookie(secret, expiresAtMs + EXPIRED_COOKIE_MS, exchange.headers, 'Lax');
     await exchange.respond(
       {
         status: 204,
@@ -229,11 +231,6 @@ export class KeyAuthenticator {
         ? { source, cause: 'unknown key' }
         : { source, cause: 'expired key', publishedKey: expired.key.name };
     this.#record(host, details);
-    // If the app also supports sign-in, delete the invalid cookie so that the next request redirects to the sign-in
-    // page.
-    const maySignIn =
-      isSharedApp(request) && secrets.includes(readAppCookie(request)) && isNavigation(request.exchange);
-    const forget = maySignIn && { 'Set-Cookie': formatExpiredCookie(request.exchange.headers) };
-    throw keyRequired(request, INVALID + adviseOnForm(request), { ...challenge, ...forget });
+    throw keyRequired(request, INVALID + adviseOnForm(request), challenge);
   }
 }

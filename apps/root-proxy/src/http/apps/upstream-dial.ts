@@ -49,7 +49,9 @@ export function dialUpstream(
     }
     open = answer.connection;
     onGranted(open.dial.grant);
-    const onDenied = (): void => void stream.destroy(new ForwardingError('tunnel-lost', 'access to the app has ended'));
+    const onDenied = (_detail: string, reason: string): void => {
+      if (reason === 'denied') stream.destroy(new ForwardingError('tunnel-lost', 'access to the app has ended'));
+    };
     carryOnPair([near, stream], open, undefined, tunnelLostError, onDenied);
     dials.setPooled(open, onEvicted);
     resolve(transport);
