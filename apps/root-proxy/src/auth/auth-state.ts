@@ -42,6 +42,7 @@ export class ProxyAuthState {
       trust,
       fetchStatement: (request, deadlineMs) => link.repeatable(RegistryService.getSession, request, deadlineMs),
       refusal: (identity, issuedAtMs) => this.revoked.refusalOf(identity, issuedAtMs),
+      isDeactivated: (identity, issuedAtMs) => this.revoked.isDeactivated(identity, issuedAtMs),
       authorizer: this.authorizer,
     });
     this.browsers = new BrowserSessions(proxy);

@@ -115,6 +115,12 @@ export class RevocationChecker {
     return record === undefined ? undefined : formatRevocationMessage(record);
   }
 
+  /** Reports whether those credentials are revoked because the user is disabled or was removed. */
+  isDeactivated(identity: string, issuedAtMs: number): boolean {
+    const record = this.#revocations.find(identity, issuedAtMs);
+    return record !== undefined && this.#deactivated.has(record);
+  }
+
   /** Returns the revocation that covers a certificate. The issue time is `notBeforeMs` plus the fixed backdating. */
   recordOf(peer: RevocationSubject): RevocationRecord | undefined {
     const {

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { isBusyResponse } from '@xylem/base';
+import { isBusyResponse, findExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import {
   DEVICE_REVIEW_PATH,
   INVITATION_PATH,
@@ -51,6 +52,8 @@ export interface SignInFailure {
   readonly status: number;
   /** Error message for the user. */
   readonly detail: string;
+  /** `detail` as fields, if the registry sent them. */
+  readonly explanation?: Explanation | undefined;
 }
 
 /** Lifetime of a sign-in link, which the user opens by hand from the terminal. */
@@ -106,7 +109,13 @@ export class WebSignIn {
   /** Completes a sign-in by answering its second-factor challenge. */
   async withSecondFactor(answer: object, address: string): Promise<SignInSuccess | SignInFailure> {
     const { status, body } = await this.secondFactor(answer, address);
-    if (status !== 200) return { kind: 'refused', status, detail: formatFactorRefusal(body) };
+    if (status !== 200)
+      return {
+        kind: 'refused',
+        status,
+        detail: formatFactorRefusal(body),
+        explanation: findExplanation(JSON.parse(body)),
+      };
     const parsed = withRecoveryCodes.safeParse(JSON.parse(body));
     if (!parsed.success) return refused('Enter a code or use a passkey.');
     return { ...signedIn(parsed.data), recoveryCodes: parsed.data.recoveryCodes };
@@ -197,7 +206,8 @@ export class WebSignIn {
       body: JSON.stringify(request),
       address,
     });
-    if (status !== 200) throw new HttpStatusError(status, formatFactorRefusal(body));
+    if (status !== 200)
+      throw new HttpStatusError(status, findExplanation(JSON.parse(body)) ?? formatFactorRefusal(body));
     return JSON.parse(body) as object;
   }
 

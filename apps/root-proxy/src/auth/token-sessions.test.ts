@@ -19,6 +19,7 @@ test("A262: a cached session admits an expired token only from its app's cookie,
     fetchStatement: async () => ({ statement: 'signed', assertion: '', validMs: HOUR_MS }),
     authorizer: { served: { apps: new Map() }, groupsOf: () => [] },
     refusal: (identity) => (removed.has(identity) ? 'the user was removed' : undefined),
+    isDeactivated: (identity) => removed.has(identity),
   });
   t.after(() => sessions.close());
   const token = signer.accessToken({ user: 'alice', domain: DOMAIN, login: 'l1' }, HOUR_MS, Date.now() - 24 * HOUR_MS);
@@ -29,7 +30,13 @@ test("A262: a cached session admits an expired token only from its app's cookie,
   for (const cookieOf of [undefined, plain, { ...plain, signInTtlMs: 23 * HOUR_MS }])
     assert.equal(await enter(cookieOf), 'refused', JSON.stringify(cookieOf));
   removed.add('user/alice');
-  assert.equal(await enter(lasting), 'refused');
+  const reasonFor = async (text, cookieOf) => (await sessions.enter(text, 'photos.example', cookieOf)).reason;
+  assert.equal(await reasonFor(token, lasting), 'deactivated');
+  // Neither an expired token nor a damaged one tells anything about the account.
+  assert.deepEqual(
+    [await reasonFor(token, plain), await reasonFor(token.slice(0, -4), lasting)],
+    [undefined, undefined],
+  );
 });
 
 test('a return to earlier groups or app settings does not find the session that was cached for them', async (t) => {

@@ -24,6 +24,7 @@ export interface TokenSessionsDeps extends VerifierOptions {
    * revoked.
    */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly isDeactivated: (identity: string, issuedAtMs: number) => boolean;
   readonly authorizer: Pick<DialAuthorizer, 'served' | 'groupsOf' | 'findExpiry'>;
 }
 
@@ -106,12 +107,15 @@ export class TokenSessions {
       return refused('token', `the access token was refused: ${verdict.detail}; log in: xylem login`);
     }
     const { user, login } = verdict.content;
-    const { refusal } = this.#deps;
+    const { refusal, isDeactivated } = this.#deps;
     const { root: tokenRoot } = verdict;
     // Also check the token's root CA: a distrusted CA stays in the trust bundle until this process renews its
     // certificate.
     const revoked = refusal(`user/${user}`, verdict.issuedAtMs) ?? (tokenRoot && refusal(tokenRoot, 0));
-    if (revoked !== undefined) return refused('token', revoked);
+    if (revoked !== undefined) {
+      const reason = isDeactivated(`user/${user}`, verdict.issuedAtMs) ? 'deactivated' : 'revoked';
+      return { ...refused('token', revoked), reason };
+    }
     try {
       const cached = await this.#statements.obtain(this.#formatKey(app, token, user, cookieOf), SESSION_IDLE_MS);
       const [session = '', assertion = '', , userId, createdAtMs, untilMs] = cached.split(' ');
@@ -141,7 +145,7 @@ export class TokenSessions {
       };
     } catch (error) {
       if (error instanceof StatusError && error.code === Status.PERMISSION_DENIED)
-        return refused('token', error.detail);
+        return { ...refused('token', error.detail), reason: 'revoked' };
       return refused('unavailable', 'cannot verify the access token because no registry is reachable; try again soon');
     }
   }

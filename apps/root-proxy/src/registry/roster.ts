@@ -1,5 +1,7 @@
 /** Finds the services that exist but are not connected to this root proxy. See the registry's `ServiceRoster`. */
 import type { MethodDefinition } from '@grpc/grpc-js';
+import { explain, suggest } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import { systemResolver } from '@xylem/net/resolve';
 import type { TlsSource } from '@xylem/pki';
@@ -25,6 +27,8 @@ export interface Absent {
   readonly connectionGaps: readonly string[];
   /** Why the peers and the bucket may not hold every audit event and recording. */
   readonly fileGaps: readonly string[];
+  /** The fields of those `fileGaps` whose remedy has an action. */
+  readonly explanations?: ReadonlyMap<string, Explanation>;
 }
 
 interface RegistryConnections {
@@ -65,11 +69,18 @@ export class ClusterRoster {
         .map((name) => `root proxy ${name} has no connection to a registry (see: xylem doctor)`);
       const stopped = stoppedProxies
         .filter((name) => isAbsent(name) && (!hasBucket || siteProxies.includes(name)))
-        .map(
-          (name) =>
-            `root proxy ${name} is stopped (if that is for good, copy its files, and run: xylem identities revoke proxy/${name})`,
-        );
-      return { registries: otherRegistries, connectionGaps: lost, fileGaps: [...lost, ...stopped] };
+        .map((name): [string, Explanation] => {
+          const cause = `root proxy ${name} is stopped`;
+          const remedy = suggest('revoke-certificate', `proxy/${name}`, 'if that is for good, copy its files, and');
+          return [`${cause} (${remedy.text})`, explain(cause, remedy)];
+        });
+      const explanations = new Map(stopped);
+      return {
+        registries: otherRegistries,
+        connectionGaps: lost,
+        fileGaps: [...lost, ...explanations.keys()],
+        explanations,
+      };
     } catch {
       const gaps = ['no registry responded with the list of services'];
       return { registries: [], connectionGaps: gaps, fileGaps: gaps };

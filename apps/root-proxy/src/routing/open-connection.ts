@@ -1,4 +1,5 @@
 import { formatTarget } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import {
   classifyResumeFailure,
   Connection,
@@ -63,6 +64,7 @@ export type RoutedDialResult = Readonly<Pick<carry.Outcome, 'earlyDataToken' | '
         readonly outcome: Exclude<DialOutcome, 'connected'>;
         readonly detail: string;
         readonly reason?: DenialReason | undefined;
+        readonly explanation?: Explanation | undefined;
         readonly via: readonly string[];
         /** Whether the request may have reached an agent whose answer is unknown. */
         readonly isInDoubt?: boolean;

@@ -1,5 +1,6 @@
 import type { DialOutcome, Lane, Share } from '@xylem/connection';
 import { isName } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import type { SpanHandle } from '@xylem/service';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -16,6 +17,8 @@ export interface AttemptResult {
   readonly detail: string;
   /** Set if the outcome is `denied`. */
   readonly reason?: DenialReason | undefined;
+  /** Set if this root proxy has denied the dial by the policy. */
+  readonly explanation?: Explanation | undefined;
 }
 
 export const CANCELLED: AttemptResult = { outcome: 'cancelled', detail: '' };

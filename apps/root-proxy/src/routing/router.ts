@@ -334,12 +334,12 @@ export class DialRouter implements ConnectionOwner {
   #rejectDial(
     request: RouterDialRequest,
     id: string,
-    { outcome, detail, reason }: AttemptResult & { readonly outcome: 'overloaded' | 'denied' },
+    { outcome, detail, reason, explanation }: AttemptResult & { readonly outcome: 'overloaded' | 'denied' },
     span: SpanHandle,
   ): DialHandle {
     endDialSpan(span, outcome, detail);
     this.#recorder.dialAnswered(request, id, outcome, detail, { kind: 'none' }, 0);
-    const answer = Promise.resolve({ outcome, detail, reason, via: [this.#self] });
+    const answer = Promise.resolve({ outcome, detail, reason, explanation, via: [this.#self] });
     return { answer, abandon: () => undefined };
   }
 
@@ -493,7 +493,7 @@ export class DialRouter implements ConnectionOwner {
   /** Records the result of an admitted dial and delivers it to the caller. Called once for every such dial. */
   #completeDial(
     pending: PendingDial,
-    { outcome, detail, reason }: AttemptResult,
+    { outcome, detail, reason, explanation }: AttemptResult,
     answer: (answer: RoutedDialResult) => void,
   ): void {
     const { id, request, port, startedAt, span, route, lane, ticket, releaseQuota: leave } = pending;
@@ -536,7 +536,7 @@ export class DialRouter implements ConnectionOwner {
     leave();
     if (outcome !== 'cancelled') {
       this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs);
-      answer({ outcome, detail, reason, via, earlyDataToken, isInDoubt: pending.isInDoubt === true });
+      answer({ outcome, detail, reason, explanation, via, earlyDataToken, isInDoubt: pending.isInDoubt === true });
     }
     this.#notifyIfIdle();
   }

@@ -1,5 +1,5 @@
 import { status } from '@grpc/grpc-js';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, explain } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { Bucket } from '@xylem/net/s3';
@@ -58,7 +58,7 @@ export class ClusterAuditSearch {
       throw new StatusError(status.INVALID_ARGUMENT, errorMessage(error));
     }
     const { peers, bucket, roster } = this.#deps;
-    const { registries, fileGaps } = await roster.listAbsent(Number(searchRequest.afterMs));
+    const { registries, fileGaps, explanations: known } = await roster.listAbsent(Number(searchRequest.afterMs));
     const sources = this.#listOwnSources(searchRequest);
     const connections = roster.openRegistries();
     /** For the gap of each registry that has stopped, the time before which its events lie. */
@@ -89,7 +89,13 @@ export class ClusterAuditSearch {
     const fromMs = Math.max(Number(page.sinceMs), Number(searchRequest.afterMs));
     const proxyGaps = page.sinceMs > 0n && fileGaps.length > 0 ? (await roster.listAbsent(fromMs)).fileGaps : fileGaps;
     const silent = [...page.silent.filter((gap) => (gapEnds.get(gap) ?? Infinity) >= fromMs), ...proxyGaps];
-    return { ...page, silent, isComplete: page.sinceMs === 0n && silent.length === 0 };
+    const explanations = silent.map((gap) => known?.get(gap) ?? explain(gap));
+    return {
+      ...page,
+      silent,
+      ...(silent.length > 0 && { gaps: { explanations } }),
+      isComplete: page.sinceMs === 0n && silent.length === 0,
+    };
   }
 
   async #reach<Channel>(

@@ -1,4 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
+import { explain, suggest } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
@@ -68,10 +69,10 @@ export class LiveConnections {
       const detail = `${describeSilentPeers(silent)}, so connection ${request.id} may still be open; try again`;
       throw new StatusError(Status.UNAVAILABLE, detail);
     }
-    const remedy = request.any ? 'see: xylem top' : "only administrators can end other users' connections";
+    const remedy = request.any ? suggest('see-connections') : "only administrators can end other users' connections";
     const { connectionGaps } = await this.#deps.roster.listAbsent(Date.now(), LIST_MS);
     const problem = [`you have no open connection with ID ${request.id}`, ...connectionGaps].join(', but ');
-    throw new StatusError(Status.NOT_FOUND, `${problem}; ${remedy}`);
+    throw new StatusError(Status.NOT_FOUND, explain(problem, remedy));
   }
 }
 

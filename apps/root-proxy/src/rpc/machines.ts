@@ -156,10 +156,11 @@ export class MachineDirectory {
 
   #allowedNodes(user: string, { leaf, nodes }: access.Machine): wire.Node[] {
     const { authorizer } = this.#deps;
-    return nodes.flatMap(({ sshPorts: _sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => {
+    return nodes.flatMap(({ sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => {
       const isDatabase = node.databaseProtocol !== undefined;
       const ports = node.ports.filter((port) => authorizer.mayList({ user, leaf, node: node.name, port, isDatabase }));
-      return ports.length === 0 ? [] : { ...node, ports };
+      const servers = sshPorts && { sshPorts: { ports: sshPorts.ports.filter((port) => ports.includes(port)) } };
+      return ports.length === 0 ? [] : { ...node, ports, ...servers };
     });
   }
 

@@ -17,6 +17,8 @@ import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
+import { createAppStateFinder } from './app-state.ts';
+import type { AppStateFinder } from './app-state.ts';
 import { truncateAgents, fitsInResponse, truncateStatuses } from './response-size.ts';
 import { now } from '@xylem/proxy/clock';
 import type { DialRouter } from '../routing/router.ts';
@@ -200,6 +202,11 @@ export class DeploymentOverview {
     const { inventory } = this.#deps.tunnelServer;
     const [proxies, { agents }] = await Promise.all([this.#all(leaf), inventory.describe(DESCRIBE_MS, leaf)]);
     return { proxies: [...proxies], absent: [...absentFrom(proxies, agents)] };
+  }
+
+  /** @param leaf The only leaf cluster whose apps will be looked up, or empty. */
+  async appStates(leaf: string): Promise<AppStateFinder> {
+    return createAppStateFinder((await this.fleet(leaf)).proxies, this.#deps.tunnelServer.inventory);
   }
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {

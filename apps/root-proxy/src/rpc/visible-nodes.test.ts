@@ -31,3 +31,18 @@ test('while the store is held, denials and lists name the rollback, except to an
     assert.match(new VisibleNodes(authorizer, user).list({ leaves: [], absent: [] }).omission ?? 'none', omission);
   }
 });
+
+test("a spare's status does not name the hidden machine that holds the claim", () => {
+  const pool = { entries: [{ proxy: 'p1', state: 'standby', why: 'the claim is held by agent hidden' }] };
+  const tunnels = [
+    { agent: 'hidden', nodes: [{ name: 'vault', ports: [22] }] },
+    { agent: 'spare', nodes: [{ name: 'web', ports: [22] }], pool },
+  ];
+  const show = (mayAudit: boolean): string => {
+    const visible = new VisibleNodes({ mayAudit: () => mayAudit, mayList: ({ node }) => node === 'web' }, 'sam');
+    return JSON.stringify(visible.status({ proxies: [{ tunnels }], absent: [] }));
+  };
+  assert.match(show(true), /held by agent hidden/);
+  assert.match(show(false), /"standby"/);
+  assert.doesNotMatch(show(false), /hidden/);
+});

@@ -45,7 +45,9 @@ export class VisibleNodes {
       ...proxy,
       retention: undefined,
       warnings: undefined,
-      tunnels: this.#visible(proxy.tunnels.filter(({ software = '' }) => !isUnsupportedAgent(software))),
+      tunnels: this.#visible(proxy.tunnels.filter(({ software = '' }) => !isUnsupportedAgent(software))).map(
+        withoutReasons,
+      ),
     }));
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.
     const web = whole.control?.webCertificate;
@@ -84,4 +86,10 @@ export class VisibleNodes {
     if (findScopeDenial(this.#delegation, { leaf, node, port }) !== undefined) return false;
     return this.#authorizer.mayList({ user: this.#user, leaf, node, port, isDatabase: databaseProtocol !== undefined });
   }
+}
+
+/** An agent's explanation of why it has no claim names the machine that has it, which may be hidden from the user. */
+function withoutReasons(status: access.TunnelStatus): access.TunnelStatus {
+  const { pool } = status;
+  return { ...status, pool: pool && { ...pool, entries: pool.entries.map((entry) => ({ ...entry, why: '' })) } };
 }

@@ -122,6 +122,11 @@ export class AgentInventory {
     return this.#copy.listOffers(leaf);
   }
 
+  /** Returns the apps' upstreams to which an agent could not connect, as of the last `describe`. */
+  listFailedAppChecks(leaf: string, agent: string): ReturnType<InventoryCopy['listFailedAppChecks']> {
+    return this.#copy.listFailedAppChecks(leaf, agent);
+  }
+
   /**
    * Finds an agent that has no tunnel here and whose last known nodes include the target. `hasLeft` tells whether a
    * root proxy saw the agent disconnect.

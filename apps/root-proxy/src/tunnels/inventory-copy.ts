@@ -1,4 +1,5 @@
 import type { AgentOffer } from '@xylem/policy';
+import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -13,7 +14,7 @@ const MIN_CLOCK_JUMP_MS = 5_000;
 interface Entry {
   readonly known: access.KnownAgent;
   /** Kept apart from `known`, which is shown to users. */
-  readonly addresses: AgentOffer['addresses'];
+  readonly addresses: tunnel.AddressReport | undefined;
   /** The time to which `known.absentMs` refers. */
   readonly at: number;
 }
@@ -67,6 +68,10 @@ export class InventoryCopy {
     return entries.flatMap((entry) => (entry ? { nodes: entry.known.nodes, addresses: entry.addresses } : []));
   }
 
+  listFailedAppChecks(leaf: string, agent: string): readonly tunnel.FailedAppCheck[] {
+    return this.#sites.get(leaf)?.get(agent)?.addresses?.failedAppChecks?.checks ?? [];
+  }
+
   /** Adds a disconnect that this root proxy has reported. */
   recordDisconnect({ leaf, agent, absentMs, detail }: access.KnownAgent): void {
     const site = this.#sites.get(leaf);
@@ -80,7 +85,7 @@ export class InventoryCopy {
     if (Math.abs(offsetMs - this.#clockOffsetMs) >= MIN_CLOCK_JUMP_MS) this.#revision = 0n;
     this.#clockOffsetMs = offsetMs;
     const changedAfter = leaf === '' ? this.#revision : 0n;
-    const request = { leaf, changedAfter, pageSize: PAGE_SIZE };
+    const request = { leaf, changedAfter, pageSize: PAGE_SIZE, includesAddresses: true };
     const first = await this.#link.unary(RegistryService.describe, request, deadlineMs);
     // A complete list replaces its part of the copy only when all of it has arrived.
     const isComplete = changedAfter === 0n;

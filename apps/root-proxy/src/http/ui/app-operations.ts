@@ -1,14 +1,10 @@
 /** The operations with which the web UI names, lists and opens apps, and signs out of them. */
-import { isNetworkHost } from '@xylem/base';
-import type { Target } from '@xylem/base';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
-import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 import { readJsonBody, sendJsonResponse } from '@xylem/proxy/http/respond';
 import { extractHost } from '@xylem/proxy/net/clients';
 import { webOperation } from '@xylem/proxy/operations/operation';
 import type { Operation, UserWebCall, WebCall } from '@xylem/proxy/operations/operation';
-import { isUnsupportedAgent } from '@xylem/status/upgrades';
-import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import { splitCookies } from '../../auth/cookies.ts';
@@ -21,7 +17,7 @@ export interface AppServices {
   readonly apps: WebAppProxy;
   readonly authorizer: Pick<DialAuthorizer, 'served'>;
   readonly browsers: BrowserSessions;
-  readonly overview: Pick<DeploymentOverview, 'fleet'>;
+  readonly overview: Pick<DeploymentOverview, 'appStates'>;
   readonly signIn: WebSignIn;
 }
 
@@ -55,15 +51,11 @@ function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServic
 async function listTiles({ response, principal }: UserWebCall, { apps, overview }: AppServices): Promise<void> {
   const allowed = apps.listAllowed(principal.user);
   const [first = '', ...others] = new Set(allowed.map(([, { leaf }]) => leaf));
-  const { proxies } = first === '' ? { proxies: [] } : await overview.fleet(others.length === 0 ? first : '');
-  const bySite = Map.groupBy(
-    proxies.flatMap(({ tunnels }) => tunnels),
-    ({ leaf }) => leaf,
-  );
+  const isOnline = first === '' ? undefined : await overview.appStates(others.length === 0 ? first : '');
   const tiles = allowed.map(([host, app]) => ({
     host,
     title: app.title ?? deriveTitle(host),
-    isOnline: bySite.get(app.leaf)?.some((tunnel) => offers(tunnel, app)) === true,
+    isOnline: isOnline?.(app),
   }));
   sendJsonResponse(response, { tiles });
 }
@@ -72,12 +64,6 @@ async function listTiles({ response, principal }: UserWebCall, { apps, overview 
 function deriveTitle(host: string): string {
   const label = host.replace(/\..*/, '').replaceAll('-', ' ');
   return label.charAt(0).toUpperCase() + label.slice(1);
-}
-
-function offers({ nodes, software = '' }: access.TunnelStatus, { node, port }: Target): boolean {
-  if (isUnsupportedAgent(software)) return false;
-  const listed = nodes.find(({ name }) => name === node);
-  return listed === undefined ? isNetworkHost(node) : listed.ports.includes(port) && listed.restriction === undefined;
 }
 
 /** The browser keeps the `receipt` for a sign-in that can outlast its login. */
@@ -105,5 +91,9 @@ async function endLogin({ request, response, source }: WebCall, { browsers, sign
 async function probe({ request, response, principal }: UserWebCall, { apps, authorizer }: AppServices): Promise<void> {
   const host = wantedApp.safeParse(await readJsonBody(request)).data?.host ?? '';
   if (!authorizer.served.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
+  // The web UI prompts for a second factor and asks again. The probe itself reports any other refusal.
+  await apps.passFor(host, principal).catch((error: unknown) => {
+    if (error instanceof SecondFactorRequiredError) throw error;
+  });
   sendJsonResponse(response, await probeApp(apps, host, principal));
 }

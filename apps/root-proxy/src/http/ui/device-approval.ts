@@ -49,7 +49,7 @@ export async function serveDeviceApproval(
   try {
     const client = { address, client: device.machine, request: certificateRequest };
     const outcome = await authenticate(signIn, body.proof, client, browser);
-    if (outcome.kind === 'refused') throw new HttpStatusError(outcome.status, outcome.detail);
+    if (outcome.kind === 'refused') throw new HttpStatusError(outcome.status, outcome.explanation ?? outcome.detail);
     const { certificate, token: accessToken, recoveryCodes } = outcome;
     const approved = await review({ approve: { certificate, accessToken } });
     sendJsonResponse(response, { ...approved, machine: device.machine, recoveryCodes });

@@ -9,6 +9,7 @@ import { readJsonBody, sendJsonResponse, sendResponse } from '@xylem/proxy/http/
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import type { BinaryDownload } from './binary-download.ts';
 import { serveDeviceApproval } from './device-approval.ts';
+import { describeEndedSession } from './ended-session.ts';
 import { SecondFactorChallengeError, formatFactorRefusal } from '../../auth/sign-in.ts';
 import type { SignInClient, SignInSuccess, SignInFailure, WebSignIn } from '../../auth/sign-in.ts';
 import { formatSessionCookie, formatExpiredCookie, signOnCookie } from '../../auth/cookies.ts';
@@ -127,7 +128,8 @@ async function findLogin(
     if (known === undefined) throw new HttpStatusError(401, 'Sign in first.');
     const entered = await sessions.enter(known.token);
     if (entered.kind === 'entered') return { ...known, notAfterMs: entered.notAfterMs };
-    throw new HttpStatusError(entered.cause === 'unavailable' ? 503 : 401, 'Your session has expired. Sign in again.');
+    if (entered.cause === 'unavailable') throw new HttpStatusError(503, entered.detail);
+    throw new HttpStatusError(401, describeEndedSession(entered));
   }
   const outcome = await prove(signIn, presented, request, { address: extractHost(source), client: presented.client });
   if (outcome.kind === 'refused') throw new HttpStatusError(outcome.status, outcome.detail);

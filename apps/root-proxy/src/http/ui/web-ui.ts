@@ -11,6 +11,7 @@ import type { ForwardingTarget, PeerHttpForwarder } from './peer-forwarder.ts';
 import { isSameOriginRequest, formatExpiredCookie } from '../../auth/cookies.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { describeEndedSession } from './ended-session.ts';
 import { RootProxyJsonApi } from './json-api.ts';
 import { listJsonRoutes } from '@xylem/proxy/operations/operation';
 import type { Operation, SocketOperation, WebOperation } from '@xylem/proxy/operations/operation';
@@ -142,7 +143,7 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
       return { ...entered, token, source, traceparent: String(headers['traceparent'] ?? '') };
     }
     if (entered.cause === 'unavailable') throw new HttpStatusError(503, entered.detail);
-    throw new HttpStatusError(401, 'Your session has expired. Sign in again.', {
+    throw new HttpStatusError(401, describeEndedSession(entered), {
       'Set-Cookie': formatExpiredCookie(headers),
     });
   }
