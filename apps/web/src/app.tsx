@@ -2,7 +2,7 @@ import { useEffect } from 'preact/hooks';
 import { mayOpen, Navigation } from './navigation.tsx';
 import { followsShareLink, OpenScreen } from './open/open.tsx';
 import { endMarkedLogins, endMarkedLoginsLater, isSignOutUnfinished } from './receipts.ts';
-import { followLink, path, screen } from './route.ts';
+import { followLink, page, path, screen } from './route.ts';
 import { signInError, RequestFailedError, loadSession, mayAudit, reloadIfUserLeft, session } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
 import { SitesScreen } from './sites/screen.tsx';
@@ -45,7 +45,7 @@ async function enter(): Promise<void> {
     await loadSession();
   } catch (error) {
     const isUsual = error instanceof RequestFailedError && error.status === SIGNED_OUT;
-    signInError.value = error instanceof Error && (!isUsual || wasLink) ? error.message : '';
+    signInError.value = !isUsual || wasLink ? error : undefined;
     session.value ??= null;
   }
 }
@@ -89,7 +89,7 @@ function Page() {
         Skip to content
       </a>
       <Navigation session={session.value} />
-      <CurrentScreen />
+      <CurrentScreen key={page.value} />
       <LazyUploadStatus />
     </div>
   );

@@ -1,11 +1,12 @@
-import { computed, effect, signal } from '@preact/signals';
+import { computed, effect, signal, useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
 import { nextBackoffMs } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
+import { useEffect } from 'preact/hooks';
 import { decode } from './calls.ts';
 import type { Method } from './calls.ts';
-import { sessionUrl, loadSession, session } from './session.ts';
+import { sessionUrl, loadSession, mayAudit, session } from './session.ts';
 import { buildSites } from './sites/sites.ts';
 import { TypingPause } from './typing-pause.ts';
 
@@ -20,10 +21,7 @@ const LARGE_UPDATE_BYTES = 100_000;
 export const isLive = signal(true);
 
 /** Keeps a signal updated with the latest response of a method while the tab is visible. Returns a function that unsubscribes. */
-export function subscribeToMethod<Response>(
-  method: Method<never, Response>,
-  into: Signal<Response | undefined>,
-): () => void {
+function subscribeToMethod<Response>(method: Method<never, Response>, into: Signal<Response | undefined>): () => void {
   let socket: WebSocket | undefined;
   let timer = 0;
   let retryMs = RETRY.minMs;
@@ -79,10 +77,19 @@ export function subscribeToMethod<Response>(
   };
 }
 
+/** Returns the latest response of a method, for as long as the calling component is mounted. */
+export function useLive<Response>(method: Method<never, Response>): Signal<Response | undefined> {
+  const response = useSignal<Response | undefined>(undefined);
+  useEffect(() => subscribeToMethod(method, response), [method, response]);
+  return response;
+}
+
+const seesAllMachines = computed(mayAudit);
+
 export const machineList = signal<access.ListMachinesResponse | undefined>(undefined);
 
 /** The sites that the user can reach, or undefined until the first response. */
-export const sites = computed(() => machineList.value && buildSites(machineList.value));
+export const sites = computed(() => machineList.value && buildSites(machineList.value, seesAllMachines.value));
 
 /** Number of machines that did not fit in the response. */
 export const omittedMachines = computed(() => machineList.value?.leftOut ?? 0);
@@ -100,10 +107,5 @@ export const unresponsiveProxies = computed(() =>
   (machineList.value?.proxies ?? []).flatMap(({ answered, name }) => (answered ? [] : [name])),
 );
 
-effect(() => {
-  if (!session.value) {
-    machineList.value = undefined;
-    return undefined;
-  }
-  return subscribeToMethod(AccessService.listMachines, machineList);
-});
+computed(() => session.value?.user).subscribe(() => (machineList.value = undefined));
+effect(() => (session.value ? subscribeToMethod(AccessService.listMachines, machineList) : undefined));

@@ -15,7 +15,7 @@ test('the paths of earlier releases belong to a menu item', () => {
     Sites: ['/', '/mesh', '/administration/members', '/machines/berlin/a1', '/files/web.berlin:22'],
     Apps: ['/apps', '/published'],
     Terminals: ['/terminals', '/watch/p1/code'],
-    Activity: ['/connections', '/audit/sessions', '/recordings', '/recordings/p1/20260301T091914-ss7tj5vc'],
+    Activity: ['/connections', '/audit/sessions', '/recordings', '/recordings/20260301T091914-ss7tj5vc'],
     Requests: ['/access/', '/access/requests/1'],
     Users: ['/administration', '/administration/users', '/users/bob', '/groups/ops'],
     Policy: ['/administration/policy', '/administration/policy/'],

@@ -1,17 +1,22 @@
 import { useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
 import { accessSummary } from './access/summary.ts';
 import { isLive } from './live.ts';
 import { findMenuItem, isRestricted, MACHINES_PATH, MENU } from './menu.ts';
 import { path, queryString, screen } from './route.ts';
-import { mayAudit, session as currentSession, signOut } from './session.ts';
+import { fetchSession, mayAudit, session as currentSession, signOut, updateSession } from './session.ts';
 import type { WebSession } from './session.ts';
 import { OfflineBadge } from './sites/badge.tsx';
 import { tabs } from './terminals/tabs.ts';
 import { Icon } from './ui/icon.tsx';
 import { Logo } from './ui/logo.tsx';
+import { useQuery } from './ui/query.tsx';
 import { waitingDevices } from './waiting-devices.ts';
 
 export function Navigation({ session }: { readonly session: WebSession }) {
+  // The menu and the screens follow a change of the user's roles and apps.
+  const latest = useQuery([session.user], fetchSession).value.value;
+  useEffect(() => latest && updateSession(latest), [latest]);
   const { pending } = accessSummary.value;
   const waiting = pending + waitingDevices.value;
   // On narrow screens, the navigation links are shown only while the menu is open. Following a link or pressing Escape

@@ -4,8 +4,23 @@ import { batch, computed, signal } from '@preact/signals';
 export const path = signal(location.pathname);
 /** The current query string, such as `?status=offline`. */
 export const queryString = signal(location.search);
+/** The decoded segments of the path, such as `['users', 'alice']`. */
+export const segments = computed(() => path.value.split('/').slice(1).map(decodeAddressPart));
 /** The first path segment, which selects the screen. */
 export const screen = computed(() => path.value.split('/')[1] ?? '');
+/** Identifies the page, whose dialogs, errors and drafts end with it. All terminals are tabs of one page. */
+export const page = computed(() => (screen.value === 'terminals' ? '/terminals' : path.value));
+
+/** Decodes a path segment or a fragment. A typed address may hold a bare `%`, which stands for itself. */
+export function decodeAddressPart(text: string): string {
+  return text.replace(/(%[\da-f]{2})+/gi, (escapes) => {
+    try {
+      return decodeURIComponent(escapes);
+    } catch {
+      return escapes;
+    }
+  });
+}
 
 function readLocation(): void {
   batch(() => {
@@ -82,10 +97,14 @@ export function linkToRequest(id: string): string {
 
 /** Replaces the query string without adding a history entry. */
 export function replaceQueryString(query: string): void {
+  replaceAddress(location.pathname + query);
+}
+
+export function replaceAddress(to: string): void {
   try {
-    history.replaceState(undefined, '', location.pathname + query);
+    history.replaceState(undefined, '', to);
     readLocation();
   } catch {
-    // Safari throws if the history is updated too often. Ignoring this is safe: the next update writes the full query.
+    // Safari throws if the history is updated too often. Ignoring this is safe: the next update writes the full address.
   }
 }

@@ -3,4 +3,7 @@ import { onUnconfirmedChange } from '@xylem/base';
 import { setSessionDialogs } from './session.ts';
 
 setSessionDialogs(() => import('./lazy-screens.ts'));
-onUnconfirmedChange((warning) => void import('./lazy-screens.ts').then((lazy) => lazy.showUnconfirmedChange(warning)));
+onUnconfirmedChange(
+  (warning, explanation) =>
+    void import('./lazy-screens.ts').then((lazy) => lazy.showUnconfirmedChange(explanation ?? warning)),
+);

@@ -1,5 +1,6 @@
 import { signal } from '@preact/signals';
-import { UNANSWERED } from '@xylem/base';
+import { UNANSWERED, findExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { deviceName } from './device-name.ts';
 import type { FactorChallenge, FactorResult } from './mfa/api.ts';
 import { fetchWithBusyRetry } from './busy-retry.ts';
@@ -25,6 +26,8 @@ export interface WebSession {
   readonly owner?: string;
 }
 
+type SignedIn = FactorResult & { readonly proxy: string; readonly pass: string };
+
 /** The current session. It is undefined while loading and null when the user is signed out. */
 export const session = signal<WebSession | null | undefined>(undefined);
 
@@ -34,7 +37,7 @@ export function mayAudit(): boolean {
 }
 
 /** Why the last sign-in failed or the session ended. The sign-in screen shows it. */
-export const signInError = signal('');
+export const signInError = signal<unknown>(undefined);
 
 /** A request to the root proxy failed. The message is written for the user. */
 export class RequestFailedError extends Error {
@@ -43,9 +46,12 @@ export class RequestFailedError extends Error {
   readonly code: string;
   /** Whether the request was sent and may have been executed. */
   readonly isUnanswered: boolean;
+  /** The message as fields, if the server sent them. */
+  readonly explanation: Explanation | undefined;
 
-  constructor(status: number, message: string, code = '', isUnanswered = false) {
+  constructor(status: number, message: string, code = '', isUnanswered = false, explanation?: Explanation) {
     super(message);
+    this.explanation = explanation;
     this.isUnanswered = isUnanswered;
     this.code = code;
     this.status = status;
@@ -70,8 +76,10 @@ const HAS_SIGNED_OUT = 'xylem-signed-out';
 
 /** The user whose data and unsent input this page may hold. */
 let pageUser: string | undefined;
-/** True while `replaceLogin` runs. */
-let isReplacingLogin = false;
+/** True from a sign-in on this page until its session has loaded. Recovery codes are shown in between. */
+let hasNewLogin = false;
+/** Set while `replaceLogin` runs. Requests wait for it. */
+let replacement: Promise<unknown> | undefined;
 const RETURN = '/signed-in';
 
 /**
@@ -93,9 +101,14 @@ function reloadIfUserChanged(): boolean {
 
 /** Reloads the page if it shows a session that has been signed out in another tab, or while the page was cached. */
 export function reloadIfUserLeft(): void {
-  if (reloadIfUserChanged() || !session.value || HOME in localStorage) return;
+  if (reloadIfUserChanged() || !(session.value || hasNewLogin) || HOME in localStorage) return;
   session.value = null;
   location.reload();
+}
+
+/** Whether this page has had a user who is now signed out. */
+export function hasUserLeft(): boolean {
+  return pageUser !== undefined && !session.peek() && !hasNewLogin;
 }
 
 /** Whether someone has signed out of this browser, and no single sign-on has followed. */
@@ -104,22 +117,23 @@ export function hasSignedOut(): boolean {
 }
 
 /** Reports whether a refusal means that the request requires new second-factor verification. */
-export function needsSecondFactor(code: string | undefined, message: string): boolean {
-  // The refusal of a gRPC method arrives without a code.
-  return code ? code === 'mfa-required' || code === 'mfa-stale' : message.includes('second factor required: ');
+export function needsSecondFactor(code: string | undefined): boolean {
+  return code === 'mfa-required' || code === 'mfa-stale';
 }
 
-/** The dialogs that ask for a second factor or a fresh sign-in. */
+/** The dialogs that any request may need. */
 interface SessionDialogs {
+  readonly showLateFailure: (error: unknown) => void;
   readonly askForFreshSignIn: () => Promise<boolean>;
   readonly verifySession: () => Promise<void>;
   readonly answerChallenge: (
     challenge: FactorChallenge,
     send: (answer: object) => Promise<FactorResult>,
+    note?: string,
   ) => Promise<void>;
 }
 
-let loadSessionDialogs: () => Promise<SessionDialogs>;
+export let loadSessionDialogs: () => Promise<SessionDialogs>;
 
 /**
  * Registers the dialog loader, and must be called before the first request. The dialogs send requests through this
@@ -147,6 +161,7 @@ export async function apiRequest(
   until?: AbortSignal,
   isRepeatable = true,
 ): Promise<Response> {
+  if (replacement !== undefined) await replacement;
   const send = (deadline = AbortSignal.timeout(TIMEOUT_MS)): Promise<Response> =>
     sendAuthenticated(method, path, body, deadline, isRepeatable);
   return send(until).catch(async (error: Error) => {
@@ -158,7 +173,7 @@ export async function apiRequest(
           'The change was not made, because it needs a recent sign-in.',
           LOGIN_TOO_OLD,
         );
-    } else if (needsSecondFactor(error.code, error.message)) {
+    } else if (needsSecondFactor(error.code)) {
       await askForSecondFactor().catch((cause: Error) => {
         throw new RequestFailedError(FORBIDDEN, cause.message);
       });
@@ -187,12 +202,12 @@ async function sendAuthenticated(
   const response = isBack && mayRepeat ? await request(method, sessionUrl(path), body, until) : first;
   if (response.ok || response.status !== SIGNED_OUT) return checkResponse(response);
   return checkResponse(response).catch(async (error: Error) => {
-    if (isReplacingLogin) throw error;
+    if (replacement !== undefined) throw error;
     // Over gRPC, a registry returns the same status for a login that is too old as for an invalid login. If the session
     // is still valid, the login was merely too old.
     if (path.startsWith('/rpc/') && (await request('GET', sessionUrl('/api/session'), undefined, until)).ok)
       throw new RequestFailedError(SIGNED_OUT, error.message, LOGIN_TOO_OLD);
-    if (session.value) signInError.value = error.message;
+    if (session.value) signInError.value = error;
     session.value = null;
     throw error;
   });
@@ -214,10 +229,15 @@ async function checkResponse(response: Response): Promise<Response> {
 async function readFailure(response: Response): Promise<RequestFailedError> {
   const { status } = response;
   const payload: unknown = await response.json().catch(() => undefined);
-  const { error, code = '', reason } = Object(payload) as Partial<Record<'error' | 'code' | 'reason', string>>;
+  const {
+    error,
+    code = '',
+    reason: reasonCode,
+  } = Object(payload) as Partial<Record<'error' | 'code' | 'reason', string>>;
   // A server error without a message comes from a load balancer or CDN, which may have passed the request on.
-  const isUnanswered = reason === UNANSWERED || (error === undefined && status >= SERVER_ERROR);
-  return new RequestFailedError(status, error ?? `The root proxy answered with status ${status}.`, code, isUnanswered);
+  const isUnanswered = reasonCode === UNANSWERED || (error === undefined && status >= SERVER_ERROR);
+  const message = error ?? `The root proxy answered with status ${status}.`;
+  return new RequestFailedError(status, message, code, isUnanswered, findExplanation(payload));
 }
 
 /**
@@ -240,29 +260,52 @@ async function reauthenticate(tried: string, path: string): Promise<boolean> {
   });
 }
 
-/** Signs in with the given credentials and stores a new browser key. Rejects with a RequestFailedError. */
-async function submitCredentials(url: string, credentials: object): Promise<void> {
+/**
+ * Sends a request whose body authenticates it. If a second factor is required, resolves with only the challenge, in
+ * `mfa`. Rejects with a RequestFailedError.
+ */
+export async function postWithoutSession<Answer>(
+  url: string,
+  body: object,
+): Promise<Answer & { readonly mfa?: FactorChallenge }> {
+  const response = await request('POST', url, JSON.stringify(body), AbortSignal.timeout(TIMEOUT_MS));
+  const payload: unknown = await response
+    .clone()
+    .json()
+    .catch(() => undefined);
+  return ('mfa' in Object(payload) ? response : await checkResponse(response)).json() as Promise<Answer & object>;
+}
+
+/**
+ * Signs in with the given credentials and stores a new browser key. Rejects with a RequestFailedError.
+ *
+ * @param note Opens the prompt for a second factor, if one is needed.
+ */
+async function submitCredentials(url: string, credentials: object, note?: string): Promise<void> {
   const made = await makeKey();
-  const post = (fields: object): Promise<Response> => {
-    const body = JSON.stringify({ ...fields, key: made?.shown ?? '', client: deviceName() });
-    return request('POST', url, body, AbortSignal.timeout(TIMEOUT_MS));
-  };
-  const finish = async (response: Response): Promise<FactorResult> => {
-    const answer = (await (await checkResponse(response)).json()) as FactorResult & {
-      readonly proxy: string;
-      readonly pass: string;
-    };
+  const post = (fields: object) =>
+    postWithoutSession<SignedIn>(url, { ...fields, key: made?.shown ?? '', client: deviceName() });
+  const finish = async (answer: SignedIn): Promise<FactorResult> => {
     localStorage.setItem(HOME, answer.proxy);
+    hasNewLogin = true;
     await storeBrowserKey(made && { key: made.key, pass: answer.pass }).catch(() => undefined);
     return answer;
   };
   const first = await post(credentials);
-  const { mfa } = (await first
-    .clone()
-    .json()
-    .catch(() => ({}))) as { readonly mfa?: FactorChallenge };
-  if (mfa === undefined) await finish(first);
-  else await (await loadSessionDialogs()).answerChallenge(mfa, async (answer) => finish(await post({ mfa: answer })));
+  const { mfa } = first;
+  const send = async (answer: object): Promise<FactorResult> => finish(await post({ mfa: answer }));
+  await (mfa === undefined ? finish(first) : (await loadSessionDialogs()).answerChallenge(mfa, send, note));
+}
+
+export async function fetchSession(): Promise<WebSession> {
+  return (await (await apiRequest('GET', '/api/session')).json()) as WebSession;
+}
+
+/** Adopts the signed-in user's current roles and apps. Each assignment restarts live updates, so equal ones are skipped. */
+export function updateSession(loaded: WebSession): void {
+  // A receipt differs in every answer.
+  const [shown, current] = [session.peek(), loaded].map((each) => JSON.stringify({ ...each, receipt: '' }));
+  if (session.peek()?.user === loaded.user && shown !== current) session.value = loaded;
 }
 
 /** Loads the session. A one-time sign-in link in the URL is redeemed and removed from the address bar. */
@@ -283,7 +326,7 @@ export async function loadSession(): Promise<void> {
     return;
   }
   const userBefore = localStorage.getItem(USER);
-  const loaded = (await (await apiRequest('GET', '/api/session')).json()) as WebSession;
+  const loaded = await fetchSession();
   // If another tab has changed the user in the meantime, this response may be about the previous one.
   if (userBefore !== localStorage.getItem(USER)) return loadSession();
   const { user, owner } = loaded;
@@ -298,27 +341,37 @@ export async function loadSession(): Promise<void> {
   // The user may have signed out in the meantime.
   if (reloadIfUserChanged() || !(HOME in localStorage)) return;
   session.value = loaded;
-  signInError.value = '';
+  signInError.value = undefined;
+  hasNewLogin = false;
 }
 
 /** Signs in with a user name and password, or with a passkey response. Rejects with a RequestFailedError. */
-export async function signIn(credentials: object): Promise<void> {
-  await submitCredentials('/api/sign-in', credentials);
+export async function signIn(credentials: object, note?: string): Promise<void> {
+  await submitCredentials('/api/sign-in', credentials, note);
   await loadSession();
 }
 
 /**
  * Runs a change that revokes this browser's login, then signs in with `credentials`. Background requests that are
  * rejected in between do not switch to the sign-in screen.
+ *
+ * @param done Says that the change has been made, in the prompt for a second factor or else on the sign-in screen.
  */
-export async function replaceLogin(change: () => Promise<unknown>, credentials: object): Promise<void> {
-  isReplacingLogin = true;
+export async function replaceLogin(change: () => Promise<unknown>, credentials: object, done: string): Promise<void> {
+  replacement = Promise.resolve();
   try {
     await change();
-    await signIn(credentials).catch(signOut);
+    replacement = submitCredentials('/api/sign-in', credentials, `${done} Verify to stay signed in.`).catch(
+      async () => {
+        await signOut();
+        signInError.value = `${done} Sign in again.`;
+      },
+    );
+    await replacement;
   } finally {
-    isReplacingLogin = false;
+    replacement = undefined;
   }
+  await loadSession();
 }
 
 /** The sign-in methods that are available besides a password. */
@@ -367,13 +420,14 @@ async function completeSingleSignOn(): Promise<void> {
 export async function signOut(): Promise<void> {
   const url = sessionUrl('/api/sign-out');
   localStorage.removeItem(HOME);
+  hasNewLogin = false;
   localStorage.setItem(HAS_SIGNED_OUT, '');
   noteUserLeft();
   await Promise.allSettled([endLogins(''), storeBrowserKey(undefined)]);
   // This deletes the cookie.
   await request('POST', url, undefined, AbortSignal.timeout(TIMEOUT_MS)).catch(() => undefined);
   session.value = null;
-  signInError.value = '';
+  signInError.value = undefined;
 }
 
 /** A non-extractable key with which this browser can sign in again without a password. */

@@ -1,29 +1,16 @@
-import { effect, signal } from '@preact/signals';
+import { effect, signal, untracked } from '@preact/signals';
 import { apiRequest, mayAudit } from './session.ts';
+import { Query } from './ui/query.tsx';
 
 const REFRESH_MS = 30_000;
 
 /** The number of devices that wait for approval, or 0 if the user may not see them. */
 export const waitingDevices = signal(0);
 
-/** Updates `waitingDevices`. Keeps the previous count if the request fails. */
-async function refresh(): Promise<void> {
-  if (document.hidden) return;
-  const response = await apiRequest('GET', '/api/waiting-devices').catch(() => undefined);
-  if (response !== undefined) waitingDevices.value = ((await response.json()) as { readonly count: number }).count;
-}
+const query = new Query(
+  async () => (await apiRequest('GET', '/api/waiting-devices')).json() as Promise<{ count: number }>,
+  REFRESH_MS,
+);
 
-effect(() => {
-  if (!mayAudit()) {
-    waitingDevices.value = 0;
-    return undefined;
-  }
-  const poll = (): void => void refresh().catch(() => undefined);
-  const timer = setInterval(poll, REFRESH_MS);
-  document.addEventListener('visibilitychange', poll);
-  poll();
-  return () => {
-    clearInterval(timer);
-    document.removeEventListener('visibilitychange', poll);
-  };
-});
+effect(() => void (waitingDevices.value = (mayAudit() && query.value.value?.count) || 0));
+effect(() => (mayAudit() ? untracked(() => query.watch()) : undefined));

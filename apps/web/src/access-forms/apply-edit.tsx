@@ -1,20 +1,24 @@
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { AccessChanges, ChangedLines } from '../administration/policy/review.tsx';
+import { findUser } from '../administration/user-review.tsx';
 import { call } from '../calls.ts';
-import { policyOutline } from '../people/state.ts';
 import { RequestFailedError } from '../session.ts';
+import { onThisPage } from '../ui/action.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
-import type { Confirmation } from '../ui/confirm.tsx';
+import { POLICY_CHANGED } from './preview.tsx';
+import type { Question } from './preview.tsx';
 
-type Edit = Partial<Pick<admin.EditPolicyRequest, 'grant' | 'revoke' | 'role'>>;
+type Edit = Partial<
+  Pick<admin.EditPolicyRequest, 'grant' | 'grantOnRequest' | 'revoke' | 'role' | 'app' | 'expectedVersion'>
+>;
 
 const CONFLICT = 409;
 
 /** Shows who gains and loses by an edit of the policy, and stores the edit if the user agrees. Resolves with whether it did. */
-export async function reviewAndApply(edit: Edit, question: Pick<Confirmation, 'title' | 'verb'>): Promise<boolean> {
+export async function reviewAndApply(edit: Edit, question: Question): Promise<boolean> {
   const request = { grant: undefined, revoke: undefined, role: undefined, ...edit };
-  const checked = await call(AdminService.editPolicy, { ...request, checkOnly: true });
+  const checked = await onThisPage(call(AdminService.editPolicy, { ...request, checkOnly: true }));
   const {
     baseVersion,
     managedBy,
@@ -46,16 +50,16 @@ export async function reviewAndApply(edit: Edit, question: Pick<Confirmation, 't
   }
   if (!(await askToConfirm({ ...question, warning, details, consequences: ['The change applies immediately.'] })))
     return false;
+  // A rule for a removed user would apply to the next user of that name.
+  const [, user] = /^user:(.+)/s.exec((edit.grant ?? edit.grantOnRequest?.grant ?? edit.role)?.subject ?? '') ?? [];
+  if (user !== undefined && (await findUser(user)) === undefined)
+    throw new Error(`Someone else has removed ${user}, so nothing was changed.`);
   try {
-    await call(AdminService.editPolicy, { ...request, checkOnly: false, expectedVersion: baseVersion });
+    const saved = await call(AdminService.editPolicy, { ...request, checkOnly: false, expectedVersion: baseVersion });
+    if (saved.managedBy !== '') throw new Error('Files now manage the policy, so nothing was saved.');
     return true;
   } catch (error) {
     if (!(error instanceof RequestFailedError && error.status === CONFLICT)) throw error;
-    throw new Error(
-      'Someone else has just changed the policy, so nothing was saved. Try again to review the new effect.',
-      { cause: error },
-    );
-  } finally {
-    await policyOutline.refresh();
+    throw new Error(POLICY_CHANGED, { cause: error });
   }
 }

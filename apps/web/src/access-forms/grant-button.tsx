@@ -1,5 +1,4 @@
 import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
 import { AccountForm } from '../account/form.tsx';
 import { users } from '../administration/users.tsx';
 import { sites } from '../live.ts';
@@ -9,6 +8,7 @@ import { session } from '../session.ts';
 import { Choice, Tick } from '../ui/choice.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { useWatched } from '../ui/query.tsx';
 import { reviewAndApply } from './apply-edit.tsx';
 import { EMPTY_FORM, listNodes, listPlaces, listPorts, listSubjects, toGrant } from './grant-form.ts';
 import type { GrantForm } from './grant-form.ts';
@@ -34,16 +34,17 @@ export function GrantButton({ preset }: GrantProps) {
 function GrantDialog({ preset, onClose }: GrantProps & { readonly onClose: () => void }) {
   const state = useSignal({ ...EMPTY_FORM, ...preset });
   const set = (change: Partial<GrantForm>): void => void (state.value = { ...state.value, ...change });
-  useEffect(() => void Promise.all([users.refresh(), policyOutline.refresh()]), []);
-  const [form, known, all] = [state.value, users.value.value ?? [], sites.value ?? []];
-  const groups = buildGroups(known, policyOutline.value.value ?? { groups: new Map(), uses: [] }).map(
+  const [form, known, all] = [state.value, useWatched(users) ?? [], sites.value ?? []];
+  const groups = buildGroups(known, useWatched(policyOutline) ?? { groups: new Map(), uses: [] }).map(
     ({ name }) => name,
   );
   // A group that only single sign-on knows has a page, but no member yet.
   const [, ownGroup] = /^group:(.+)/s.exec(preset.subject ?? '') ?? [];
   const subjects = listSubjects(known, [...new Set([...groups, ...(ownGroup === undefined ? [] : [ownGroup])])]);
   const submit = async (): Promise<void> => {
-    if (await reviewAndApply({ grant: toGrant(form) }, { title: 'Give this access?', verb: 'Give access' })) onClose();
+    const [grant, { approver, maxDuration }] = [toGrant(form), form];
+    const edit = approver === '' ? { grant } : { grantOnRequest: { grant, approvers: [approver], maxDuration } };
+    if (await reviewAndApply(edit, { title: 'Give this access?', verb: 'Give access' })) onClose();
   };
   return (
     <Dialog title="Give access" onClose={onClose}>
@@ -63,6 +64,21 @@ function GrantDialog({ preset, onClose }: GrantProps & { readonly onClose: () =>
           onType={(logins) => set({ logins })}
           placeholder="Each user's own name"
         />
+        <Choice
+          label="Only on request, approved by"
+          value={form.approver}
+          options={[['', 'Nobody: no request is needed'], ...subjects]}
+          onChoose={(approver) => set({ approver })}
+          optionalPrompt="Nobody"
+        />
+        {form.approver !== '' && (
+          <Field
+            label="Longest access per request, such as 30m or 4h"
+            value={form.maxDuration}
+            onType={(maxDuration) => set({ maxDuration })}
+            required
+          />
+        )}
         <Field label="Last day (optional)" type="date" value={form.lastDay} onType={(lastDay) => set({ lastDay })} />
         <Tick
           label="Require a second factor from the last hour"

@@ -41,4 +41,5 @@ test('asks for what was chosen, until the end of the local day', () => {
   assert.equal(Date.parse(grant.until), new Date(2030, 0, 31, 23, 59, 59).getTime());
   const { sites, nodes, until } = toGrant({ ...EMPTY_FORM, place: 'berlin', node: 'web', port: '*' });
   assert.deepEqual([sites, nodes, until], [['berlin'], ['web'], '']);
+  assert.throws(() => toGrant({ ...EMPTY_FORM, lastDay: '20300-01-31' }), /a year of four digits/);
 });

@@ -17,6 +17,10 @@ export interface GrantForm {
   readonly lastDay: string;
   readonly requiresMfa: boolean;
   readonly isRecorded: boolean;
+  /** Who approves requests for the access. Empty if it needs no request. */
+  readonly approver: string;
+  /** The longest access that a request may ask for, such as `4h`. */
+  readonly maxDuration: string;
 }
 
 type OfferedSite = Pick<Site, 'name' | 'labels'> & { readonly nodes: readonly OfferedNode[] };
@@ -32,6 +36,8 @@ export const EMPTY_FORM: GrantForm = {
   lastDay: '',
   requiresMfa: false,
   isRecorded: false,
+  approver: '',
+  maxDuration: '4h',
 };
 
 export function listSubjects(
@@ -91,6 +97,8 @@ export function toGrant({
   isRecorded,
 }: GrantForm): admin.PolicyGrant {
   const isLabel = place.includes('=');
+  // A date input accepts a year of six digits.
+  if (!/^(?:\d{4}-\d\d-\d\d)?$/.test(lastDay)) throw new Error(`The last day ${lastDay} needs a year of four digits.`);
   return {
     subject,
     sites: isLabel ? [] : [place],

@@ -1,8 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { SubjectOutline } from '@xylem/policy/review';
 import { AccountForm } from '../account/form.tsx';
-import { users } from '../administration/users.tsx';
-import { policyOutline } from '../people/state.ts';
 import { session } from '../session.ts';
 import { Choice } from '../ui/choice.tsx';
 import type { Option } from '../ui/choice.tsx';
@@ -20,19 +18,26 @@ export function formatSubjectOf({ subject }: SubjectOutline): string {
   return subject.kind === 'user' ? `user:${subject.user}` : `group:${subject.group}`;
 }
 
-/** @param subject Such as `user:carol` or `group:ops`. */
-export function RoleButton({ subject }: { readonly subject: string }) {
+interface RoleProps {
+  /** Such as `user:carol` or `group:ops`. */
+  readonly subject: string;
+  /** The policy entries that apply to the subject, also through groups. */
+  readonly uses: readonly SubjectOutline[];
+}
+
+export function RoleButton({ subject, uses }: RoleProps) {
   const role = useSignal<string | undefined>(undefined);
   if (session.value?.isAdmin !== true) return null;
   const name = subject.replace(/^\w+:/, '');
   const close = (): void => void (role.value = undefined);
-  const own = policyOutline.value.value?.uses.filter((use) => formatSubjectOf(use) === subject) ?? [];
-  const current = own.find((use) => use.role === 'admin' || use.role === 'auditor')?.role ?? 'none';
+  const current = ['admin', 'auditor'].find((each) => uses.some((use) => use.role === each)) ?? 'none';
+  const sources = uses
+    .filter((use) => use.role === current)
+    .map(formatSubjectOf)
+    .filter((each) => each !== subject);
   const submit = async (): Promise<void> => {
     const edit = { role: { subject, role: role.value ?? current, force: false } };
-    if (!(await reviewAndApply(edit, { title: `Change the role of ${name}?`, verb: 'Change role' }))) return;
-    close();
-    await users.refresh();
+    if (await reviewAndApply(edit, { title: `Change the role of ${name}?`, verb: 'Change role' })) close();
   };
   return (
     <>
@@ -43,7 +48,12 @@ export function RoleButton({ subject }: { readonly subject: string }) {
         <Dialog title={`Role of ${name}`} onClose={close}>
           <AccountForm verb="Review" onSubmit={submit}>
             <Choice label="Role" value={role.value} options={ROLES} onChoose={(chosen) => (role.value = chosen)} />
-            {subject.startsWith('user:') && <p class="dim">The user also has the roles of their groups.</p>}
+            {sources.length > 0 && (
+              <p class="dim">
+                {name} is an {current === 'admin' ? 'administrator' : current} through {sources.join(', ')}. To take
+                that role away, remove {name} from the group, or change the group's role.
+              </p>
+            )}
           </AccountForm>
         </Dialog>
       )}

@@ -33,7 +33,7 @@ export async function loadReport(filters: ReportLinkFilters, maxListed: number):
   const question = { labels: label === undefined ? [] : [label], target, user, maxListed };
   return await fetchAccessReport((request) => call(AdminService.getAccessReport, request), {
     ...question,
-    ...readReportTimes(filters, Date.now()),
+    ...readReportTimes(filters, Date.now(), true),
   });
 }
 

@@ -1,17 +1,18 @@
 import { useSignal } from '@preact/signals';
+import { explain } from '@xylem/base';
 import { REPORT_SECTIONS, describeCoverage, describeHistory } from '@xylem/audit/access-report';
 import type { AccessReport } from '@xylem/audit/access-report';
-import { errorMessage } from '@xylem/base';
-import { useMemo } from 'preact/hooks';
 import { linkToAccessReport, linkToAudit, navigate, queryString } from '../route.ts';
 import type { ReportLinkFilters } from '../route.ts';
+import { useAction } from '../ui/action.ts';
 import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
+import { Explanation, Problem } from '../ui/problem.tsx';
+import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { Screen } from '../ui/screen.tsx';
+import { localizeTimes } from '../ui/time.ts';
 import { downloadCsv, loadReport, readFilters } from './question.ts';
-import { ReportTable, ReportUser, keepTimesWhole } from './table.tsx';
+import { ReportTable, ReportUser } from './table.tsx';
 import './access-report.css';
 
 /** Maximum number of users, and of nodes, that the screen lists for each rule. CSV downloads have no such limit. */
@@ -30,17 +31,16 @@ const FIELDS = [
 export function AccessReportScreen() {
   const search = queryString.value;
   const submissions = useSignal(0);
-  const problem = useSignal('');
-  const isDownloading = useSignal(false);
+  const download = useAction();
   const filters = readFilters(new URLSearchParams(search));
-  const query = useMemo(() => new Query(() => loadReport(filters, MAX_LISTED)), [search, submissions.value]);
-  const download = async (detail: 'nodes' | 'summary'): Promise<void> => {
-    isDownloading.value = true;
-    problem.value = await downloadCsv(filters, detail).then(() => '', errorMessage);
-    isDownloading.value = false;
-  };
+  const query = useQuery([search, submissions.value], () => loadReport(filters, MAX_LISTED), ONCE);
   const button = (detail: 'nodes' | 'summary', label: string, title: string) => (
-    <button type="button" title={title} disabled={isDownloading.value} onClick={() => void download(detail)}>
+    <button
+      type="button"
+      title={title}
+      disabled={download.isBusy}
+      onClick={() => download.run(() => downloadCsv(filters, detail))}
+    >
       <Icon name="download" />
       {label}
     </button>
@@ -48,7 +48,6 @@ export function AccessReportScreen() {
   const submit = (form: HTMLFormElement): void => {
     navigate(linkToAccessReport(readFilters(new FormData(form))));
     submissions.value += 1;
-    problem.value = '';
   };
   return (
     <Screen
@@ -62,11 +61,7 @@ export function AccessReportScreen() {
       }
     >
       <FilterForm key={search} filters={filters} onSubmit={submit} />
-      {problem.value !== '' && (
-        <p class="remark bad" role="alert">
-          {reword(problem.value)}
-        </p>
-      )}
+      <Problem of={download.error} />
       <QueryResult query={query} what="the report">
         {(report) => <Report report={report} filters={filters} />}
       </QueryResult>
@@ -113,12 +108,12 @@ function Report({ report, filters }: { readonly report: AccessReport; readonly f
   return (
     <div class="access-report">
       <p class="dim" role="status">
-        {keepTimesWhole(`Access ${describeCoverage(summary)}. ${describeHistory(summary)}`)}{' '}
+        {localizeTimes(`Access ${describeCoverage(summary)}. ${describeHistory(summary)}`)}{' '}
         <a href={sessions}>See who connected</a>
       </p>
-      {summary.notices.map(({ message }) => (
+      {summary.notices.map(({ message, explanation: { cause, remedies } = explain(message) }) => (
         <p key={message} class="bad" role="alert">
-          {keepTimesWhole(reword(`Warning: ${message}`))}
+          <Explanation of={{ cause: localizeTimes(`Warning: ${cause}`), remedies }} />
         </p>
       ))}
       {REPORT_SECTIONS.map(({ kind, title, note, isOptional }) => {

@@ -1,4 +1,3 @@
-import { truncateToSeconds } from '@xylem/base';
 import {
   describeAccounts,
   describeConditions,
@@ -11,6 +10,7 @@ import type { ComponentChildren } from 'preact';
 import { ShortList } from '../machines/short-list.tsx';
 import { linkToAudit, linkToRequest, linkToUser } from '../route.ts';
 import { Table } from '../ui/table.tsx';
+import { formatDateTime, localizeTimes } from '../ui/time.ts';
 
 type Row = admin.AccessReportRow;
 
@@ -83,7 +83,7 @@ function Validity({ row }: { readonly row: Row }) {
       )}
       {expiresAt !== '' && (
         <p>
-          Expiry: <time>{truncateToSeconds(expiresAt)}</time>
+          Expiry: <time dateTime={expiresAt}>{formatDateTime(expiresAt)}</time>
         </p>
       )}
       {expiresAt === '' && approvers.length === 0 && <p>No expiry</p>}
@@ -140,12 +140,5 @@ function Entries<Item>({ items, count, noun, render }: EntriesProps<Item>) {
 }
 
 function Note({ text }: { readonly text: string }) {
-  return text === '' ? null : <p class="dim">{keepTimesWhole(text)}</p>;
-}
-
-/** Wraps each timestamp in a <time> element, so that lines do not break at the timestamp's hyphens. */
-export function keepTimesWhole(text: string): ComponentChildren {
-  return text
-    .split(/(\d{4}-\d\d-\d\dT[\d:.]+Z)/)
-    .map((part, index) => (index % 2 === 0 ? part : <time key={index}>{part}</time>));
+  return text === '' ? null : <p class="dim">{localizeTimes(text)}</p>;
 }

@@ -1,17 +1,14 @@
 /** The action buttons of an access request, and the dialogs that they open. */
 import { AccountForm } from '../account/form.tsx';
-import { linkToRequest, navigate } from '../route.ts';
+import { ChangeReview } from '../access-forms/stated-changes.tsx';
+import { linkToRequest, navigate, page } from '../route.ts';
 import { RequestFailedError, session } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
+import { openModal } from '../ui/modal.ts';
 import { describeNodes } from './request.ts';
 import type { Action, Request, RequestList } from './request.ts';
 import { postAccessCommand } from './summary.ts';
 import { Field } from '../ui/field.tsx';
-
-export interface Choice {
-  readonly action: Action | 'extend';
-  readonly request: Request;
-}
 
 interface DialogProps {
   readonly request: Request;
@@ -20,15 +17,14 @@ interface DialogProps {
 
 const VERBS = { approve: 'Approve', deny: 'Deny', revoke: 'Revoke', extend: 'Extend' } as const;
 
-export function RequestActions({
-  request,
-  onChoose,
-}: {
-  readonly request: Request;
-  readonly onChoose: (choice: Choice) => void;
-}) {
+export function RequestActions({ request }: { readonly request: Request }) {
   const { user, target, status, actions } = request;
   const mayExtend = status === 'approved' && user === session.value?.user && request.extends !== undefined;
+  const open = (action: Action | 'extend'): Promise<unknown> =>
+    openModal((done) => {
+      const props = { request, onClose: () => done() };
+      return action === 'extend' ? <ExtensionDialog {...props} /> : <DecisionDialog action={action} {...props} />;
+    });
   return (
     <span class="actions">
       {[...(mayExtend ? (['extend'] as const) : []), ...actions].map((action) => (
@@ -36,7 +32,7 @@ export function RequestActions({
           key={action}
           type="button"
           class={action === 'approve' ? 'main' : ''}
-          onClick={() => onChoose({ action, request })}
+          onClick={() => void open(action)}
           aria-label={`${VERBS[action]} ${target} for ${user}`}
         >
           {VERBS[action]}
@@ -46,16 +42,13 @@ export function RequestActions({
   );
 }
 
-export function ActionDialog({ action, ...props }: Choice & DialogProps) {
-  return action === 'extend' ? <ExtensionDialog {...props} /> : <DecisionDialog action={action} {...props} />;
-}
-
 function ExtensionDialog({ request: { id, target, duration, reason }, onClose }: DialogProps) {
   const submit = async (valueOf: (name: string) => string): Promise<void> => {
     const command = { action: 'extend', id, duration: valueOf('duration'), reason: valueOf('reason') };
+    const startedOn = page.peek();
     const [extension] = (await postAccessCommand<RequestList>(command)).requests;
     onClose();
-    if (extension !== undefined) navigate(linkToRequest(extension.id));
+    if (extension !== undefined && page.peek() === startedOn) navigate(linkToRequest(extension.id));
   };
   return (
     <Dialog title={`Extend ${target}`} onClose={onClose}>
@@ -66,7 +59,6 @@ function ExtensionDialog({ request: { id, target, duration, reason }, onClose }:
           name="duration"
           defaultValue={duration}
           placeholder="e.g. 30m or 2h"
-
           required
           autofocus
         />
@@ -92,6 +84,14 @@ function DecisionDialog({ action, request, onClose }: DialogProps & { readonly a
   };
   const isOwn = user === session.value?.user;
   const length = request.extends ? `another ${duration}` : `${duration} from now`;
+  const conditions = [
+    `for ${length}`,
+    coverage?.accounts.length && `SSH accounts: ${coverage.accounts.join(', ')}`,
+    coverage?.kubernetesGroups.length && `Kubernetes groups: ${coverage.kubernetesGroups.join(', ')}`,
+    coverage?.databaseRoles?.length && `Database roles: ${coverage.databaseRoles.join(', ')}`,
+  ]
+    .filter(Boolean)
+    .join(' · ');
   const consequences: Readonly<Record<Action, string>> = {
     approve: `${user} can reach ${describeNodes(request)} for ${length}, under rule ${rule}.`,
     deny: `${user} is not granted ${request.extends ? 'more time' : 'access'}, but can submit a new request.`,
@@ -104,12 +104,7 @@ function DecisionDialog({ action, request, onClose }: DialogProps & { readonly a
     <Dialog title={`${VERBS[action]} ${target} for ${user}?`} onClose={onClose}>
       <p>{consequences[action]}</p>
       {action === 'approve' && (
-        <p class="dim">
-          Nodes and ports: {grants.join(', ')}
-          {!!coverage?.accounts.length && `. SSH accounts: ${coverage.accounts.join(', ')}`}
-          {!!coverage?.kubernetesGroups.length && `. Kubernetes groups: ${coverage.kubernetesGroups.join(', ')}`}
-          {!!coverage?.databaseRoles?.length && `. Database roles: ${coverage.databaseRoles.join(', ')}`}
-        </p>
+        <ChangeReview change={{ kind: 'gains', subject: `user:${user}`, access: grants.join(', '), conditions }} />
       )}
       <p class="dim">Reason: {reason}</p>
       <AccountForm verb={VERBS[action]} onSubmit={submit}>

@@ -1,8 +1,10 @@
 import { useSignal } from '@preact/signals';
 import { splitLabelList } from '@xylem/policy/labels';
 import { AccountForm } from '../account/form.tsx';
-import { linkToRequest, navigate } from '../route.ts';
+import { linkToRequest, navigate, page } from '../route.ts';
+import { Choice } from '../ui/choice.tsx';
 import { Dialog } from '../ui/dialog.tsx';
+import { Field } from '../ui/field.tsx';
 import type { RequestList } from './request.ts';
 import { accessSummary, postAccessCommand } from './summary.ts';
 
@@ -21,7 +23,9 @@ export function RequestDialog({ target, onClose }: { readonly target: string; re
   const submit = async (valueOf: (name: string) => string): Promise<void> => {
     const terms = { duration: valueOf('duration'), reason: valueOf('reason') };
     const command = { action: 'request', ...readScope(scope.value, text.value), ...terms };
+    const startedOn = page.peek();
     const withWarning = (await postAccessCommand<RequestList>(command)).requests.find(({ warning }) => warning);
+    if (page.peek() !== startedOn) return;
     onClose();
     // Go to the request's page, because the list of requests does not show warnings.
     if (withWarning !== undefined) navigate(linkToRequest(withWarning.id));
@@ -76,40 +80,21 @@ interface ScopeFieldProps {
 function ScopeField({ scope, text, hasFocus, onInput }: ScopeFieldProps) {
   const { requestable, rules } = accessSummary.value;
   if (scope === 'rule') {
-    return (
-      <label>
-        Everything that this rule covers
-        <select value={text} onChange={({ currentTarget }) => onInput(currentTarget.value)}>
-          {rules.map(({ name, labels }) => (
-            <option key={name} value={name}>
-              {labels === '' ? name : `${name} (${labels})`}
-            </option>
-          ))}
-        </select>
-      </label>
-    );
+    const options = rules.map(({ name, labels }) => [name, labels === '' ? name : `${name} (${labels})`] as const);
+    return <Choice label="Everything that this rule covers" value={text} options={options} onChoose={onInput} />;
   }
   const known = new Set(requestable.flatMap(({ name, labels }) => (scope === 'nodes' ? name : labels)));
   // Choosing a suggestion replaces the whole input, so prefix each suggestion with the words already completed.
   const earlier = text.replace(/[^\s,]*$/, '');
   return (
-    <label>
-      {scope === 'nodes' ? 'Nodes or apps, separated by spaces' : 'Every node with all of these labels'}
-      <input
-        list="requestable"
-        value={text}
-        onInput={({ currentTarget }) => onInput(currentTarget.value)}
-        placeholder={scope === 'nodes' ? 'e.g. web.berlin db.berlin:5432' : 'e.g. env=prod, role=db'}
-        autocapitalize="none"
-        autocomplete="off"
-        required
-        autofocus={hasFocus}
-      />
-      <datalist id="requestable">
-        {[...known].map((word) => (
-          <option key={word} value={`${earlier}${word}`} />
-        ))}
-      </datalist>
-    </label>
+    <Field
+      label={scope === 'nodes' ? 'Nodes or apps, separated by spaces' : 'Every node with all of these labels'}
+      value={text}
+      onType={onInput}
+      suggestions={[...known].map((word) => earlier + word)}
+      placeholder={scope === 'nodes' ? 'e.g. web.berlin db.berlin:5432' : 'e.g. env=prod, role=db'}
+      required
+      autofocus={hasFocus}
+    />
   );
 }

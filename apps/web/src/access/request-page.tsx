@@ -1,51 +1,42 @@
-import { useSignal } from '@preact/signals';
 import { linkToAudit, linkToRequest, linkToUser } from '../route.ts';
 import { mayAudit } from '../session.ts';
+import { Facts } from '../ui/facts.tsx';
+import { Explanation } from '../ui/problem.tsx';
 import { QueryResult } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
 import { Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { formatDateTime } from '../ui/time.ts';
-import { ActionDialog, RequestActions } from './request-actions.tsx';
-import type { Choice } from './request-actions.tsx';
+import { RequestActions } from './request-actions.tsx';
 import { MOODS, describeDuration, describeNodes, describeStatus } from './request.ts';
 import type { Request } from './request.ts';
-import { refreshAccessSummary } from './summary.ts';
 import { useRequests } from './use-requests.ts';
 
 /** Shows the details of an access request. Chat messages and the audit log link here. */
 export function RequestPage({ id }: { readonly id: string }) {
   const query = useRequests(id);
-  const choice = useSignal<Choice | undefined>(undefined);
-  const close = (): void => {
-    choice.value = undefined;
-    void query.refresh();
-    void refreshAccessSummary();
-  };
   const [request] = query.value.value?.requests ?? [];
   // Audit events are kept longer than access requests, so show the audit links even if the request is not found.
   const tools = (
     <>
       {mayAudit() && <a class="button" href={linkToAudit('sessions', { request: id })} children="Sessions" />}
       {mayAudit() && <a class="button" href={linkToAudit('events', { request: id })} children="Events" />}
-      {request && <RequestActions request={request} onChoose={(chosen) => (choice.value = chosen)} />}
+      {request && <RequestActions request={request} />}
     </>
   );
   return (
     <Screen title={`Request ${id}`} note={<a href="/access">All requests</a>} tools={tools}>
       <QueryResult query={query} what="the request">
-        {() => request && <Facts request={request} />}
+        {() => request && <RequestFacts request={request} />}
       </QueryResult>
-      {choice.value && <ActionDialog {...choice.value} onClose={close} />}
     </Screen>
   );
 }
 
-function Facts({ request }: { readonly request: Request }) {
+function RequestFacts({ request }: { readonly request: Request }) {
   const { user, status, coverage, extends: extended } = request;
   const facts = [
     ['Status', <State mood={MOODS[status] ?? 'none'}>{status}</State>],
-    ['Warning', request.warning && reword(request.warning)],
+    ['Warning', request.warning && <Explanation of={request.warning} />],
     ['User', mayAudit() ? <a href={linkToUser(user)}>{user}</a> : user],
     ['Access to', describeNodes(request)],
     ['Duration', describeDuration(request)],
@@ -65,17 +56,5 @@ function Facts({ request }: { readonly request: Request }) {
     ['Approved by', status === 'revoked' && request.decidedBy],
     ['Comment', request.comment],
   ] as const;
-  return (
-    <dl class="card access-facts">
-      {facts.map(
-        ([term, value]) =>
-          value && (
-            <div key={term}>
-              <dt>{term}</dt>
-              <dd>{value}</dd>
-            </div>
-          ),
-      )}
-    </dl>
-  );
+  return <Facts facts={facts} />;
 }

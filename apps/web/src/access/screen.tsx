@@ -1,15 +1,12 @@
-import { useSignal } from '@preact/signals';
 import { linkToRequest, navigate, path } from '../route.ts';
 import { QueryResult } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
-import { ActionDialog, RequestActions } from './request-actions.tsx';
-import type { Choice } from './request-actions.tsx';
+import { RequestActions } from './request-actions.tsx';
 import { RequestDialog } from './request-dialog.tsx';
 import { RequestPage } from './request-page.tsx';
 import { MOODS, describeDuration, describeStatus } from './request.ts';
 import type { Request, RequestList } from './request.ts';
-import { refreshAccessSummary } from './summary.ts';
 import { useRequests } from './use-requests.ts';
 import './access.css';
 
@@ -31,13 +28,6 @@ export function AccessScreen() {
 
 function RequestsScreen({ target }: { readonly target: string | undefined }) {
   const query = useRequests();
-  const choice = useSignal<Choice | undefined>(undefined);
-  const close = (): void => {
-    choice.value = undefined;
-    if (target !== undefined) navigate('/access');
-    void query.refresh();
-    void refreshAccessSummary();
-  };
   return (
     <Screen
       title="Requests"
@@ -45,15 +35,14 @@ function RequestsScreen({ target }: { readonly target: string | undefined }) {
       tools={<a class="button" href="/access/" children="Request access" />}
     >
       <QueryResult query={query} what="access requests">
-        {(list) => <Sections list={list} onChoose={(chosen) => (choice.value = chosen)} />}
+        {(list) => <Sections list={list} />}
       </QueryResult>
-      {target !== undefined && <RequestDialog target={target} onClose={close} />}
-      {choice.value && <ActionDialog {...choice.value} onClose={close} />}
+      {target !== undefined && <RequestDialog target={target} onClose={() => navigate('/access')} />}
     </Screen>
   );
 }
 
-function Sections({ list, onChoose }: { readonly list: RequestList; readonly onChoose: (choice: Choice) => void }) {
+function Sections({ list }: { readonly list: RequestList }) {
   if (list.requests.length === 0) {
     return (
       <Empty title="No access requests">
@@ -75,7 +64,7 @@ function Sections({ list, onChoose }: { readonly list: RequestList; readonly onC
                 {requests.map((request) => (
                   <li key={request.id}>
                     <Summary request={request} />
-                    <RequestActions request={request} onChoose={onChoose} />
+                    <RequestActions request={request} />
                   </li>
                 ))}
               </ul>

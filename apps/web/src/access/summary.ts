@@ -1,7 +1,9 @@
-import { effect, signal } from '@preact/signals';
+import { computed, effect, untracked } from '@preact/signals';
 import { reportUnconfirmedChange } from '@xylem/base';
 import { sendChange } from '../changes.ts';
+import { sites } from '../live.ts';
 import { apiRequest, session } from '../session.ts';
+import { Query } from '../ui/query.tsx';
 
 /** A node for which the user can request access, or additional privileges. */
 export interface NodeOnRequest {
@@ -26,9 +28,13 @@ interface Summary {
 }
 
 const EMPTY: Summary = { pending: 0, requestable: [], rules: [], approved: [] };
-const REFRESH_MS = 15_000;
 
-export const accessSummary = signal(EMPTY);
+const user = computed(() => session.value?.user);
+const query = computed(() =>
+  user.value === undefined ? undefined : new Query(() => postAccessCommand<Summary>({ action: 'summary' })),
+);
+
+export const accessSummary = computed(() => query.value?.value.value ?? EMPTY);
 
 /** Sends a command of the registry's access request API. Rejects with a RequestFailedError. */
 export async function postAccessCommand<Result>(command: object): Promise<Result> {
@@ -39,23 +45,15 @@ export async function postAccessCommand<Result>(command: object): Promise<Result
     .then(reportUnconfirmedChange) as Promise<Result>;
 }
 
-/** Reloads the access summary. If the request fails, the previous summary is kept. */
-export async function refreshAccessSummary(): Promise<void> {
-  if (document.hidden) return;
-  accessSummary.value = await postAccessCommand<Summary>({ action: 'summary' }).catch(() => accessSummary.peek());
-}
+/** Changes as soon as someone else grants or removes access. An administrator's list always has every node. */
+const reachablePorts = computed(() =>
+  (session.value?.isAdmin ? [] : (sites.value ?? []))
+    .flatMap(({ nodes }) => nodes)
+    .reduce((total, { ports, isInaccessible }) => total + (isInaccessible ? 0 : ports.length), 0),
+);
 
 effect(() => {
-  if (!session.value) {
-    accessSummary.value = EMPTY;
-    return undefined;
-  }
-  const refresh = (): void => void refreshAccessSummary();
-  const timer = setInterval(refresh, REFRESH_MS);
-  document.addEventListener('visibilitychange', refresh);
-  refresh();
-  return () => {
-    clearInterval(timer);
-    document.removeEventListener('visibilitychange', refresh);
-  };
+  const current = query.value;
+  return untracked(() => current?.watch());
 });
+reachablePorts.subscribe(() => void query.peek()?.refresh());

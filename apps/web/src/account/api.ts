@@ -1,9 +1,9 @@
 import { reportUnconfirmedChange } from '@xylem/base';
-import { Query } from '../ui/query.tsx';
 import { sendChange } from '../changes.ts';
 import { apiRequest } from '../session.ts';
 import type { FactorChallenge } from '../mfa/api.ts';
 import type { RegistrationChallenge } from './create-passkey.ts';
+import type { LoginTarget } from './login-command.ts';
 
 /** The signed-in user's account, as the registry describes it. */
 export interface OwnAccount {
@@ -20,19 +20,16 @@ export interface OwnAccount {
   readonly recoveryCodes?: readonly string[];
   /** Identifies a passkey that awaits approval on the command line. */
   readonly pendingCode?: string;
+  readonly loginTarget?: LoginTarget;
   /** The WebAuthn challenge for adding a passkey. Absent if the web UI has no host name, which passkeys require. */
   readonly question?: RegistrationChallenge;
 }
 
-export const ownAccount = new Query(fetchOwnAccount);
-
-export async function postAccountRequest(body: object): Promise<OwnAccount> {
-  const [path, text] = ['/api/account', JSON.stringify(body)];
-  return (await (text === '{}' ? apiRequest('POST', path, text) : sendChange(path, text)))
-    .json()
-    .then(reportUnconfirmedChange) as Promise<OwnAccount>;
+export async function fetchOwnAccount(): Promise<OwnAccount> {
+  return (await apiRequest('POST', '/api/account', '{}')).json() as Promise<OwnAccount>;
 }
 
-export function fetchOwnAccount(): Promise<OwnAccount> {
-  return postAccountRequest({});
+export async function changeAccount(change: object, currentPassword?: string): Promise<OwnAccount> {
+  const response = await sendChange('/api/account', JSON.stringify({ change, currentPassword }));
+  return reportUnconfirmedChange((await response.json()) as OwnAccount);
 }

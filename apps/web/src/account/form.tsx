@@ -1,12 +1,10 @@
-import { useSignal } from '@preact/signals';
-import { render } from 'preact';
 import type { ComponentChildren } from 'preact';
-import { errorMessage } from '@xylem/base';
 import { RequestFailedError } from '../session.ts';
-import { Dialog } from '../ui/dialog.tsx';
+import { useAction } from '../ui/action.ts';
 import { Field } from '../ui/field.tsx';
-import { reword } from '../ui/reword.ts';
-import { postAccountRequest } from './api.ts';
+import { Problem } from '../ui/problem.tsx';
+import { showDialog } from '../ui/show-dialog.tsx';
+import { changeAccount } from './api.ts';
 import type { OwnAccount } from './api.ts';
 
 interface AccountFormProps {
@@ -20,25 +18,18 @@ interface AccountFormProps {
 }
 
 export function AccountForm({ verb, onSubmit, children }: AccountFormProps) {
-  const [problem, isBusy] = [useSignal(''), useSignal(false)];
+  const { isBusy, error, run } = useAction();
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
-    const form = event.currentTarget;
-    if (isBusy.value || !(form instanceof HTMLFormElement)) return;
-    isBusy.value = true;
-    problem.value = '';
-    onSubmit((name) => form.querySelector<HTMLInputElement>(`[name=${name}]`)?.value ?? '')
-      .catch((error: unknown) => (problem.value = errorMessage(error)))
-      .finally(() => (isBusy.value = false));
+    const form = event.currentTarget as HTMLFormElement;
+    run(() => onSubmit((name) => form.querySelector<HTMLInputElement>(`[name=${name}]`)?.value ?? ''));
   };
   return (
     <form class="fields" onSubmit={submit}>
       {children}
-      <p class="problem" role="alert">
-        {reword(problem.value)}
-      </p>
+      <Problem of={error} isInForm />
       <footer>
-        <button type="submit" class="main" aria-disabled={isBusy.value}>
+        <button type="submit" class="main" aria-disabled={isBusy}>
           {verb}
         </button>
       </footer>
@@ -79,30 +70,19 @@ export function readNewPassword(valueOf: (name: string) => string): string {
 /** Changes a credential. If the login is not recent enough, prompts for the current password and retries. */
 export async function changeCredential(change: object): Promise<OwnAccount> {
   try {
-    return await postAccountRequest({ change });
+    return await changeAccount(change);
   } catch (error) {
     if (!(error instanceof RequestFailedError && error.code === 'password-required')) throw error;
     return retryWithPassword(change);
   }
 }
 
-function retryWithPassword(change: object): Promise<OwnAccount> {
-  const host = document.body.appendChild(document.createElement('div'));
-  const { promise, resolve, reject } = Promise.withResolvers<OwnAccount>();
-  const submit = async (valueOf: (name: string) => string): Promise<void> => {
-    resolve(await postAccountRequest({ change, currentPassword: valueOf('current') }));
-  };
-  render(
-    <Dialog title="Confirm your password" onClose={() => reject(new Error('The change was cancelled.'))}>
-      <AccountForm verb="Confirm" onSubmit={submit}>
-        <CurrentPasswordField />
-      </AccountForm>
-    </Dialog>,
-    host,
-  );
-  return promise.finally(() => {
-    host.querySelector('dialog')?.close();
-    render(null, host);
-    host.remove();
-  });
+async function retryWithPassword(change: object): Promise<OwnAccount> {
+  const account = await showDialog<OwnAccount>('Confirm your password', (done) => (
+    <AccountForm verb="Confirm" onSubmit={async (valueOf) => done(await changeAccount(change, valueOf('current')))}>
+      <CurrentPasswordField />
+    </AccountForm>
+  ));
+  if (account === undefined) throw new Error('The change was cancelled.');
+  return account;
 }

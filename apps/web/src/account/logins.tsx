@@ -1,5 +1,5 @@
 import { reportUnconfirmedChange } from '@xylem/base';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { sendChange } from '../changes.ts';
 import { apiRequest } from '../session.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
@@ -19,19 +19,18 @@ interface Logins {
   readonly logins: readonly Login[];
 }
 
-export const ownLogins = new Query(() => change({}));
+async function fetchLogins(): Promise<Logins> {
+  return (await apiRequest('POST', '/api/logins', '{}')).json() as Promise<Logins>;
+}
 
-async function change(wanted: object): Promise<Logins> {
-  const [path, body] = ['/api/logins', JSON.stringify(wanted)];
-  return (await (body === '{}' ? apiRequest('POST', path, body) : sendChange(path, body)))
-    .json()
-    .then(reportUnconfirmedChange) as Promise<Logins>;
+async function endLogin(issuedAtMs: number): Promise<void> {
+  reportUnconfirmedChange(await (await sendChange('/api/logins', JSON.stringify({ end: issuedAtMs }))).json());
 }
 
 /** Lists the user's active logins, from browsers and from the CLI. */
 export function LoginsCard() {
   return (
-    <QueryResult query={ownLogins} what="where you are signed in">
+    <QueryResult query={useQuery([], fetchLogins)} what="where you are signed in">
       {({ current, logins: all }) => (
         <section class="card" aria-labelledby="logins">
           <header>
@@ -51,7 +50,6 @@ export function LoginsCard() {
 function LoginRow({ login, isCurrent }: { readonly login: Login; readonly isCurrent: boolean }) {
   const { issuedAtMs, by, address, client } = login;
   const name = client === '' ? 'xylem' : client;
-  const end = (): Promise<void> => ownLogins.change(() => change({ end: issuedAtMs }));
   return (
     <li>
       <b>{name}</b>
@@ -70,7 +68,7 @@ function LoginRow({ login, isCurrent }: { readonly login: Login; readonly isCurr
             ],
           }}
           name={`${name} from ${address}`}
-          act={end}
+          act={() => endLogin(issuedAtMs)}
         />
       )}
     </li>

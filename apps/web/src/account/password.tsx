@@ -1,10 +1,9 @@
 import { useSignal } from '@preact/signals';
 import { replaceLogin, session } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
-import { ownAccount, postAccountRequest } from './api.ts';
+import { changeAccount } from './api.ts';
 import type { OwnAccount } from './api.ts';
 import { AccountForm, CurrentPasswordField, NewPasswordFields, readNewPassword } from './form.tsx';
-import { ownLogins } from './logins.tsx';
 
 export function PasswordCard({ account }: { readonly account: OwnAccount }) {
   const { user, hasPassword, issuer } = account;
@@ -14,10 +13,13 @@ export function PasswordCard({ account }: { readonly account: OwnAccount }) {
     const password = readNewPassword(valueOf);
     const currentPassword = hasPassword ? valueOf('current') : undefined;
     const change = { action: 'set-password', password } as const;
-    await replaceLogin(() => postAccountRequest({ change, currentPassword }), { user, password });
+    await replaceLogin(
+      () => changeAccount(change, currentPassword),
+      { user, password },
+      'Your password has been changed.',
+    );
     isOpen.value = false;
     isChanged.value = true;
-    await Promise.all([ownAccount.refresh(), ownLogins.refresh()]);
   };
   return (
     <section class="card" aria-labelledby="password">

@@ -2,7 +2,6 @@ import { useSignal } from '@preact/signals';
 import { signOut } from '../session.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { Dialog } from '../ui/dialog.tsx';
-import { ownAccount } from './api.ts';
 import type { OwnAccount } from './api.ts';
 import { AccountForm, changeCredential } from './form.tsx';
 
@@ -17,10 +16,7 @@ export function SshKeysCard({ account: { sshKeys } }: { readonly account: OwnAcc
       throw new Error('This is a private key. Paste the contents of the file that ends in .pub instead.');
     await changeCredential({ action: 'add-ssh-key', key });
     isOpen.value = false;
-    await ownAccount.refresh();
   };
-  const remove = (fingerprint: string): Promise<void> =>
-    ownAccount.reportErrors(() => changeCredential({ action: 'remove-ssh-key', fingerprint }).then(signOut));
   return (
     <section class="card" aria-labelledby="ssh-keys">
       <header>
@@ -40,7 +36,7 @@ export function SshKeysCard({ account: { sshKeys } }: { readonly account: OwnAcc
             <ConfirmButton
               confirmation={{ title: `Remove the key ${comment || type}?`, verb: 'Remove', consequences: [REMOVAL] }}
               name={comment || fingerprint}
-              act={() => remove(fingerprint)}
+              act={() => changeCredential({ action: 'remove-ssh-key', fingerprint }).then(signOut)}
             />
           </li>
         ))}

@@ -4,10 +4,8 @@ import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { State } from '../ui/state.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { nameIdentity } from './identity-names.ts';
-
-const authority = new Query(() => call(AdminService.getAuthority, {}));
 
 /** The meaning of each rotation phase, and the effect of the next step. */
 const PHASES: Readonly<Record<string, readonly [meaning: string, next: string]>> = {
@@ -21,7 +19,7 @@ const PHASES: Readonly<Record<string, readonly [meaning: string, next: string]>>
 
 export function AuthorityTab() {
   return (
-    <QueryResult query={authority} what="the CA status">
+    <QueryResult query={useQuery([], () => call(AdminService.getAuthority, {}))} what="the CA status">
       {(now) => <Phase authority={now} />}
     </QueryResult>
   );

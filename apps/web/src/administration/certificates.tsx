@@ -1,4 +1,4 @@
-import { signal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -8,7 +8,7 @@ import { session } from '../session.ts';
 import { linkToMachine } from '../sites/sites.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Search } from '../ui/search.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
@@ -16,14 +16,10 @@ import { formatRelativeTime } from '../ui/time.ts';
 import { revocationConfirmation } from './confirmations.ts';
 import { describeIdentity, nameIdentity, parseIdentity } from './identity-names.ts';
 
-const identities = new Query(async () => {
-  const pages = await fetchAllPages((page) => call(AdminService.listIdentities, page));
-  return pages.flatMap((page) => page.identities);
-});
-const wanted = signal('');
-
 /** Lists the holders of certificates. */
 export function CertificatesTab() {
+  const identities = useQuery([], () => fetchAllPages((page) => call(AdminService.listIdentities, page)));
+  const wanted = useSignal('');
   return (
     <Section
       title="Certificates"
@@ -31,7 +27,9 @@ export function CertificatesTab() {
       tools={<Search label="Search machines and users" text={wanted} />}
     >
       <QueryResult query={identities} what="certificates">
-        {(all) => <Identities all={all} text={wanted.value.trim().toLowerCase()} />}
+        {(pages) => (
+          <Identities all={pages.flatMap((page) => page.identities)} text={wanted.value.trim().toLowerCase()} />
+        )}
       </QueryResult>
     </Section>
   );
@@ -65,7 +63,7 @@ function Identities({ all, text }: { readonly all: readonly admin.IdentityRecord
 
 function RevokeButton({ identity }: { readonly identity: string }) {
   if (session.value?.isAdmin !== true) return null;
-  const revoke = (): Promise<void> => identities.change(() => call(AdminService.revoke, { identity, reason: '' }));
+  const revoke = (): Promise<unknown> => call(AdminService.revoke, { identity, reason: '' });
   const confirmation = revocationConfirmation(
     identity,
     proxyNames.value.split(' ').filter(Boolean),

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { revocationConfirmation, userChangeConfirmation } from './confirmations.ts';
+import { listUserConsequences, revocationConfirmation } from './confirmations.ts';
+import { createUpdate } from './user-form.ts';
 
 test('a revocation warns about the only running root proxy and about your own identity', () => {
   assert.match(revocationConfirmation('proxy/p1', ['p1'], 'ann').warning ?? '', /^This is the only root proxy/);
@@ -16,14 +17,12 @@ test('a revocation names a machine once, without the path in its certificate', (
   assert.equal(revocationConfirmation('leaf/berlin/agent/a1', [], 'ann').title, 'Revoke machine berlin/a1?');
 });
 
-test('only a user change that takes something away needs confirmation', () => {
-  const bob = { name: 'bob', disabled: false, groups: ['ops'], sshKeys: ['key'], hasPassword: true };
-  const same = { disabled: false, groups: ['ops'], sshKeys: { lines: ['key'] }, password: '' };
-  const textOf = (change: Partial<typeof same>) =>
-    userChangeConfirmation(bob, { ...same, ...change }, 'ann')?.consequences.join();
-  assert.equal(textOf({ groups: ['ops', 'dba'], sshKeys: { lines: ['key', 'new'] } }), undefined);
-  assert.match(textOf({ disabled: true }) ?? '', /^bob is locked out/);
-  assert.match(textOf({ password: 'new' }) ?? '', /removes their passkeys.*connections are closed/);
-  assert.match(textOf({ sshKeys: { lines: [] } }) ?? '', /^This change removes one or more of their SSH keys/);
-  assert.match(textOf({ groups: [] }) ?? '', /rules for ops no longer apply/);
+test('a change to a user names what it ends', () => {
+  const bob = { name: 'bob', disabled: false, hasPassword: true };
+  const textOf = (change: object) => listUserConsequences(bob, createUpdate('bob', change)).join();
+  assert.equal(textOf({ addGroups: ['dba'], addSshKeys: ['new'], disabled: false }), '');
+  assert.match(textOf({ disabled: true }), /^bob is disabled/);
+  assert.match(textOf({ password: 'new' }), /removes their passkeys.*connections are closed/);
+  assert.match(textOf({ removeSshKeys: ['key'] }), /^This change removes one or more of their SSH keys/);
+  assert.match(textOf({ removeGroups: ['ops'] }), /rules for ops no longer apply/);
 });

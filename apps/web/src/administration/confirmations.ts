@@ -37,7 +37,7 @@ export function revocationConfirmation(
       ...base,
       consequences: [
         `The agent is disconnected, and its connections are closed. Nodes of ${name} that no other agent offers become unreachable.`,
-        'To undo this, someone must run xylem join on that machine, which can no longer be reached through this agent. Joining needs a new token:',
+        `To undo this, someone must run xylem join --name ${agent} on that machine, which can no longer be reached through this agent. Joining needs a new token:`,
       ],
       command: `xylem tokens add --site ${name} --name ${agent}`,
     };
@@ -47,7 +47,7 @@ export function revocationConfirmation(
     warning: name === self ? 'This is your own identity. You will be signed out.' : undefined,
     consequences: [
       `All logins of ${name} are revoked and their open connections are closed. Their passkeys, the SSH keys that they added, any unused invitation link and their published ports are removed, including share links and keys.`,
-      'They can sign in again. To prevent that, lock the user out under Users.',
+      'They can sign in again. To prevent that, disable the user under Users.',
     ],
   };
 }
@@ -76,33 +76,37 @@ export function userResetConfirmation(name: string): Confirmation {
   };
 }
 
-/**
- * Builds the confirmation dialog for a change to a user. Returns undefined if the change revokes no login and deletes
- * nothing.
- */
-export function userChangeConfirmation(
-  before: Pick<admin.User, 'name' | 'disabled' | 'groups' | 'sshKeys' | 'hasPassword'>,
-  after: Pick<admin.PutUserRequest, 'disabled' | 'groups' | 'sshKeys' | 'password'>,
-  self: string,
-): Confirmation | undefined {
-  const { name } = before;
+export function factorResetConfirmation(name: string): Confirmation {
+  return {
+    title: `Reset the second factors of ${name}?`,
+    verb: 'Reset second factors',
+    consequences: [
+      'Their authenticator app, recovery codes and passkeys are removed, and their logins are revoked.',
+      'Anyone who knows their password can then set up a new factor, so verify the identity of the person who requested the reset.',
+    ],
+  };
+}
+
+/** Lists the effects of a change that the review of access does not show. */
+export function listUserConsequences(
+  { name, disabled, hasPassword }: Pick<admin.User, 'name' | 'disabled' | 'hasPassword'>,
+  update: admin.UpdateUserRequest,
+): readonly string[] {
   const consequences: string[] = [];
   const ended = 'Their logins are revoked and their open connections are closed.';
-  if (after.disabled && !before.disabled) {
-    consequences.push(`${name} is locked out, and their published ports are removed. ${ended}`, ACCOUNT_LOCK);
-  }
-  if (after.password !== '') {
+  if (update.disabled === true && !disabled)
+    consequences.push(`${name} is disabled, and their published ports are removed. ${ended}`, ACCOUNT_LOCK);
+  if (update.disabled === false && disabled) consequences.push(`${name} can sign in again.`);
+  if (update.password !== '') {
     const text = 'Setting a password removes their passkeys and the SSH keys that they added.';
-    consequences.push(before.hasPassword ? `${text} ${ended}` : text);
+    consequences.push(hasPassword ? `${text} ${ended}` : text);
   }
-  if (before.sshKeys.some((line) => after.sshKeys?.lines.includes(line) === false)) {
-    consequences.push(`This change removes one or more of their SSH keys. ${ended}`);
-  }
-  const left = before.groups.filter((group) => !after.groups.includes(group));
-  if (left.length > 0) consequences.push(`The policy rules for ${left.join(', ')} no longer apply to them.`);
-  if (consequences.length === 0) return undefined;
-  const warning = name === self ? 'This is your own account. You may lose access to this page.' : undefined;
-  return { title: `Change ${name}?`, verb: 'Change', warning, consequences };
+  if (update.removeSshKeys.length > 0) consequences.push(`This change removes one or more of their SSH keys. ${ended}`);
+  if (update.removeGroups.length > 0)
+    consequences.push(
+      `The policy rules for ${update.removeGroups.join(', ')} no longer apply to them, unless single sign-on or the policy also makes them a member.`,
+    );
+  return consequences;
 }
 
 export function policyChangeConfirmation(activeVersion: bigint, warnings: readonly string[]): Confirmation {

@@ -1,41 +1,35 @@
-import { useEffect } from 'preact/hooks';
 import { formatApproximateDuration } from '@xylem/status/format';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
+import { useAction } from '../ui/action.ts';
+import type { Action } from '../ui/action.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
-import { Query, useRefreshing } from '../ui/query.tsx';
+import { Problem } from '../ui/problem.tsx';
+import { useQuery } from '../ui/query.tsx';
 import { session } from '../session.ts';
 import { formatMachineName } from '../sites/sites.ts';
-import { reword } from '../ui/reword.ts';
 import { fetchWaitingDevices } from './lists.ts';
 import './pending-devices.css';
 
-const REFRESH_MS = 10_000;
 /** Limits the rendered rows to keep the list responsive. */
 const MAX_ROWS = 100;
 
-const pending = new Query(fetchWaitingDevices);
-
 /** Lists the devices that wait for a decision, whether new or returning. Renders nothing if there are none. */
 export function PendingDevices() {
-  useEffect(() => void pending.refresh(), []);
-  useRefreshing(pending, REFRESH_MS);
+  const [pending, approval] = [useQuery([], fetchWaitingDevices), useAction()];
   const devices = pending.value.value ?? [];
-  if (devices.length === 0) return null;
+  const problem = <Problem of={approval.error ?? pending.error.value} />;
+  if (devices.length === 0) return problem;
   return (
     <section class="card waiting-devices">
       <header>
         <h2>Devices waiting for approval</h2>
       </header>
-      {pending.problem.value !== '' && (
-        <p class="more bad" role="alert">
-          {reword(pending.problem.value)}
-        </p>
-      )}
+      {problem}
       <ul class="pending-devices">
         {devices.slice(0, MAX_ROWS).map((device) => (
-          <PendingDevice key={device.id} device={device} />
+          <PendingDevice key={device.id} device={device} approval={approval} />
         ))}
       </ul>
       {devices.length > MAX_ROWS && (
@@ -45,11 +39,15 @@ export function PendingDevices() {
   );
 }
 
-function PendingDevice({ device }: { readonly device: admin.Device }) {
+function PendingDevice({ device, approval }: { readonly device: admin.Device; readonly approval: Action }) {
   const { id, leaf, agent, shared, address, reflashed, nameTaken, requestedAtMs, returning } = device;
   const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_DENY, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
-  const decide = (decision: admin.DeviceDecision): Promise<void> =>
-    pending.change(() => call(AdminService.decideDevice, { id, decision }));
+  const decide = async (decision: admin.DeviceDecision): Promise<void> => {
+    // The registry lets an approval overrule a denial, which this row may be too old to show.
+    if (decision !== DEVICE_DECISION_DENY && !(await fetchWaitingDevices()).some((each) => each.id === id))
+      throw new Error(`Device ${id} is no longer waiting. Someone else may have approved or denied it.`);
+    await call(AdminService.decideDevice, { id, decision });
+  };
   const isProxy = leaf === '';
   const name = isProxy ? `root proxy ${agent}` : shared || returning !== undefined ? formatMachineName(device) : leaf;
   const away = returning && formatApproximateDuration(Number(returning.awayMs));
@@ -93,7 +91,8 @@ function PendingDevice({ device }: { readonly device: admin.Device }) {
           <button
             type="button"
             aria-label={`${nameTaken ? 'Approve as new' : 'Approve'}: ${id}`}
-            onClick={() => void decide(DEVICE_DECISION_APPROVE).catch(() => undefined)}
+            aria-disabled={approval.isBusy}
+            onClick={() => approval.run(() => decide(DEVICE_DECISION_APPROVE))}
           >
             {nameTaken ? 'Approve as new' : 'Approve'}
           </button>

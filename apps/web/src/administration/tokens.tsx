@@ -7,22 +7,18 @@ import { formatMachineName } from '../sites/sites.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { fetchTokens } from './lists.ts';
 
 const MS_PER_SECOND = 1_000;
 
-const tokens = new Query(fetchTokens);
-
 /** Lists the fleet tokens and join tokens that can still be used. */
 export function TokensTab() {
-  const create = !isAuditor() && (
-    <CommandButton label="Create a fleet token" recipe={ADD_FLEET_TOKEN} onClose={() => void tokens.refresh()} />
-  );
+  const create = !isAuditor() && <CommandButton label="Create a fleet token" recipe={ADD_FLEET_TOKEN} />;
   return (
-    <QueryResult query={tokens} what="tokens">
+    <QueryResult query={useQuery([], fetchTokens)} what="tokens">
       {(all) => (
         <>
           <Section title="Fleet tokens" description="One token with which many devices join." tools={create}>
@@ -74,7 +70,10 @@ function TokenRow({ noun, token }: { readonly noun: string; readonly token: admi
     verb: 'Delete',
     consequences: ['No machine can join with this token any more. Machines that have already joined are not affected.'],
   };
-  const remove = (): Promise<void> => tokens.change(() => call(AdminService.removeToken, { fingerprint }));
+  const remove = async (): Promise<void> => {
+    if (!(await call(AdminService.removeToken, { fingerprint })).removed)
+      throw new Error('The token was already gone. A machine may have joined with it, so check under Machines.');
+  };
   return (
     <tr>
       <th scope="row" class="wrap">

@@ -1,313 +1,165 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { errorMessage, normalizeUserName, parseGroupList } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
-import type { admin } from '@xylem/wire/admin';
+import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
-import { RequestFailedError, session } from '../session.ts';
-import { Copyable } from '../ui/copy.tsx';
-import { Dialog } from '../ui/dialog.tsx';
-import { State } from '../ui/state.tsx';
+import { session } from '../session.ts';
+import { useAction } from '../ui/action.ts';
+import { Tick } from '../ui/choice.tsx';
+import type { Confirmation } from '../ui/confirm.tsx';
 import { Field } from '../ui/field.tsx';
 import { isAuditor, ManagedNotice, READ_ONLY_STYLE } from '../ui/managed.tsx';
-import { askToConfirm } from '../ui/confirm.tsx';
-import type { Confirmation } from '../ui/confirm.tsx';
-import type { Query } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
-import { userChangeConfirmation, userRemovalConfirmation, userResetConfirmation } from './confirmations.ts';
-import { issuedLink, parseLoginList } from './invite-dialog.tsx';
+import { Problem } from '../ui/problem.tsx';
+import { showDialog } from '../ui/show-dialog.tsx';
+import { factorResetConfirmation, userRemovalConfirmation, userResetConfirmation } from './confirmations.ts';
+import { showLink, showOutcome } from './user-outcome.tsx';
+import { buildUserUpdate, subtract, toUserForm } from './user-form.ts';
+import type { UserForm } from './user-form.ts';
+import type { ListedUser } from './user-list.ts';
+import { confirmUserUpdate, confirmWithdrawal, readAgain } from './user-review.tsx';
+import type { ResetChoice } from './user-review.tsx';
 
-/** The unsaved contents of the user form. */
-export interface UserDraft {
-  readonly isNew: boolean;
-  readonly name: string;
-  /** Comma-separated group names, in the format of `parseGroupList`. */
-  readonly groups: string;
-  /** Comma-separated SSH login names. */
-  readonly logins: string;
-  /** SSH public keys, one per line. */
-  readonly sshKeys: string;
-  readonly isDisabled: boolean;
-  /** Set if `xylem apply` manages the user. It does not manage credentials or lockout, so those remain editable. */
-  readonly owner?: string | undefined;
+interface EditProps {
+  /** The user as the screen showed them when the dialog opened. */
+  readonly user: ListedUser;
+  readonly onDone: () => void;
 }
 
-interface DialogProps {
-  readonly draft: Signal<UserDraft | undefined>;
-  readonly users: Query<readonly admin.User[]>;
-  readonly warnings: Signal<readonly string[]>;
+export function editUser(user: ListedUser): void {
+  void showDialog<void>(user.name, (done) => <EditForm user={user} onDone={done} />);
 }
 
-export function UserDialog({ draft, users, warnings }: DialogProps) {
-  const password = useSignal('');
-  /** The login command for a newly added user. */
-  const command = useSignal('');
-  const close = (): void => void (draft.value = undefined);
-  const known = draft.value;
-  if (known === undefined) return null;
-  const { isNew, name } = known;
-  const self = session.value?.user ?? '';
+function EditForm({ user, onDone }: EditProps) {
+  const form = useSignal(toUserForm(user));
   const save = async (): Promise<void> => {
-    const request = requestOf(known, password.value);
-    const before = isNew ? undefined : users.value.value?.find((user) => user.name === name);
-    const confirmation = before && userChangeConfirmation(before, request, self);
-    const change = { name, deactivate: request.disabled, groups: request.groups };
-    if (confirmation !== undefined && !(await confirmChange(confirmation, change))) return;
-    await users.change(async () => {
-      const { root, pin, warnings: found } = await call(AdminService.putUser, { ...request, keepPublications: true });
-      warnings.value = found;
-      const word = request.name.includes("'") ? `"${request.name}"` : request.name;
-      const how = password.value === '' ? '--oidc' : `--user ${word}`;
-      command.value = `xylem login --root ${root || location.host} ${how}${pin && ` --pin ${pin}`}`;
-    });
-    if (!isNew) close();
+    const typed = form.value;
+    const current = await readAgain(user);
+    const update = buildUserUpdate(user, typed, current);
+    if (!(await confirmUserUpdate(current, update, { title: `Change ${user.name}?`, verb: 'Change' }))) return;
+    const {
+      logins = [],
+      warnings = [],
+      explainedWarnings,
+    } = (await call(AdminService.updateUser, update)).user?.details ?? {};
+    onDone();
+    const news = subtract(warnings, current.details?.warnings ?? []).map(
+      (warning) => explainedWarnings?.explanations[warnings.indexOf(warning)] ?? warning,
+    );
+    if ((update.firstLogin ?? logins[0]) !== logins[0])
+      news.push(`The default SSH login is ${logins[0]}. Save the order again when every registry is upgraded.`);
+    if (news.length > 0) showOutcome(`User ${user.name} changed`, news);
   };
-  const remove = async (): Promise<void> => {
-    if (!(await confirmChange(userRemovalConfirmation(name, self), { name, deactivate: true, groups: [] }))) return;
-    await users.change(async () => (warnings.value = (await call(AdminService.removeUser, { name })).warnings));
-    close();
-  };
-  const reset = async (choice: ResetChoice): Promise<void> => {
-    await users.change(() => issueResetLink(name, choice));
-    close();
-  };
-  const report = (error: unknown): void => void (users.problem.value = errorMessage(error));
-  if (isNew && command.value !== '')
-    return <Added name={name} command={command.value} warnings={warnings.value} onClose={close} />;
-  if (isAuditor()) return <UserDetails known={known} password={password} onClose={close} />;
-  return (
-    <Dialog title={isNew ? 'Add a user' : name} onClose={close}>
-      <form
-        class="fields"
-        onSubmit={(event) => {
-          event.preventDefault();
-          save().catch(report);
-        }}
-      >
-        <Fields known={known} password={password} set={(change) => (draft.value = { ...known, ...change })} />
-        {!isNew && name !== self && (
-          <p>
-            <ResetButton confirmation={userResetConfirmation(name)} name={name} users={users} act={reset} />
-          </p>
-        )}
-        <SecondFactorReset name={name} users={users} />
-        <p class="problem" role="alert">
-          {reword(users.problem.value)}
-        </p>
-        <footer>
-          {!isNew && known.owner === undefined && (
-            <RemoveButton name={name} onClick={() => void remove().catch(report)} />
-          )}
-          <button type="submit" class="main">
-            {isNew ? 'Add' : 'Save'}
-          </button>
-        </footer>
-      </form>
-    </Dialog>
-  );
-}
-
-function UserDetails({ onClose, ...fields }: Omit<FieldsProps, 'set'> & { readonly onClose: () => void }) {
-  return (
-    <Dialog title={fields.known.name} onClose={onClose}>
-      <div class="fields">
-        <Fields {...fields} set={() => undefined} />
-      </div>
-    </Dialog>
-  );
-}
-
-function SecondFactorReset({ name, users }: { readonly name: string } & Pick<DialogProps, 'users'>) {
-  const details = users.value.value?.find((user) => user.name === name)?.details;
-  if (details === undefined || (!details.hasTotp && details.passkeys === 0)) return null;
-  const confirmation = {
-    title: `Reset the second factors of ${name}?`,
-    verb: 'Reset second factors',
-    consequences: [
-      'Their authenticator app, recovery codes and passkeys are removed, and their logins are revoked.',
-      'Anyone who knows their password can then set up a new factor, so verify the identity of the person who requested the reset.',
-    ],
-  };
-  const reset = (choice: ResetChoice): Promise<void> =>
-    users.change(() => call(AdminService.resetUserMfa, { name, ...choice }));
-  return (
-    <p>
-      <ResetButton confirmation={confirmation} name={name} users={users} act={reset} />
-    </p>
-  );
-}
-
-/** The request fields that the administrator chooses in the confirmation dialog of a reset. */
-type ResetChoice = Pick<admin.ResetUserRequest, 'keepPublications'>;
-
-interface ResetButtonProps extends Pick<DialogProps, 'users'> {
-  readonly confirmation: Confirmation;
-  readonly name: string;
-  readonly act: (choice: ResetChoice) => Promise<void>;
-}
-
-function ResetButton({ confirmation, name, users, act }: ResetButtonProps) {
-  const press = async (): Promise<void> => {
-    const groups = users.value.value?.find((user) => user.name === name)?.groups ?? [];
-    const choice: ResetChoice = {};
-    if (await confirmChange(confirmation, { name, deactivate: false, groups }, choice)) await act(choice);
-  };
-  const onClick = (): void => void press().catch((error: unknown) => (users.problem.value = errorMessage(error)));
-  const { verb } = confirmation;
-  return (
-    <button type="button" aria-haspopup="dialog" aria-label={`${verb}: ${name}`} onClick={onClick}>
-      {verb}
-    </button>
-  );
-}
-
-function RemoveButton({ name, onClick }: { readonly name: string; readonly onClick: () => void }) {
-  return (
-    <button type="button" class="quiet" aria-haspopup="dialog" aria-label={`Remove: ${name}`} onClick={onClick}>
-      Remove
-    </button>
-  );
-}
-
-async function issueResetLink(name: string, choice: ResetChoice): Promise<void> {
-  const { link } = await call(AdminService.resetUser, { name, ttlSeconds: 0, ...choice });
-  issuedLink.value = link && { ...link, user: name };
-}
-
-/**
- * Asks the administrator to confirm a change to a user. The dialog also lists the publications that would be removed,
- * and warns if no administrator would remain.
- */
-export async function confirmChange(
-  confirmation: Confirmation,
-  change: admin.CheckUserChangeRequest,
-  reset?: ResetChoice,
-): Promise<boolean> {
-  const { warnings, publications } = await call(AdminService.checkUserChange, change).catch((error: unknown) => {
-    // The change itself will fail too, and report the error.
-    if (error instanceof RequestFailedError) return { warnings: [], publications: [] };
-    throw error;
-  });
-  const warning = [...warnings.map(reword), confirmation.warning ?? ''].join(' ').trim();
-  const details = (change.deactivate || reset !== undefined) && publications.length > 0 && (
+  const setsPassword = (user.hasPassword || user.issuer === '') && !isAuditor();
+  const fields = (
     <>
-      <p>These publications are removed: {publications.join('; ')}.</p>
-      {reset !== undefined && (
-        <label class="tick">
-          <input type="checkbox" onChange={({ currentTarget }) => (reset.keepPublications = currentTarget.checked)} />
-          Keep them instead, because no credential was stolen
-        </label>
+      {user.owner !== undefined && (
+        <ManagedNotice owner={user.owner}>To change the groups, logins or keys, or to remove the user,</ManagedNotice>
       )}
+      <ListFields form={form} readOnly={user.owner !== undefined || isAuditor()} />
+      {setsPassword && <PasswordField form={form} label="New password" ifEmpty="to keep the current password" />}
+      <Tick
+        label="Disabled: cannot sign in or connect"
+        value={form.value.disabled}
+        disabled={isAuditor()}
+        onTick={(disabled) => (form.value = { ...form.value, disabled })}
+      />
     </>
   );
-  return askToConfirm({ details, ...confirmation, warning: warning === '' ? undefined : warning });
+  if (isAuditor()) return <div class="fields">{fields}</div>;
+  return (
+    <AccountForm verb="Save" onSubmit={save}>
+      {fields}
+      <Withdrawals user={user} onDone={onDone} />
+    </AccountForm>
+  );
+}
+
+/** The buttons that reset or remove the user. */
+function Withdrawals({ user, onDone }: EditProps) {
+  const { name, details, owner } = user;
+  const self = session.value?.user ?? '';
+  const { run, error } = useAction();
+  const button = (confirmation: Confirmation, act: (choice: ResetChoice) => Promise<unknown>, isReset = true) => {
+    const press = async (): Promise<void> => {
+      const choice: ResetChoice = {};
+      if (!(await confirmWithdrawal(user, confirmation, isReset ? choice : undefined))) return;
+      await act(choice);
+      onDone();
+    };
+    const { verb } = confirmation;
+    return (
+      <button type="button" aria-haspopup="dialog" aria-label={`${verb}: ${name}`} onClick={() => run(press)}>
+        {verb}
+      </button>
+    );
+  };
+  const reset = async (choice: ResetChoice): Promise<void> =>
+    showLink(name, (await call(AdminService.resetUser, { name, ttlSeconds: 0, ...choice })).link);
+  return (
+    <>
+      <div class="users-toolbar">
+        {name !== self && button(userResetConfirmation(name), reset)}
+        {(details?.hasTotp === true || (details?.passkeys ?? 0) > 0) &&
+          button(factorResetConfirmation(name), (choice) => call(AdminService.resetUserMfa, { name, ...choice }))}
+        {owner === undefined &&
+          button(userRemovalConfirmation(name, self), () => call(AdminService.removeUser, { name }), false)}
+      </div>
+      <Problem of={error} />
+    </>
+  );
 }
 
 interface FieldsProps {
-  readonly known: UserDraft;
-  readonly password: Signal<string>;
-  readonly set: (change: Partial<UserDraft>) => void;
+  readonly form: Signal<UserForm>;
 }
 
-function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, owner }, password, set }: FieldsProps) {
-  const readOnly = owner !== undefined || isAuditor();
+export function ListFields({
+  form,
+  readOnly = false,
+  hasKeys = true,
+}: FieldsProps & { readonly readOnly?: boolean; readonly hasKeys?: boolean }) {
+  const set = (change: Partial<UserForm>): void => void (form.value = { ...form.value, ...change });
   const hint = (placeholder: string) =>
     readOnly ? { readOnly, placeholder: 'None', style: READ_ONLY_STYLE } : { placeholder };
   return (
     <>
-      {owner !== undefined && (
-        <ManagedNotice owner={owner}>To change the groups, logins or keys, or to remove the user,</ManagedNotice>
-      )}
-      {isNew && <Field label="Name" value={name} onType={(typed) => set({ name: typed.trim() })} required autofocus />}
       <Field
         label="Groups"
-        value={groups}
-        onType={(typed) => set({ groups: typed })}
+        value={form.value.groups}
+        onType={(groups) => set({ groups })}
         {...hint('e.g. ops, Domain Users, "CN=Ops,OU=G"')}
       />
       <Field
         label="SSH logins"
-        value={logins}
-        onType={(typed) => set({ logins: typed })}
+        value={form.value.logins}
+        onType={(logins) => set({ logins })}
         {...hint('e.g. deploy, ubuntu')}
       />
-      {!isAuditor() && (
-        <Field
-          label={isNew ? 'Password' : 'New password'}
-          type="password"
-          value={password.value}
-          onType={(typed) => (password.value = typed)}
-          placeholder={isNew ? 'Leave empty for single sign-on only' : 'Leave empty to keep the current password'}
-          autocomplete="new-password"
-        />
-      )}
-      <label>
-        SSH public keys, one per line
-        <textarea
-          rows={3}
-          value={sshKeys}
-          onInput={({ currentTarget }) => set({ sshKeys: currentTarget.value })}
-          {...hint('ssh-ed25519 AAAA…')}
-          spellcheck={false}
-        />
-      </label>
-      {!isNew && (
-        <label class="tick">
-          <input
-            type="checkbox"
-            checked={isDisabled}
-            disabled={isAuditor()}
-            onChange={({ currentTarget }) => set({ isDisabled: currentTarget.checked })}
+      {hasKeys && (
+        <label>
+          SSH public keys, one per line
+          <textarea
+            rows={3}
+            value={form.value.sshKeys}
+            onInput={({ currentTarget }) => set({ sshKeys: currentTarget.value })}
+            {...hint('ssh-ed25519 AAAA…')}
+            spellcheck={false}
           />
-          Locked out: closes the user's connections immediately
         </label>
       )}
     </>
   );
 }
 
-function requestOf(
-  { isNew, name, groups, logins, sshKeys, isDisabled, owner }: UserDraft,
-  password: string,
-): admin.PutUserRequest {
-  return {
-    name: normalizeUserName(name) ?? name,
-    groups: parseGroupList(groups),
-    password,
-    disabled: isDisabled,
-    replace: !isNew,
-    keepGroups: owner !== undefined,
-    ...(owner === undefined && {
-      logins: { names: parseLoginList(logins) },
-      sshKeys: { lines: partsOf(sshKeys, /\n/) },
-    }),
-  };
-}
-
-interface AddedProps {
-  readonly name: string;
-  readonly command: string;
-  readonly warnings: readonly string[];
-  readonly onClose: () => void;
-}
-
-function Added({ name, command, warnings, onClose }: AddedProps) {
+export function PasswordField({ form, label, ifEmpty }: FieldsProps & Record<'label' | 'ifEmpty', string>) {
   return (
-    <Dialog title={`User ${name} added`} onClose={onClose}>
-      <p class="dim">The user can now sign in to the web UI. For the CLI, send them this command:</p>
-      <Copyable label="the command" text={command} />
-      {warnings.map((warning) => (
-        <State key={warning} mood="partly">
-          {reword(warning)}
-        </State>
-      ))}
-    </Dialog>
+    <Field
+      label={label}
+      type="password"
+      value={form.value.password}
+      onType={(password) => (form.value = { ...form.value, password })}
+      placeholder={`Leave empty ${ifEmpty}`}
+      autocomplete="new-password"
+    />
   );
-}
-
-function partsOf(text: string, between: RegExp): string[] {
-  return text
-    .split(between)
-    .map((part) => part.trim())
-    .filter((part) => part !== '');
 }

@@ -21,5 +21,5 @@ test('sorts names and times by their numeric value', () => {
 
 test('the search matches every word that a row shows', () => {
   assert.equal(names(filterUserRows(ROWS, ' ops ADMIN passkeys')), 'u10');
-  assert.equal(names(filterUserRows(ROWS, 'locked')), 'u1');
+  assert.equal(names(filterUserRows(ROWS, 'disabled')), 'u1');
 });

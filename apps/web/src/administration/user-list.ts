@@ -2,9 +2,14 @@
 import { formatGroupList } from '@xylem/base';
 import type { admin } from '@xylem/wire/admin';
 
+export interface ListedUser extends admin.User {
+  /** Set if `xylem apply` manages the user. Their password and whether they are disabled remain editable. */
+  readonly owner?: string | undefined;
+}
+
 /** The text of a row. */
 export interface UserRow {
-  readonly user: admin.User;
+  readonly user: ListedUser;
   readonly name: string;
   readonly role: string;
   readonly groups: string;
@@ -14,7 +19,7 @@ export interface UserRow {
   readonly factors: string;
   /** Time of the last login, or 0 if the user has never logged in. */
   readonly lastLoginMs: number;
-  readonly status: 'active' | 'invited' | 'link expired' | 'locked out';
+  readonly status: 'active' | 'invited' | 'link expired' | 'disabled';
   /** All words of the row, in lower case. */
   readonly searchText: string;
 }
@@ -28,13 +33,13 @@ export const STATUS_SEVERITY = {
   active: 'good',
   invited: 'none',
   'link expired': 'partly',
-  'locked out': 'bad',
+  disabled: 'bad',
 } as const;
 
 const COLLATOR = new Intl.Collator(undefined, { numeric: true });
 
-export function buildUserRow(user: admin.User, nowMs: number, owner = ''): UserRow {
-  const { name, details, hasPassword, issuer, sshKeys } = user;
+export function buildUserRow(user: ListedUser, nowMs: number): UserRow {
+  const { name, details, hasPassword, issuer, sshKeys, owner = '' } = user;
   const methods = [
     hasPassword && 'password',
     details?.passkeys && 'passkey',
@@ -61,7 +66,7 @@ function describeFactors({ details }: admin.User): string {
 }
 
 function describeStatus({ disabled, details }: admin.User, nowMs: number): UserRow['status'] {
-  if (disabled) return 'locked out';
+  if (disabled) return 'disabled';
   const expiresAtMs = Number(details?.linkExpiresAtMs ?? 0);
   return expiresAtMs === 0 ? 'active' : expiresAtMs > nowMs ? 'invited' : 'link expired';
 }

@@ -1,6 +1,6 @@
-import { signal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
+import type { Signal } from '@preact/signals';
 import { formatApproximateDuration } from '@xylem/status/format';
-import type { admin } from '@xylem/wire/admin';
 import { useMemo } from 'preact/hooks';
 import { UserLink } from '../people/links.tsx';
 import { isAuditor } from '../ui/managed.tsx';
@@ -9,36 +9,25 @@ import { Empty } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { formatDateTime } from '../ui/time.ts';
+import { editUser } from './user-dialog.tsx';
 import { buildUserRow, filterUserRows, sortUserRows, STATUS_SEVERITY } from './user-list.ts';
-import type { UserOrder, UserRow } from './user-list.ts';
+import type { ListedUser, UserOrder, UserRow } from './user-list.ts';
 import './users.css';
 
-const order = signal<UserOrder>({ column: 'name', isDescending: false });
-
-interface UserTableProps {
-  readonly users: readonly admin.User[];
-  /** Maps the name of each user that `xylem apply` manages to its owner name. */
-  readonly owners: ReadonlyMap<string, string>;
-  readonly search: string;
-  readonly onEdit: (user: admin.User) => void;
-}
-
 /** Shows one page of the users who match the search. */
-export function UserTable({ users, owners, search, onEdit }: UserTableProps) {
-  const all = useMemo(
-    () => users.map((user) => buildUserRow(user, Date.now(), owners.get(user.name))),
-    [users, owners],
-  );
+export function UserTable({ users, search }: { readonly users: readonly ListedUser[]; readonly search: string }) {
+  const order = useSignal<UserOrder>({ column: 'name', isDescending: false });
+  const all = useMemo(() => users.map((user) => buildUserRow(user, Date.now())), [users]);
   const sorted = useMemo(() => sortUserRows(all, order.value), [all, order.value]);
   const rows = filterUserRows(sorted, search);
   if (rows.length === 0) return <Empty title="No users match the search"> </Empty>;
   const headings = [
-    sortHeading('User', 'name'),
-    sortHeading('Role', 'role', true),
+    sortHeading(order, 'User', 'name'),
+    sortHeading(order, 'Role', 'role', true),
     { extra: 'Signs in with' },
-    sortHeading('Second factor', 'factors', true),
-    sortHeading('Last login', 'lastLoginMs'),
-    sortHeading('Status', 'status', true),
+    sortHeading(order, 'Second factor', 'factors', true),
+    sortHeading(order, 'Last login', 'lastLoginMs'),
+    sortHeading(order, 'Status', 'status', true),
     { unseen: 'Change' },
   ];
   return (
@@ -47,13 +36,13 @@ export function UserTable({ users, owners, search, onEdit }: UserTableProps) {
         {formatCount(rows.length, 'user')}
       </p>
       <PagedTable key={search} order={order.value} label="Users" kind="users" headings={headings} items={rows}>
-        {(row) => <Row key={row.name} row={row} onEdit={() => onEdit(row.user)} />}
+        {(row) => <Row key={row.name} row={row} />}
       </PagedTable>
     </>
   );
 }
 
-function sortHeading(label: string, column: UserOrder['column'], isExtra = false) {
+function sortHeading(order: Signal<UserOrder>, label: string, column: UserOrder['column'], isExtra = false) {
   const { isDescending } = order.value;
   const isActive = order.value.column === column;
   const sort = (): void => {
@@ -72,7 +61,7 @@ function sortHeading(label: string, column: UserOrder['column'], isExtra = false
   };
 }
 
-function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => void }) {
+function Row({ row }: { readonly row: UserRow }) {
   const { name, role, groups, methods, factors, lastLoginMs, status, user, owner } = row;
   const action = owner === '' && !isAuditor() ? 'Change' : 'View';
   const summary = [role !== 'user' && role, factors !== 'none' && factors, status !== 'active' && status];
@@ -99,7 +88,7 @@ function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => vo
         <State mood={STATUS_SEVERITY[status]}>{status}</State>
       </td>
       <td>
-        <button type="button" onClick={onEdit} aria-label={`${action} ${name}`}>
+        <button type="button" onClick={() => editUser(user)} aria-label={`${action} ${name}`}>
           {action}
         </button>
       </td>

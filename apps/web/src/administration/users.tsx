@@ -1,108 +1,66 @@
-import { signal, useSignal } from '@preact/signals';
-import { formatGroupList } from '@xylem/base';
+import { useSignal } from '@preact/signals';
 import type { admin } from '@xylem/wire/admin';
-import { useEffect } from 'preact/hooks';
 import { Icon } from '../ui/icon.tsx';
 import { fetchOwners, isAuditor } from '../ui/managed.tsx';
+import { Explanation } from '../ui/problem.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import { Query, QueryResult } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
-import { InviteDialog, IssuedLinkDialog } from './invite-dialog.tsx';
 import { fetchUsers } from './lists.ts';
-import { UserDialog } from './user-dialog.tsx';
-import type { UserDraft } from './user-dialog.tsx';
+import { createUser } from './user-creation.tsx';
+import type { ListedUser } from './user-list.ts';
 import { UserTable } from './user-table.tsx';
 
-/** Maps the name of each user that `xylem apply` manages to its owner name. */
-export const owners = signal<ReadonlyMap<string, string>>(new Map());
-export const users = new Query(async () => {
-  const [all, found] = await Promise.all([fetchUsers(), fetchOwners('User')]);
-  owners.value = found;
-  return all;
+export const users = new Query(async (): Promise<readonly ListedUser[]> => {
+  const [all, owners] = await Promise.all([fetchUsers(), fetchOwners('User')]);
+  return all.map((user) => ({ ...user, owner: owners.get(user.name) }));
 });
-const draft = signal<UserDraft | undefined>(undefined);
-/** The registry's warnings about the last change. */
-const warnings = signal<readonly string[]>([]);
 
 const MAX_WARNINGS = 5;
-const NEW_USER: UserDraft = { isNew: true, name: '', groups: '', logins: '', sshKeys: '', isDisabled: false };
 
 export function UsersTab() {
   const search = useSignal('');
-  const isInviting = useSignal(false);
-  const closeInvitation = (): void => {
-    isInviting.value = false;
-    void users.refresh();
-  };
-  const standing = users.value.value?.flatMap(({ details }) => details?.warnings ?? []) ?? [];
   return (
     <>
       <div class="users-toolbar">
         <Search label="Search users" text={search} />
         {!isAuditor() && (
           <>
-            <button type="button" class="end" onClick={() => (draft.value = NEW_USER)}>
+            <button type="button" class="end" onClick={() => createUser(false)}>
               Add a user
             </button>
-            <button type="button" class="main" onClick={() => (isInviting.value = true)}>
+            <button type="button" class="main" onClick={() => createUser(true)}>
               <Icon name="plus" />
               Invite a user
             </button>
           </>
         )}
       </div>
-      <UserWarnings standing={standing} />
+      <UserWarnings of={users.value.value ?? []} />
       <QueryResult query={users} what="users">
         {(all) =>
-          all.length === 0 ? (
-            <Empty title="No users yet"> </Empty>
-          ) : (
-            <UserTable users={all} owners={owners.value} search={search.value} onEdit={editUser} />
-          )
+          all.length === 0 ? <Empty title="No users yet"> </Empty> : <UserTable users={all} search={search.value} />
         }
       </QueryResult>
-      <UserDialogs />
-      {isInviting.value && <InviteDialog onClose={closeInvitation} />}
     </>
   );
 }
 
-/** Shows the warnings from the last change, followed by the persistent warnings in `standing`. */
-export function UserWarnings({ standing }: { readonly standing: readonly string[] }) {
-  const shown = [...new Set([...warnings.value, ...standing])];
+export function UserWarnings({ of }: { readonly of: readonly Pick<admin.User, 'details'>[] }) {
+  const shown = of.flatMap<unknown>(
+    ({ details }) => details?.explainedWarnings?.explanations ?? details?.warnings ?? [],
+  );
   return (
     <>
-      {shown.slice(0, MAX_WARNINGS).map((warning) => (
-        <p key={warning} class="remark" role="alert">
-          <State mood="partly">{reword(warning)}</State>
+      {shown.slice(0, MAX_WARNINGS).map((warning, index) => (
+        <p key={index} class="remark" role="alert">
+          <State mood="partly">
+            <Explanation of={warning} />
+          </State>
         </p>
       ))}
       {shown.length > MAX_WARNINGS && <p class="remark">And {shown.length - MAX_WARNINGS} more warnings.</p>}
     </>
   );
-}
-
-/** The dialogs that `editUser` opens. Their warnings are cleared on unmount, so that no other screen shows them. */
-export function UserDialogs() {
-  useEffect(() => () => void (warnings.value = []), []);
-  return (
-    <>
-      {draft.value !== undefined && <UserDialog draft={draft} users={users} warnings={warnings} />}
-      <IssuedLinkDialog />
-    </>
-  );
-}
-
-export function editUser({ name, groups, sshKeys, disabled, details }: admin.User): void {
-  draft.value = {
-    isNew: false,
-    name,
-    groups: formatGroupList(groups),
-    logins: details?.logins.join(', ') ?? '',
-    sshKeys: sshKeys.join('\n'),
-    isDisabled: disabled,
-    owner: owners.value.get(name),
-  };
 }

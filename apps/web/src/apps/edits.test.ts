@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { udpPort } from '@xylem/base';
-import { listUpstreams, toForm, toPublicChange, toRequest } from './edits.ts';
+import { listUpstreams, rebase, splitAddresses, toForm, toPublicChange, toRequest } from './edits.ts';
 
 const options = [
   { name: 'hostHeader', values: ['localhost'] },
@@ -48,6 +48,26 @@ test('an app becomes public only on request, and keeps its sources', () => {
     [home, { ...home, public: '' }, 'private'],
   ])
     assert.deepEqual(toPublicChange(before, after), expected);
+});
+
+test("edits are applied to the app as it is now, and never replace someone else's", () => {
+  const before = { title: 'A', openTo: 'ann', public: 'true', sources: '' };
+  for (const [mine, theirs, saved, conflicts = []] of [
+    [{ title: 'B' }, { openTo: '', public: '' }, { title: 'B' }],
+    [{ openTo: 'ann, bob' }, { openTo: 'eve' }, { openTo: 'eve, bob' }],
+    [{ openTo: '', title: 'B' }, { openTo: '', title: 'B' }, {}],
+    [{ sources: '::1' }, { title: 'C' }, { sources: '::1' }],
+    [{ title: 'B', public: '' }, { title: 'C' }, { public: '' }, ['title']],
+    [{ sources: '::1' }, { public: '' }, {}, ['public']],
+  ] as const) {
+    const now = { ...before, ...theirs };
+    assert.deepEqual(rebase(before, { ...before, ...mine }, now), { form: { ...now, ...saved }, conflicts });
+  }
+});
+
+test('a comma separates addresses, but may be part of one', () => {
+  for (const text of ['/a, /b?x=1,2 app.x:/c', '/a,/b?x=1,2,app.x:/c,', ' /a , /b?x=1,2 app.x:/c'])
+    assert.deepEqual(splitAddresses(text), ['/a', '/b?x=1,2', 'app.x:/c']);
 });
 
 test('the form lists the ports that may serve a website, and keeps the current address', () => {

@@ -30,6 +30,11 @@ export const OPTION_FIELDS: readonly OptionField[] = [
 
 const SSH_PORT = 22;
 
+/** Splits at spaces and commas. A comma within a URL stays, unless a path or another URL follows it. */
+export function splitAddresses(text: string): string[] {
+  return text.split(/\s+|,(?=$|[\s/]|[\w.-]+:)/).filter(Boolean);
+}
+
 /** Lists the offered ports that may serve a website. `current` is listed even if no machine offers it. */
 export function listUpstreams(sites: readonly Site[], current: string): readonly Option[] {
   const offered = sites.flatMap((site) =>
@@ -79,7 +84,7 @@ export function toRequest(before: AppForm, after: AppForm): admin.PutAppRequest 
       .filter(([name, text]) => text.trim() !== (before[name] ?? ''))
       .map(([name, text]) => {
         const isList = OPTION_FIELDS.some((field) => field.name === name && field.isList);
-        return { name, values: (isList ? text.split(/,?\s+/) : [text.trim()]).filter(Boolean) };
+        return { name, values: isList ? splitAddresses(text) : [text.trim()].filter(Boolean) };
       }),
     allow: [],
     openTo: wanted.filter((subject) => !earlier.includes(subject)),
@@ -90,9 +95,38 @@ export function toRequest(before: AppForm, after: AppForm): admin.PutAppRequest 
 
 /** Returns the sources from which the app becomes public, `private`, or undefined if neither field has changed. */
 export function toPublicChange(before: AppForm, after: AppForm): string[] | 'private' | undefined {
-  const split = ({ sources = '' }: AppForm): string[] => sources.split(/[\s,]+/).filter(Boolean);
-  if (!after['public']) return before['public'] ? 'private' : undefined;
-  if (before['public'] && split(before).join() === split(after).join()) return undefined;
-  // An empty list would keep the earlier sources.
-  return split(after).length === 0 ? ['any'] : split(after);
+  if (readField(before, 'public') === readField(after, 'public')) return undefined;
+  return after['public'] ? listSources(after) : 'private';
+}
+
+/** An empty list in a request would keep the earlier sources. */
+function listSources({ sources = '' }: AppForm): string[] {
+  return sources.match(/[^\s,]+/g) ?? ['any'];
+}
+
+/** `public` and `sources` count as one field, so that new sources cannot make a private app public again. */
+function readField(form: AppForm, name: string): string {
+  return name === 'public' && form[name] ? listSources(form).join() : (form[name] ?? '').trim();
+}
+
+/**
+ * Applies the edits between `before` and `typed` to the app as it is `now`. A field that someone else has changed to
+ * another value keeps that value, and is listed as a conflict. Throws a RangeError as `toRequest` does.
+ */
+export function rebase(before: AppForm, typed: AppForm, now: AppForm): { form: AppForm; conflicts: string[] } {
+  const differs = (a: AppForm, b: AppForm, name: string): boolean => readField(a, name) !== readField(b, name);
+  const edited = Object.keys(typed).filter(
+    (name) => name !== 'sources' && name !== 'openTo' && differs(typed, before, name) && differs(typed, now, name),
+  );
+  const conflicts = edited.filter((name) => differs(before, now, name));
+  const kept = edited.filter((name) => !conflicts.includes(name));
+  if (kept.includes('public')) kept.push('sources');
+  const { openTo, disallow } = toRequest(before, typed);
+  const subjects = new Set([...parseGroupList(now['openTo'] ?? ''), ...openTo.map(shortenSubject)]);
+  const form = {
+    ...now,
+    ...Object.fromEntries(kept.map((name) => [name, typed[name] ?? ''])),
+    openTo: formatGroupList([...subjects].filter((subject) => !disallow.includes(subject))),
+  };
+  return { form, conflicts };
 }

@@ -1,8 +1,6 @@
 import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { useEffect } from 'preact/hooks';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
@@ -10,49 +8,70 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { ManagedNotice, fetchOwners } from '../ui/managed.tsx';
-import type { Query } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { State } from '../ui/state.tsx';
+import { splitAddresses } from './edits.ts';
 
-interface OpenIdDialogProps {
-  readonly app: admin.App;
-  /** The list of apps, which is refreshed after each change. */
-  readonly query: Pick<Query<unknown>, 'change' | 'refresh'>;
+interface OpenIdProps {
+  readonly host: string;
   readonly onClose: () => void;
 }
 
 /** Turns Xylem's OpenID provider on or off for an app, and shows the settings that the app needs. */
-export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: OpenIdDialogProps) {
-  const saved = useSignal<admin.PutOpenIdClientResponse | undefined>(undefined);
-  const problem = useSignal('');
-  const { client = openidClient, secret = '' } = saved.value ?? {};
-  const put = async (redirectUris: string[], replacesSecret = false): Promise<void> => {
-    const request = { host, redirectUris, replacesSecret, isUpdate: client !== undefined };
-    const response = await call(AdminService.putOpenIdClient, request);
-    // A secret that may not have been copied yet stays on the screen.
-    saved.value = { ...response, secret: response.secret || secret };
-    problem.value = '';
-    await query.refresh();
-  };
+export function OpenIdDialog({ host, onClose }: OpenIdProps) {
+  const query = useQuery([host], () => call(AdminService.getApp, { host }));
+  const owner = useQuery([host], () => fetchOwners('OpenIdClient', host), ONCE).value.value?.get(host);
   return (
     <Dialog title={`OpenID sign-in to ${host}`} onClose={onClose}>
+      {owner && <ManagedNotice owner={owner}>To change the addresses or turn OpenID off for good,</ManagedNotice>}
+      <QueryResult query={query} what="the app">
+        {({ app }) => (
+          <Client host={host} client={app?.openidClient} onSaved={() => query.refresh()} onClose={onClose} />
+        )}
+      </QueryResult>
+    </Dialog>
+  );
+}
+
+interface ClientProps extends OpenIdProps {
+  readonly client: admin.OpenIdClient | undefined;
+  readonly onSaved: () => Promise<void>;
+}
+
+function Client({ host, client, onSaved, onClose }: ClientProps) {
+  const registered = client?.redirectUris.join(' ') ?? '';
+  /** What the user has typed, and the addresses that were registered when the edit began. */
+  const [typed, base] = [useSignal<string | undefined>(undefined), useSignal<string | undefined>(undefined)];
+  const secret = useSignal('');
+  const put = async (request: Omit<admin.PutOpenIdClientRequest, 'host'>): Promise<void> => {
+    // A secret that may not have been copied yet stays on the screen.
+    secret.value = (await call(AdminService.putOpenIdClient, { host, ...request })).secret || secret.value;
+    await onSaved();
+  };
+  const submit = async (): Promise<void> => {
+    const expectedRedirectUris = base.value ?? registered;
+    // After a conflict, the dialog shows the other addresses, and a second attempt replaces them.
+    base.value = undefined;
+    const redirectUris = splitAddresses(typed.value ?? registered);
+    if (redirectUris.length === 0) throw new Error('Enter at least one redirect address.');
+    await put({ redirectUris, expectedRedirectUris, isUpdate: expectedRedirectUris !== '', replacesSecret: false });
+    typed.value = undefined;
+  };
+  return (
+    <>
       {client === undefined ? (
         <p class="dim">Whoever may open the app is then also signed in to the app itself, without a second password.</p>
       ) : (
-        <ClientSettings client={client} secret={secret} />
+        <ClientSettings client={client} secret={secret.value} />
       )}
-      <ClientOwner host={host} />
-      <AccountForm
-        verb={client === undefined ? 'Turn on' : 'Save'}
-        onSubmit={(valueOf) => put(valueOf('redirects').split(/\s+/).filter(Boolean))}
-      >
+      <AccountForm verb={client === undefined ? 'Turn on' : 'Save'} onSubmit={submit}>
         <Field
           label="Redirect addresses, separated by spaces"
-          name="redirects"
-          defaultValue={client?.redirectUris.join(' ') ?? ''}
+          value={typed.value ?? registered}
+          onType={(text) => ([typed.value, base.value] = [text, base.value ?? registered])}
           placeholder="e.g. /user/oauth2/xylem/callback"
           required
-          autofocus={client === undefined}
         />
         {client && <small class="dim">Registered: {client.redirectUris.join(', ')}</small>}
       </AccountForm>
@@ -65,7 +84,7 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
               consequences: ['Nobody can sign in to the app until it has the new secret.'],
               verb: 'Replace secret',
             }}
-            act={() => put([], true).catch((error: unknown) => (problem.value = errorMessage(error)))}
+            act={() => put({ redirectUris: [], isUpdate: true, replacesSecret: true })}
           />
           <ConfirmButton
             name={host}
@@ -74,29 +93,12 @@ export function OpenIdDialog({ app: { host, openidClient }, query, onClose }: Op
               consequences: ["The app's secret and tokens stop working. Its users need another way to sign in to it."],
               verb: 'Turn off',
             }}
-            act={() => query.change(() => call(AdminService.removeOpenIdClient, { host })).then(onClose)}
+            act={() => call(AdminService.removeOpenIdClient, { host }).then(onClose)}
           />
         </p>
       )}
-      {problem.value !== '' && (
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
-      )}
-    </Dialog>
+    </>
   );
-}
-
-function ClientOwner({ host }: { readonly host: string }) {
-  const owner = useSignal<string | undefined>(undefined);
-  useEffect(() => {
-    fetchOwners('OpenIdClient', host).then(
-      (owners) => (owner.value = owners.get(host)),
-      () => undefined,
-    );
-  }, [host]);
-  if (owner.value === undefined) return null;
-  return <ManagedNotice owner={owner.value}>To change the addresses or turn OpenID off for good,</ManagedNotice>;
 }
 
 function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClient; readonly secret: string }) {
@@ -118,7 +120,9 @@ function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClien
       )}
       {client.warnings.map((warning) => (
         <p key={warning}>
-          <State mood="partly">{reword(warning)}</State>
+          <State mood="partly">
+            <Explanation of={warning} />
+          </State>
         </p>
       ))}
     </>

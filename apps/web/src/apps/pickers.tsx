@@ -1,7 +1,6 @@
 /** The fields of an app's form that offer what exists. Each can switch to typing, for what cannot be listed. */
 import { useSignal } from '@preact/signals';
 import { formatGroupList, parseGroupList } from '@xylem/base';
-import { useEffect } from 'preact/hooks';
 import { listSubjects } from '../access-forms/grant-form.ts';
 import { users } from '../administration/users.tsx';
 import { sites } from '../live.ts';
@@ -10,6 +9,7 @@ import { policyOutline } from '../people/state.ts';
 import { Choice } from '../ui/choice.tsx';
 import type { Option } from '../ui/choice.tsx';
 import { Field } from '../ui/field.tsx';
+import { useWatched } from '../ui/query.tsx';
 import { listUpstreams, shortenSubject } from './edits.ts';
 
 interface PickerProps {
@@ -51,11 +51,10 @@ export function UpstreamPicker({ value, onType }: PickerProps) {
 
 export function SubjectsPicker({ value, onType }: PickerProps) {
   const isTyping = useSignal(false);
-  useEffect(() => void Promise.all([users.refresh(), policyOutline.refresh()]), []);
+  const [known = [], outline] = [useWatched(users), useWatched(policyOutline)];
   if (isTyping.value)
     return <Field label="Open to (optional)" value={value} onType={onType} placeholder="e.g. carol, group:family" />;
-  const known = users.value.value ?? [];
-  const groups = buildGroups(known, policyOutline.value.value ?? { groups: new Map(), uses: [] });
+  const groups = buildGroups(known, outline ?? { groups: new Map(), uses: [] });
   const all = listSubjects(
     known,
     groups.map(({ name }) => name),

@@ -1,37 +1,42 @@
 import { useSignal } from '@preact/signals';
-import { listFirst } from '@xylem/base';
+import type { Signal } from '@preact/signals';
+import { errorMessage, listFirst } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
-import { session } from '../session.ts';
+import { apiRequest, session } from '../session.ts';
 import { addressOf } from '../sites/node.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
+import { openModal } from '../ui/modal.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { useQuery } from '../ui/query.tsx';
 import type { Query } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
 import { State } from '../ui/state.tsx';
-import { EditAppDialog, assertStored } from './edit-dialog.tsx';
 import { shortenSubject } from './edits.ts';
 import type { AppRow } from './list.ts';
 import { OpenIdDialog } from './openid-dialog.tsx';
 import { ShareDialog } from './share-dialog.tsx';
 import { listFindings } from './status.ts';
+import type { Probe } from './status.ts';
 
 const MAX_NAMED = 6;
 
 interface RowProps {
   readonly row: AppRow;
-  readonly query: Query<readonly AppRow[]>;
-  readonly onSaved: (warnings: readonly string[]) => void;
+  /** The app that this user has just saved. Its row tests it once. */
+  readonly untested: Signal<string | undefined>;
+  readonly onEdit: () => void;
 }
 
-export function Row(props: RowProps) {
-  const { host, upstream, title, mayOpen, details, access, probe, load, test } = props.row;
-  useEffect(() => {
-    if (details !== undefined) load();
-  }, [load]);
+export function Row({ row: { host, upstream, title, mayOpen, details }, untested, onEdit }: RowProps) {
+  const access = useQuery([host, details === undefined], async () => details && call(AdminService.getApp, { host }));
   // Only `access` knows of a rule that keeps every browser out.
-  const app = access.value.value?.app ?? details;
+  const restricted = access.value.value?.app;
+  const app = details && {
+    ...details,
+    upstreamProblem: (restricted?.upstream === upstream ? restricted : details).upstreamProblem,
+  };
   return (
     <tr>
       <th scope="row" class="wrap">
@@ -42,25 +47,15 @@ export function Row(props: RowProps) {
 
       <td class="wrap" data-heading="Who may open it">
         {app === undefined ? <Public detail="See Published ports" /> : <Audience app={app} access={access} />}
-        {app !== undefined && session.value?.isAdmin && <OpenIdButton app={app} query={props.query} />}
       </td>
       <td class="wrap">
-        {app !== undefined &&
-          listFindings(app, probe.value).map(({ mood, summary, detail }) => (
-            <div key={summary}>
-              <State mood={mood}>{summary}</State>
-              {detail && <small>{reword(detail)}</small>}
-            </div>
-          ))}
-        {app !== undefined && mayOpen && (
-          <button type="button" class="quiet" aria-label={`Test: ${host}`} onClick={test}>
-            Test now
-          </button>
+        {app && (
+          <Status key={JSON.stringify([upstream, app.options])} app={app} mayOpen={mayOpen} untested={untested} />
         )}
       </td>
 
       <td class="row-actions">
-        {details !== undefined && session.value?.isAdmin && <Actions app={app ?? details} {...props} />}
+        {app && session.value?.isAdmin && <Actions app={app} onEdit={onEdit} />}
         {mayOpen && (
           <a class="button main" href={addressOf(host)} target="_blank" rel="noreferrer" aria-label={`Open ${host}`}>
             Open
@@ -69,6 +64,48 @@ export function Row(props: RowProps) {
       </td>
     </tr>
   );
+}
+
+function Status({ app, mayOpen, untested }: { app: admin.App; mayOpen: boolean } & Pick<RowProps, 'untested'>) {
+  const probe = useSignal<Probe | 'pending' | undefined>(undefined);
+  const test = async (): Promise<void> => {
+    if (probe.value === 'pending') return;
+    probe.value = 'pending';
+    probe.value = await requestProbe(app.host).catch((error: unknown) => ({
+      status: 0,
+      outcome: 'denied',
+      text: errorMessage(error),
+    }));
+  };
+  useEffect(() => {
+    if (untested.value !== app.host || !mayOpen) return;
+    untested.value = undefined;
+    void test();
+  }, [untested.value, mayOpen]);
+  return (
+    <>
+      {listFindings(app, probe.value).map(({ mood, summary, detail }) => (
+        <div key={summary}>
+          <State mood={mood}>{summary}</State>
+          {detail && (
+            <small>
+              <Explanation of={detail} />
+            </small>
+          )}
+        </div>
+      ))}
+      {mayOpen && (
+        <button type="button" class="quiet" aria-label={`Test: ${app.host}`} onClick={() => void test()}>
+          Test now
+        </button>
+      )}
+    </>
+  );
+}
+
+/** Requests the app's front page. The request is the user's own, and is audited as a session. */
+async function requestProbe(host: string): Promise<Probe> {
+  return (await (await apiRequest('POST', '/api/probe-app', JSON.stringify({ host }))).json()) as Probe;
 }
 
 /** Lets a long host name wrap between its labels. */
@@ -90,7 +127,13 @@ function describePublicEntry({ sources, isValid, user }: admin.AppKey): string {
   return isValid ? from : `${from}; suspended while the policy does not let ${user} share the app`;
 }
 
-function Audience({ app, access }: { readonly app: admin.App; readonly access: AppRow['access'] }) {
+function Audience({
+  app,
+  access,
+}: {
+  readonly app: admin.App;
+  readonly access: Query<admin.GetAppResponse | undefined>;
+}) {
   const { users = [], userCount, subjects = [] } = access.value.value ?? {};
   const keys = app.keys.filter(({ isValid, isPublic }) => isValid && !isPublic).map(({ name }) => name);
   return (
@@ -101,7 +144,7 @@ function Audience({ app, access }: { readonly app: admin.App; readonly access: A
           <Public key={entry.user} detail={describePublicEntry(entry)} />
         ))}
       {userCount === undefined ? (
-        <div class="dim">{reword(access.problem.value) || 'Loading…'}</div>
+        <div class="dim">{access.error.value === undefined ? 'Loading…' : <Explanation of={access.error.value} />}</div>
       ) : (
         <div>{listFirst(users, MAX_NAMED, userCount) || 'No user'}</div>
       )}
@@ -111,31 +154,8 @@ function Audience({ app, access }: { readonly app: admin.App; readonly access: A
   );
 }
 
-function OpenIdButton({ app, query }: Pick<RowProps, 'query'> & { readonly app: admin.App }) {
-  const isOpen = useSignal(false);
-  const label = app.openidClient ? 'OpenID is on' : 'Set up OpenID';
-  return (
-    <>
-      <button
-        type="button"
-        class="quiet"
-        aria-haspopup="dialog"
-        aria-label={`${label}: ${app.host}`}
-        onClick={() => (isOpen.value = true)}
-      >
-        {label}
-      </button>
-      {isOpen.value && <OpenIdDialog app={app} query={query} onClose={() => (isOpen.value = false)} />}
-    </>
-  );
-}
-
-function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }) {
+function Actions({ app, onEdit }: Pick<RowProps, 'onEdit'> & { readonly app: admin.App }) {
   const { host } = app;
-  const [isSharing, edited] = [useSignal(false), useSignal<admin.GetAppResponse | undefined>(undefined)];
-  const edit = async (): Promise<void> => {
-    edited.value = await call(AdminService.getApp, { host });
-  };
   const keys = app.keys.flatMap(({ name, isValid, isPublic }) => (isValid && !isPublic ? name : [])).join(', ');
   const confirmation = {
     title: `Remove ${host}?`,
@@ -151,34 +171,36 @@ function Actions({ app, query, onSaved }: RowProps & { readonly app: admin.App }
     ],
     verb: 'Remove',
   };
+  const buttons = [
+    [
+      app.openidClient ? 'OpenID is on' : 'Set up OpenID',
+      () => openModal((done) => <OpenIdDialog host={host} onClose={() => done()} />),
+    ],
+    ['Edit', onEdit],
+    ['Share', () => openModal((done) => <ShareDialog host={host} onClose={() => done()} />)],
+  ] as const;
   return (
     <>
-      <ConfirmButton
-        confirmation={confirmation}
-        name={host}
-        isQuiet
-        act={() => query.change(() => call(AdminService.removeApp, { host }).then(assertStored))}
-      />
-      <button
-        type="button"
-        aria-haspopup="dialog"
-        aria-label={`Edit: ${host}`}
-        onClick={() => void query.reportErrors(edit)}
-      >
-        Edit
-      </button>
-      <button
-        type="button"
-        aria-haspopup="dialog"
-        aria-label={`Share: ${host}`}
-        onClick={() => (isSharing.value = true)}
-      >
-        Share
-      </button>
-      {edited.value && (
-        <EditAppDialog current={edited.value} onSaved={onSaved} onClose={() => (edited.value = undefined)} />
-      )}
-      {isSharing.value && <ShareDialog app={app} query={query} onClose={() => (isSharing.value = false)} />}
+      <ConfirmButton confirmation={confirmation} name={host} isQuiet act={() => removeApp(host)} />
+      {buttons.map(([label, open], index) => (
+        <button
+          key={index}
+          type="button"
+          aria-haspopup="dialog"
+          aria-label={`${label}: ${host}`}
+          onClick={() => void open()}
+        >
+          {label}
+        </button>
+      ))}
     </>
   );
+}
+
+async function removeApp(host: string): Promise<void> {
+  const { change } = await call(AdminService.removeApp, { host });
+  if (change?.managedBy)
+    throw new Error(
+      `The policy is managed in files (owner: ${change.managedBy}). Remove the app in those files, and run xylem apply.`,
+    );
 }

@@ -1,33 +1,34 @@
 import { useSignal } from '@preact/signals';
-import { useMemo } from 'preact/hooks';
 import { session } from '../session.ts';
+import { openModal } from '../ui/modal.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
-import { State } from '../ui/state.tsx';
-import { EditAppDialog } from './edit-dialog.tsx';
-import { fetchApps } from './list.ts';
+import { AddAppDialog, EditAppDialog } from './edit-dialog.tsx';
+import { fetchApps, listRows } from './list.ts';
 import { Row } from './row.tsx';
 import './apps.css';
 
 /** Lists all apps for administrators and auditors. Administrators can change and share them. */
 export function AppsScreen() {
-  const query = useMemo(() => new Query(fetchApps), []);
-  const [search, isAdding] = [useSignal(''), useSignal(false)];
+  const query = useQuery([], fetchApps);
+  const [search, untested] = [useSignal(''), useSignal<string | undefined>(undefined)];
   const text = search.value.trim().toLowerCase();
   const isAdmin = session.value?.isAdmin === true;
-  const warnings = useSignal<readonly string[]>([]);
-  const onSaved = (found: readonly string[]): void => {
-    warnings.value = found;
-    void query.refresh();
+  const edit = async (host?: string): Promise<void> => {
+    const saved = await openModal<string>((done) =>
+      host === undefined ? <AddAppDialog done={done} /> : <EditAppDialog host={host} done={done} />,
+    );
+    // A test belongs to the settings in the row, so these come first.
+    await query.refresh();
+    untested.value = saved;
   };
   const tools = (
     <>
       <Search label="Search apps" text={search} />
       {isAdmin && (
-        <button type="button" class="main" onClick={() => (isAdding.value = true)}>
+        <button type="button" class="main" onClick={() => void edit()}>
           Add an app
         </button>
       )}
@@ -35,13 +36,9 @@ export function AppsScreen() {
   );
   return (
     <Screen title="Web apps" tools={tools}>
-      {warnings.value.map((warning) => (
-        <p key={warning} class="remark app-warning" role="status">
-          <State mood="partly">Saved with a warning. {reword(warning)}</State>
-        </p>
-      ))}
       <QueryResult query={query} what="apps">
-        {(all) => {
+        {(apps) => {
+          const all = listRows(apps);
           const found = all.filter(({ host, upstream, title = '' }) =>
             `${title.toLowerCase()} ${host} ${upstream}`.includes(text),
           );
@@ -60,12 +57,11 @@ export function AppsScreen() {
               headings={['App', 'Who may open it', 'Status', { unseen: 'Actions' }]}
               items={found}
             >
-              {(row) => <Row key={row.host} row={row} query={query} onSaved={onSaved} />}
+              {(row) => <Row key={row.host} row={row} untested={untested} onEdit={() => void edit(row.host)} />}
             </PagedTable>
           );
         }}
       </QueryResult>
-      {isAdding.value && <EditAppDialog onSaved={onSaved} onClose={() => (isAdding.value = false)} />}
     </Screen>
   );
 }

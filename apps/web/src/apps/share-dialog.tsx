@@ -1,7 +1,8 @@
 import { useSignal } from '@preact/signals';
 import { parseDuration } from '@xylem/base';
-import { UserService } from '@xylem/wire/admin';
+import { AdminService, UserService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
+import { confirmChange } from '../access-forms/stated-changes.tsx';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { addressOf } from '../sites/node.tsx';
@@ -9,27 +10,21 @@ import { ConfirmButton } from '../ui/confirm.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
-import type { Query } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
+import { useQuery } from '../ui/query.tsx';
 import { formatDateTime } from '../ui/time.ts';
 
 const MAX_UINT32 = 2 ** 32 - 1;
 
-interface ShareDialogProps {
-  readonly app: admin.App;
-  /** The list of apps, which is refreshed after each change. */
-  readonly query: Pick<Query<unknown>, 'change' | 'refresh' | 'problem'>;
-  readonly onClose: () => void;
-}
-
 /** Creates a share link, and lists and revokes the app's keys. */
-export function ShareDialog({ app, query, onClose }: ShareDialogProps) {
-  const [host, keys] = [app.host, app.keys.filter(({ isPublic }) => !isPublic)];
+export function ShareDialog({ host, onClose }: { readonly host: string; readonly onClose: () => void }) {
+  const query = useQuery([host], () => call(AdminService.getApp, { host }));
+  const keys = query.value.value?.app?.keys.filter(({ isPublic }) => !isPublic) ?? [];
   const created = useSignal<{ link: string; secret: string; expiresAtMs: number } | undefined>(undefined);
   const submit = async (valueOf: (name: string) => string): Promise<void> => {
     const lifetimeMs = parseDuration(valueOf('lifetime')) ?? 0;
     if (lifetimeMs < 1_000) throw new Error(`Invalid lifetime “${valueOf('lifetime')}”. Write it as 12h, 7d or 2w.`);
-    const { linkPath, secret } = await call(UserService.createPublicationKey, {
+    const request = {
       at: host,
       to: '',
       name: valueOf('key').trim() || `link-${Math.random().toString(16).slice(2, 8)}`,
@@ -37,9 +32,13 @@ export function ShareDialog({ app, query, onClose }: ShareDialogProps) {
       ttlSeconds: Math.min(Math.round(lifetimeMs / 1_000), MAX_UINT32),
       pathPrefix: valueOf('path').trim() || undefined,
       sources: [],
-    });
+    };
+    const conditions = `without a sign-in, until ${formatDateTime(Date.now() + request.ttlSeconds * 1_000)}`;
+    const access = `app ${host}${request.pathPrefix ?? ''}`;
+    const change = { kind: 'gains', subject: 'anyone with the link', access, conditions };
+    if (!(await confirmChange(change, { title: `Share ${host}?`, verb: 'Create link' }))) return;
+    const { linkPath, secret } = await call(UserService.createPublicationKey, request);
     created.value = { link: `${addressOf(host)}${linkPath}`, secret, expiresAtMs: Date.now() + lifetimeMs };
-    await query.refresh();
   };
   if (created.value !== undefined)
     return (
@@ -55,7 +54,7 @@ export function ShareDialog({ app, query, onClose }: ShareDialogProps) {
     );
   return (
     <Dialog title={`Share ${host}`} onClose={onClose}>
-      <AccountForm verb="Create link" onSubmit={submit}>
+      <AccountForm verb="Review" onSubmit={submit}>
         <p class="dim">The link opens the app without a sign-in, until it expires or you revoke its key.</p>
         <Field label="Lifetime" name="lifetime" defaultValue="7d" required autofocus />
         <Field label="Name of the key (optional)" name="key" placeholder="e.g. grandma" />
@@ -76,19 +75,13 @@ export function ShareDialog({ app, query, onClose }: ShareDialogProps) {
                   consequences: [`It no longer opens ${host}, and its connections are closed.`],
                   verb: 'Revoke',
                 }}
-                act={() =>
-                  query.change(() => call(UserService.revokePublicationKey, { at: host, name: key.name, isApp: true }))
-                }
+                act={() => call(UserService.revokePublicationKey, { at: host, name: key.name, isApp: true })}
               />
             </li>
           ))}
         </ul>
       )}
-      {query.problem.value !== '' && (
-        <p class="problem" role="alert">
-          {reword(query.problem.value)}
-        </p>
-      )}
+      <Problem of={query.error.value} />
     </Dialog>
   );
 }

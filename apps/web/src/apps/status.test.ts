@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { formatExplanation } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { listFindings } from './status.ts';
 
 const APP = { host: 'ha.test', upstream: 'ha.home:8123', options: [] };
+const toLine = (detail: string | Explanation): string =>
+  typeof detail === 'string' ? detail : formatExplanation(detail);
 const HEALTHY = { ...APP, upstreamProblem: '', certificateState: 'issued', certificateProblem: '', rulesProblem: '' };
 const OK = { status: 302, outcome: '', text: '' };
 const failed = (outcome) => ({ status: 502, outcome, text: 'why' });
@@ -32,7 +36,7 @@ test('each finding names what has failed', () => {
   ]) {
     const findings = listFindings({ ...HEALTHY, ...app }, probe);
     assert.deepEqual(
-      findings.map(({ mood, summary, detail }) => `${mood} ${summary} ${detail}`.trim()),
+      findings.map(({ mood, summary, detail }) => `${mood} ${summary} ${toLine(detail)}`.trim()),
       expected,
     );
   }
@@ -40,5 +44,5 @@ test('each finding names what has failed', () => {
 
 test("an app's refusal comes with its remedy", () => {
   const [{ summary, detail }] = listFindings(HEALTHY, { status: 400, outcome: '', text: '400: Bad Request' });
-  assert.match(`${summary}: ${detail}`, /^Answers with status 400: .*Home Assistant.*trusted_proxies/);
+  assert.match(`${summary}: ${toLine(detail)}`, /^Answers with status 400: .*Home Assistant.*trusted_proxies/);
 });

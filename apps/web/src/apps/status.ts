@@ -1,5 +1,6 @@
 /** Decides what the list of apps says about each app's health. */
-import { HOST_REFUSALS, describeAnswer } from '@xylem/status/app-answers';
+import type { Explanation } from '@xylem/base';
+import { HOST_REFUSALS, explainAnswer } from '@xylem/status/app-answers';
 import type { admin } from '@xylem/wire/admin';
 import type { Severity } from '../ui/state.tsx';
 
@@ -14,7 +15,7 @@ export interface Finding {
   readonly mood: Severity;
   readonly summary: string;
   /** The cause and the remedy. */
-  readonly detail: string;
+  readonly detail: string | Explanation;
 }
 
 /** @param probe Undefined if the user has not tested the app. */
@@ -34,10 +35,11 @@ function judgeUpstream(app: admin.App, probe: Probe | 'pending' | undefined): Fi
   if (probe?.outcome === '') {
     const { status, text } = probe;
     if (status < 400) return { mood: 'good', summary: 'Answers', detail: '' };
-    const detail = HOST_REFUSALS.has(status) ? describeAnswer(app, status, text).text : '';
+    const detail = HOST_REFUSALS.has(status) ? explainAnswer(app, status, text).explanation : '';
     return { mood: status < 500 ? 'partly' : 'bad', summary: `Answers with status ${status}`, detail };
   }
-  if (app.upstreamProblem !== '') return { mood: 'bad', summary: 'Does not answer', detail: app.upstreamProblem };
+  if (app.upstreamProblem !== '')
+    return { mood: 'bad', summary: 'Does not answer', detail: app.upstreamExplanation ?? app.upstreamProblem };
   if (probe === undefined) return { mood: 'good', summary: 'No known problem', detail: '' };
   if (probe.outcome === 'denied') return { mood: 'none', summary: 'Not checked', detail: probe.text };
   const summary = probe.outcome.startsWith('certificate-') ? "The app's own certificate is refused" : 'Does not answer';

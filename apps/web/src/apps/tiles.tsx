@@ -1,7 +1,6 @@
-import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
 import { apiRequest, session } from '../session.ts';
 import { addressOf } from '../sites/node.tsx';
+import { useQuery } from '../ui/query.tsx';
 import { Empty, LoadingIndicator, Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import './tiles.css';
@@ -12,8 +11,6 @@ interface Tile {
   /** Undefined if the root proxy has not said. */
   readonly isOnline?: boolean;
 }
-
-const REFRESH_MS = 10_000;
 
 async function fetchTiles(): Promise<readonly Tile[]> {
   try {
@@ -34,13 +31,7 @@ export function AppTilesScreen() {
 }
 
 export function AppTiles() {
-  const tiles = useSignal<readonly Tile[] | undefined>(undefined);
-  useEffect(() => {
-    const refresh = (): void => void fetchTiles().then((loaded) => (tiles.value = loaded));
-    const timer = setInterval(() => document.hidden || refresh(), REFRESH_MS);
-    refresh();
-    return () => clearInterval(timer);
-  }, [tiles]);
+  const tiles = useQuery([session.value?.user], fetchTiles).value;
   if (tiles.value === undefined) return <LoadingIndicator what="apps" />;
   if (tiles.value.length === 0)
     return (

@@ -1,6 +1,6 @@
 import type { AuditQuery } from '@xylem/audit/view';
-import { SearchNotes } from './lines.ts';
-import type { RowPages } from './lines.ts';
+import { AuditSearch } from './search.ts';
+import type { RowPages } from './search.ts';
 import { saveFile } from '../ui/save-file.ts';
 
 export interface ExportFormat<Row> {
@@ -12,26 +12,23 @@ export interface ExportFormat<Row> {
 
 const EXPORT_PAGE = 4_000;
 
-/** Downloads the matching rows. Resolves with a list of reasons why the file is incomplete, which may be empty. */
+/** Downloads the matching rows. Rejects afterwards if the file is incomplete. */
 export async function downloadRows<Row>(
   read: RowPages<Row>,
   query: AuditQuery,
   { name, extension, header, row }: ExportFormat<Row>,
   onProgress: (rows: number) => void,
-): Promise<readonly string[]> {
+): Promise<void> {
   // A browser can keep blobs on its disk, so the size of an export is not limited by memory.
   const pieces: Blob[] = [];
-  const notes = new SearchNotes();
-  const { gaps } = notes;
-  const pages = read(query, notes, EXPORT_PAGE);
-  for (let isDone = false, count = 0; !isDone;) {
-    const page = await pages.next();
-    pieces.push(new Blob(page.value.map((each) => row(each))));
-    isDone = page.done === true;
-    count += page.value.length;
-    onProgress(count);
+  const search = new AuditSearch(read, query, EXPORT_PAGE);
+  for (let count = 0; !search.isDone;) {
+    const page = await search.readPage();
+    pieces.push(new Blob(page.map((each) => row(each))));
+    onProgress((count += page.length));
   }
-  const day = new Date().toISOString().slice(0, 10);
+  const { gaps } = search;
+  const day = new Date(Date.now() - new Date().getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
   saveFile(`xylem-${name}-${day}${gaps.size > 0 ? '-incomplete' : ''}`, extension, [header, ...pieces]);
-  return [...gaps];
+  if (gaps.size > 0) throw new Error(`The download is incomplete: ${[...gaps].join('; ')}.`);
 }

@@ -1,7 +1,7 @@
-import { signal } from '@preact/signals';
 import type { AuditQuery } from '@xylem/audit/view';
 import { formatLabelSelector, parseLabelSelector, splitLabelList } from '@xylem/policy/labels';
 import { ChoiceFilter, PeriodFilters, readPeriod, TextFilter } from '../ui/filters.tsx';
+import type { FilterFields } from '../ui/filters.tsx';
 
 /** Each category is matched as a substring of an event's JSON. */
 const CATEGORIES = new Map([
@@ -13,42 +13,34 @@ const CATEGORIES = new Map([
   ['Failed', '"outcome":"failed"'],
 ]);
 
-export const FILTERS = {
-  q: signal(''),
-  show: signal(''),
-  user: signal(''),
-  label: signal(''),
-  request: signal(''),
-  session: signal(''),
-  since: signal(''),
-  until: signal(''),
-} as const;
+export const FILTER_NAMES = ['q', 'show', 'user', 'label', 'request', 'session', 'since', 'until'] as const;
 
+type FilterName = (typeof FILTER_NAMES)[number];
 type ViewName = 'changes' | 'events' | 'sessions';
 
-/** Builds the query for the current filters. Throws a user-facing Error if a filter is invalid. */
-export function readAuditQuery(view: ViewName): AuditQuery {
-  const { q, show, user, label, request, session } = FILTERS;
-  const { sinceMs, untilMs } = readPeriod(FILTERS);
-  const category = view === 'events' ? (CATEGORIES.get(show.value) ?? '') : '';
-  const selector = splitLabelList(label.value);
+/** Builds the query for the filters in a query string. Throws a user-facing Error if a filter is invalid. */
+export function readAuditQuery(view: ViewName, filters: string): AuditQuery {
+  const given = new URLSearchParams(filters);
+  const read = (name: FilterName): string => given.get(name)?.trim() ?? '';
+  const { sinceMs, untilMs } = readPeriod(given);
+  const category = view === 'events' ? (CATEGORIES.get(read('show')) ?? '') : '';
   const common = {
-    words: [category, ...q.value.split(/\s+/)].filter((word) => word !== ''),
+    words: [category, ...read('q').split(/\s+/)].filter((word) => word !== ''),
     afterMs: BigInt(sinceMs),
     beforeMs: BigInt(untilMs),
-    user: user.value.trim().replace(/^user\//, ''),
+    user: read('user').replace(/^user[/:]/, ''),
   };
   if (view === 'changes') return { ...common, changesOnly: true };
   return {
     ...common,
-    labels: formatLabelSelector(parseLabelSelector(selector)) || undefined,
-    request: request.value.trim().toLowerCase() || undefined,
-    ids: session.value.trim().toLowerCase() || undefined,
+    labels: formatLabelSelector(parseLabelSelector(splitLabelList(read('label')))) || undefined,
+    request: read('request').toLowerCase() || undefined,
+    ids: read('session').toLowerCase() || undefined,
   };
 }
 
-export function AuditFilters({ view }: { readonly view: ViewName }) {
-  const { show, user, label, request, session, since, until } = FILTERS;
+export function AuditFilters({ view, fields }: { readonly view: ViewName; readonly fields: FilterFields<FilterName> }) {
+  const { show, user, label, request, session, since, until } = fields;
   return (
     <div class="filters">
       {view === 'events' && <ChoiceFilter label="Show" filter={show} choices={[...CATEGORIES.keys()]} />}

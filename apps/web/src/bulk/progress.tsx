@@ -3,7 +3,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { LOGIN_TOO_OLD, RequestFailedError } from '../session.ts';
 import { formatCount } from '../sites/sites.ts';
 import { Dialog } from '../ui/dialog.tsx';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
 import { State } from '../ui/state.tsx';
 import { runBulkAction } from './run.ts';
 import type { BulkOptions, BulkResult } from './run.ts';
@@ -88,7 +88,7 @@ function Results({ results }: { readonly results: readonly BulkResult[] }) {
         <li key={name}>
           <b>{name}</b>
           <span class={outcome === 'failed' ? 'bad' : 'dim'}>
-            {outcome === 'not-tried' ? 'Not tried' : reword(detail)}
+            {outcome === 'not-tried' ? 'Not tried' : <Explanation of={detail} />}
           </span>
         </li>
       ))}

@@ -18,7 +18,7 @@ test('continues after a failure, and reports its cause', async () => {
     act: (name) => (name === 'm7' ? Promise.reject(new Error('too many labels')) : Promise.resolve('')),
   });
   assert.equal(done?.length, 199);
-  assert.deepEqual(failed, [{ name: 'm7', outcome: 'failed', detail: 'too many labels' }]);
+  assert.deepEqual(failed, [{ name: 'm7', outcome: 'failed', detail: new Error('too many labels') }]);
 });
 
 test('sends no more requests after an error that would repeat', async () => {

@@ -1,10 +1,8 @@
-import { errorMessage } from '@xylem/base';
-
-/** What an action did to one site. `detail` is the cause of a failure, or a note about a success. */
+/** What an action did to one site. `detail` is the error of a failure, or a note about a success. */
 export interface BulkResult {
   readonly name: string;
   readonly outcome: 'done' | 'failed' | 'not-tried';
-  readonly detail: string;
+  readonly detail: unknown;
 }
 
 export interface BulkOptions {
@@ -31,7 +29,7 @@ export async function runBulkAction(names: readonly string[], options: BulkOptio
       return { name, outcome: 'done', detail: await act(name) };
     } catch (error) {
       isHalted ||= isFatal(error);
-      return { name, outcome: 'failed', detail: errorMessage(error) };
+      return { name, outcome: 'failed', detail: error };
     }
   };
   const work = async (): Promise<void> => {

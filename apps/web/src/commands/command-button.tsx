@@ -3,12 +3,14 @@
  * compromised root proxy that serves the UI could make it in the user's name.
  */
 import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
+import { changeCount } from '../changes.ts';
+import { Tick } from '../ui/choice.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
-import { reword } from '../ui/reword.ts';
+import { openModal } from '../ui/modal.ts';
+import { Explanation } from '../ui/problem.tsx';
 import '../ui/page.css';
 
 interface CommandField {
@@ -36,33 +38,23 @@ interface CommandButtonProps {
   /** For a button in a table row, the name of the row's item. It is added to the label for screen readers. */
   readonly name?: string;
   readonly recipe: CommandRecipe;
-  /** Called when the dialog closes, since the user may have run the command. */
-  readonly onClose: () => void;
 }
 
-export function CommandButton({ label, name, recipe, onClose }: CommandButtonProps) {
-  const isOpen = useSignal(false);
-  const close = (): void => {
-    isOpen.value = false;
-    onClose();
+export function CommandButton({ label, name, recipe }: CommandButtonProps) {
+  const open = async (): Promise<void> => {
+    await openModal((done) => <CommandDialog recipe={recipe} onClose={() => done()} />);
+    // The user may have run the command.
+    changeCount.value += 1;
   };
   return (
-    <>
-      <button
-        type="button"
-        aria-haspopup="dialog"
-        aria-label={name && `${label}: ${name}`}
-        onClick={() => (isOpen.value = true)}
-      >
-        {name === undefined && <Icon name="terminal" />}
-        {label}
-      </button>
-      {isOpen.value && <CommandDialog recipe={recipe} onClose={close} />}
-    </>
+    <button type="button" aria-haspopup="dialog" aria-label={name && `${label}: ${name}`} onClick={() => void open()}>
+      {name === undefined && <Icon name="terminal" />}
+      {label}
+    </button>
   );
 }
 
-function CommandDialog({ recipe, onClose }: Pick<CommandButtonProps, 'recipe' | 'onClose'>) {
+function CommandDialog({ recipe, onClose }: { readonly recipe: CommandRecipe; readonly onClose: () => void }) {
   const { title, explanation, fields = [] } = recipe;
   const values = useSignal(Object.fromEntries(fields.map(({ name, initial = '' }) => [name, initial])));
   const set = (name: string, value: string): void => void (values.value = { ...values.value, [name]: value });
@@ -75,14 +67,12 @@ function CommandDialog({ recipe, onClose }: Pick<CommandButtonProps, 'recipe' | 
         </p>
         {fields.map(({ name, label, placeholder = '', isRequired = false, isCheckbox }, index) =>
           isCheckbox ? (
-            <label key={name} class="tick">
-              <input
-                type="checkbox"
-                checked={values.value[name] !== ''}
-                onChange={({ currentTarget }) => set(name, currentTarget.checked ? 'on' : '')}
-              />
-              {label}
-            </label>
+            <Tick
+              key={name}
+              label={label}
+              value={values.value[name] !== ''}
+              onTick={(isOn) => set(name, isOn ? 'on' : '')}
+            />
           ) : (
             <Field
               key={name}
@@ -110,7 +100,7 @@ function Command({ recipe, valueOf }: { readonly recipe: CommandRecipe; readonly
   } catch (error) {
     return (
       <p class="command-pending bad" role="alert">
-        {reword(errorMessage(error))}
+        <Explanation of={error} />
       </p>
     );
   }

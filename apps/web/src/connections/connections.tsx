@@ -1,50 +1,35 @@
 import { describeActor } from '@xylem/audit/view';
-import { formatTarget, errorMessage } from '@xylem/base';
-import { signal, useSignal, useSignalEffect } from '@preact/signals';
+import { formatTarget } from '@xylem/base';
+import { useSignal } from '@preact/signals';
 import { formatApproximateDuration } from '@xylem/status/format';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
+import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
-import { subscribeToMethod } from '../live.ts';
+import { useLive } from '../live.ts';
 import { mayAudit, session } from '../session.ts';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
-import { reword } from '../ui/reword.ts';
 import { computeRates, formatSize } from './rates.ts';
 import type { LiveConnection, Rates } from './rates.ts';
 import { Table } from '../ui/table.tsx';
 
-const response = signal<access.ListConnectionsResponse | undefined>(undefined);
-const search = signal('');
-/** Why the last attempt to end a connection failed. */
-const problem = signal('');
-
 export function ConnectionsScreen() {
-  const rates = useSignal<Rates>(new Map());
-  useSignalEffect(() => {
+  const response = useLive(AccessService.listConnections);
+  const [search, rates] = [useSignal(''), useSignal<Rates>(new Map())];
+  useEffect(() => {
     let before: readonly LiveConnection[] = [];
-    const stopRates = response.subscribe((now) => {
+    return response.subscribe((now) => {
       rates.value = computeRates(now?.connections ?? [], before);
       before = now?.connections ?? [];
     });
-    const stop = subscribeToMethod(AccessService.listConnections, response);
-    return () => {
-      stop();
-      stopRates();
-      problem.value = '';
-    };
-  });
+  }, []);
   const { connections: all, omission } = response.value ?? {};
   const found = all?.filter((connection) => keywordsOf(connection).includes(search.value.toLowerCase().trim()));
   const note = response.value && formatTotal(response.value);
   return (
     <Screen title="Connections" note={note} tools={<Search label="Search users and nodes" text={search} />}>
-      {problem.value !== '' && (
-        <p class="remark bad" role="alert">
-          {reword(problem.value)}
-        </p>
-      )}
       {omission !== undefined && (
         <p class="remark">
           Incomplete: {mayAudit() ? omission : 'a server is unreachable, so some connections may be missing'}.
@@ -115,9 +100,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
       `The connection of ${describeActor(connection)} is reset. A shell or transfer that uses it is interrupted. The user can connect again.`,
     ],
   };
-  const end = async (): Promise<void> => {
-    problem.value = await call(AccessService.endConnection, { id }).then(() => '', errorMessage);
-  };
+  const end = (): Promise<unknown> => call(AccessService.endConnection, { id });
   return (
     <tr>
       <td class="wrapping">{describeActor(connection)}</td>

@@ -1,7 +1,6 @@
-import type { FactorChallenge, FactorResult } from '../mfa/api.ts';
+import type { FactorResult } from '../mfa/api.ts';
 import { answerChallenge } from '../mfa/dialog.tsx';
-import { fetchSignInMethods, hasSignedOut } from '../session.ts';
-import { fetchWithBusyRetry } from '../busy-retry.ts';
+import { hasSignedOut, postWithoutSession } from '../session.ts';
 
 /** A machine on which `xylem login` is waiting for approval. */
 export interface WaitingDevice {
@@ -23,26 +22,12 @@ export interface ApprovedDevice extends FactorResult {
   readonly machine: string;
 }
 
-const TIMEOUT_MS = 20_000;
 /** Prefix of the sessionStorage key `device:<OAuth state>`, which stores the device code during single sign-on. */
 const SIGN_ON_KEY = 'device:';
 
-/**
- * Sends a device approval request. `prefix` selects a root proxy. If a second factor is required, resolves with the
- * challenge in `mfa` instead of rejecting.
- */
-async function post<Answer>(body: object, prefix = ''): Promise<Answer & { readonly mfa?: FactorChallenge }> {
-  const options = { method: 'POST', body: JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const query = hasSignedOut() ? '?reauthenticate' : '';
-  const response = await fetchWithBusyRetry(`${prefix}/api/device${query}`, options).catch(() => {
-    throw new Error('Cannot reach the root proxy. Check your network, then try again.');
-  });
-  const answer = (await response.json().catch(() => ({}))) as Answer & {
-    readonly error?: string;
-    readonly mfa?: FactorChallenge;
-  };
-  if (response.ok || answer.mfa !== undefined) return answer;
-  throw new Error(answer.error ?? `The root proxy answered with status ${response.status}.`);
+/** Sends a device approval request. `prefix` selects a root proxy. */
+function post<Answer>(body: object, prefix = '') {
+  return postWithoutSession<Answer>(`${prefix}/api/device${hasSignedOut() ? '?reauthenticate' : ''}`, body);
 }
 
 export function describeDevice(code: string): Promise<WaitingDevice> {
@@ -63,20 +48,6 @@ export async function approveDevice(code: string, proof: object, prefix = ''): P
     });
   }
   return answer;
-}
-
-export async function approveDeviceWithPasskey(code: string): Promise<ApprovedDevice> {
-  const [{ startAuthentication }, { passkey }] = await Promise.all([
-    import('@simplewebauthn/browser'),
-    fetchSignInMethods(),
-  ]);
-  if (passkey === undefined) throw new Error('Passkeys are not available at this address.');
-  const optionsJSON = { ...passkey, userVerification: 'required' as const };
-  const response = await startAuthentication({ optionsJSON }).catch((error: unknown) => {
-    const isCancelled = error instanceof Error && error.name === 'NotAllowedError';
-    throw isCancelled ? new Error('No passkey was used. Try again, or approve another way.') : error;
-  });
-  return approveDevice(code, { passkey: response });
 }
 
 /** Redirects to the OpenID provider. `finishDeviceSignOn` completes the approval when the browser returns. */

@@ -1,19 +1,14 @@
-import { signal, useSignal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
+import { proveByPasskey } from '../mfa/requests.ts';
 import { fetchSignInMethods } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
+import { useAction } from '../ui/action.ts';
+import { Field } from '../ui/field.tsx';
 import { Logo } from '../ui/logo.tsx';
-import { reword } from '../ui/reword.ts';
-import {
-  approveDevice,
-  approveDeviceWithPasskey,
-  denyDevice,
-  describeDevice,
-  finishDeviceSignOn,
-  startDeviceSignOn,
-} from './api.ts';
+import { Problem } from '../ui/problem.tsx';
+import { approveDevice, denyDevice, describeDevice, finishDeviceSignOn, startDeviceSignOn } from './api.ts';
 import type { ApprovedDevice, WaitingDevice } from './api.ts';
 import './device.css';
 
@@ -24,45 +19,48 @@ interface Review {
 }
 
 type Step =
-  | { readonly kind: 'code'; readonly problem?: string }
+  | { readonly kind: 'code'; readonly problem?: unknown }
   | { readonly kind: 'finishing' }
   | ({ readonly kind: 'review' } & Review)
   | ({ readonly kind: 'approved' } & ApprovedDevice)
   | { readonly kind: 'denied' };
 
-const step = signal<Step>({ kind: 'code' });
-
-function showApproved(approved: ApprovedDevice): void {
-  step.value = { ...approved, kind: 'approved' };
+interface Stepping {
+  readonly show: (step: Step) => void;
 }
 
 /** The page at which a user approves `xylem login` on another machine. It neither needs nor creates a session. */
 export function DeviceScreen() {
+  const step = useSignal<Step>({ kind: 'code' });
+  const show = (next: Step): void => void (step.value = next);
   useEffect(() => {
     document.title = 'Approve a login · Xylem';
     const finishing = finishDeviceSignOn();
     if (finishing === undefined) return;
-    step.value = { kind: 'finishing' };
-    finishing.then(showApproved, (error: unknown) => (step.value = { kind: 'code', problem: errorMessage(error) }));
+    show({ kind: 'finishing' });
+    finishing.then(
+      (approved) => show({ ...approved, kind: 'approved' }),
+      (problem: unknown) => show({ kind: 'code', problem }),
+    );
   }, []);
   return (
     <main class="sign-in invitation device">
       <section>
         <Logo />
-        <CurrentStep current={step.value} />
+        <CurrentStep current={step.value} show={show} />
       </section>
     </main>
   );
 }
 
-function CurrentStep({ current }: { readonly current: Step }) {
+function CurrentStep({ current, show }: Stepping & { readonly current: Step }) {
   switch (current.kind) {
     case 'code':
-      return <CodeForm problem={current.problem} />;
+      return <CodeForm problem={current.problem} show={show} />;
     case 'finishing':
       return <h1>Approving…</h1>;
     case 'review':
-      return <ReviewForm {...current} />;
+      return <ReviewForm {...current} show={show} />;
     case 'approved':
       return (
         <>
@@ -90,20 +88,15 @@ function CurrentStep({ current }: { readonly current: Step }) {
   }
 }
 
-async function review(code: string): Promise<void> {
-  const [device, methods] = await Promise.all([describeDevice(code), fetchSignInMethods().catch(() => ({}))]);
-  step.value = { kind: 'review', code, device, methods };
-}
-
-function CodeForm({ problem }: { readonly problem: string | undefined }) {
+function CodeForm({ problem, show }: Stepping & { readonly problem: unknown }) {
+  const review = async (code: string): Promise<void> => {
+    const [device, methods] = await Promise.all([describeDevice(code), fetchSignInMethods().catch(() => ({}))]);
+    show({ kind: 'review', code, device, methods });
+  };
   return (
     <>
       <h1>Approve a login</h1>
-      {problem !== undefined && (
-        <p class="problem" role="alert">
-          {reword(problem)}
-        </p>
-      )}
+      <Problem of={problem} />
       <AccountForm verb="Continue" onSubmit={(valueOf) => review(valueOf('code'))}>
         <label>
           Code shown in your terminal
@@ -124,35 +117,23 @@ function CodeForm({ problem }: { readonly problem: string | undefined }) {
   );
 }
 
-function ReviewForm({ code, device, methods: { passkey, oidc } }: Review) {
-  const problem = useSignal('');
-  const run = (action: () => Promise<void>): void => {
-    problem.value = '';
-    action().catch((error: unknown) => (problem.value = errorMessage(error)));
-  };
-  const withPassword = async (valueOf: (name: string) => string): Promise<void> =>
-    showApproved(await approveDevice(code, { user: valueOf('user').trim(), password: valueOf('password') }));
-  const deny = async (): Promise<void> => {
-    await denyDevice(code);
-    step.value = { kind: 'denied' };
-  };
+function ReviewForm({ code, device, methods: { passkey, oidc }, show }: Stepping & Review) {
+  const { error, run } = useAction();
+  const approve = async (proof: object): Promise<void> =>
+    show({ ...(await approveDevice(code, proof)), kind: 'approved' });
+  const withPassword = (valueOf: (name: string) => string): Promise<void> =>
+    approve({ user: valueOf('user').trim(), password: valueOf('password') });
   return (
     <>
       <h1>Approve this login?</h1>
       <DeviceDetails device={device} />
       <AccountForm verb="Approve with a password" onSubmit={withPassword}>
-        <label>
-          Name
-          <input name="user" defaultValue={device.user ?? ''} autocomplete="username" autocapitalize="none" required />
-        </label>
-        <label>
-          Password
-          <input name="password" type="password" autocomplete="current-password" required />
-        </label>
+        <Field label="Name" name="user" defaultValue={device.user ?? ''} autocomplete="username" required />
+        <Field label="Password" name="password" type="password" autocomplete="current-password" required />
       </AccountForm>
       <div class="ways">
         {passkey !== undefined && 'PublicKeyCredential' in window && (
-          <button type="button" onClick={() => run(() => approveDeviceWithPasskey(code).then(showApproved))}>
+          <button type="button" onClick={() => run(() => proveByPasskey().then(approve))}>
             Approve with a passkey
           </button>
         )}
@@ -161,12 +142,10 @@ function ReviewForm({ code, device, methods: { passkey, oidc } }: Review) {
             Approve with {new URL(oidc.issuer).host}
           </button>
         )}
-        <button type="button" onClick={() => run(deny)}>
+        <button type="button" onClick={() => run(() => denyDevice(code).then(() => show({ kind: 'denied' })))}>
           Deny
         </button>
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
+        <Problem of={error} isInForm />
       </div>
     </>
   );

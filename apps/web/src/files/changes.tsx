@@ -1,21 +1,43 @@
-/** Dialogs and requests for deleting, renaming and creating entries in the file browser. */
-import { useSignal } from '@preact/signals';
-import { errorMessage, escapeUnprintable } from '@xylem/base';
+/** Dialogs and requests that change entries in the file browser. Each acts on the directory that it was given. */
+import { escapeUnprintable } from '@xylem/base';
+import type { Listing, RemoteEntry } from '@xylem/ssh/proxy/files/messages';
+import { AccountForm } from '../account/form.tsx';
 import { sendChange } from '../changes.ts';
+import { apiRequest } from '../session.ts';
+import { onThisPage } from '../ui/action.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
-import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
-import { fileApiUrl, join } from './location.ts';
+import { showDialog } from '../ui/show-dialog.tsx';
+import { fileApiUrl, formatHost, join } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
-import type { RemoteEntry } from '@xylem/ssh/proxy/files/messages';
-import { reword } from '../ui/reword.ts';
+import { startUploads } from './uploads.ts';
+import type { PendingUpload } from './uploads.ts';
 
 /** Slightly longer than the root proxy's limit for one deletion. */
 const DELETE_TIMEOUT_MS = 11 * 60_000;
 const MAX_NAME_BYTES = 255;
 
+export async function fetchListing(at: RemoteDirectory): Promise<Listing> {
+  return (await (await apiRequest('GET', fileApiUrl(at, 'list'))).json()) as Listing;
+}
+
+/** Uploads files, and asks before it replaces any. Lists the folder again, because others may have changed it. */
+export async function uploadFiles(at: RemoteDirectory, chosen: readonly PendingUpload[]): Promise<void> {
+  const { entries, isCut } = await onThisPage(fetchListing(at));
+  const names = new Set(entries.map(({ name }) => name));
+  const isNew = ({ name }: PendingUpload): boolean => !isCut && !names.has(name.split('/', 1)[0] ?? '');
+  startUploads(chosen.filter(isNew), at, true);
+  const replacing = chosen.filter((upload) => !isNew(upload));
+  if (replacing.length === 0) return;
+  const taken = [...new Set(replacing.map(({ name }) => name.split('/', 1)[0] ?? ''))];
+  const noun = replacing.some(({ name }) => name.includes('/')) ? 'files and folders' : 'files';
+  const title = `Replace ${taken.length === 1 ? escapeUnprintable(taken.join()) : `${taken.length} ${noun}`}?`;
+  const consequences = [`Files of the same name in ${locate(at, '')} are overwritten.`, 'This cannot be undone.'];
+  if (await askToConfirm({ title, verb: 'Replace', consequences })) startUploads(replacing, at, false);
+}
+
 export function confirmDeletion(at: RemoteDirectory, { name, kind, isLink }: RemoteEntry): Promise<boolean> {
-  const path = escapeUnprintable(join(at.folder, name));
+  const path = locate(at, name);
   const what = isLink
     ? `The link ${path} is deleted. What it points to is not affected.`
     : kind === 'folder'
@@ -25,60 +47,44 @@ export function confirmDeletion(at: RemoteDirectory, { name, kind, isLink }: Rem
   return askToConfirm({ title, verb: 'Delete', consequences: [what, 'This cannot be undone.'] });
 }
 
-export async function deleteEntry(at: RemoteDirectory, { name }: RemoteEntry): Promise<void> {
-  const url = fileApiUrl(at, 'delete', join(at.folder, name));
+export async function deleteEntry(at: RemoteDirectory, { name, kind, isLink }: RemoteEntry): Promise<void> {
+  const url = fileApiUrl(at, 'delete', name, { isFolder: kind === 'folder' && !isLink });
   await sendChange(url, undefined, AbortSignal.timeout(DELETE_TIMEOUT_MS));
 }
 
-interface NameDialogProps {
+function locate(at: RemoteDirectory, name: string): string {
+  return `${escapeUnprintable(join(at.folder, name))} on ${formatHost(at.address)}`;
+}
+
+/** Asks for the new name of an entry and renames it. Without `name`, creates a folder. */
+export function askForName(at: RemoteDirectory, name = ''): void {
+  const title = name === '' ? 'New folder' : `Rename ${escapeUnprintable(name)}`;
+  void showDialog<void>(title, (done) => <NameForm at={at} name={name} onClose={done} />);
+}
+
+interface NameFormProps {
   readonly at: RemoteDirectory;
-  /** The entry to rename, or an empty string to create a folder. */
   readonly name: string;
-  readonly onChanged: () => void;
   readonly onClose: () => void;
 }
 
-export function NameDialog({ at, name, onChanged, onClose }: NameDialogProps) {
+function NameForm({ at, name, onClose }: NameFormProps) {
   // A text field drops line breaks, so they are shown as the symbols ␊ and ␍ during editing.
   const shownName = name.replaceAll('\n', '␊').replaceAll('\r', '␍');
-  const typed = useSignal(shownName);
-  const problem = useSignal('');
-  const save = async (): Promise<void> => {
-    if (typed.value === shownName) return onClose();
-    const wanted = shownName === name ? typed.value : typed.value.replaceAll('␊', '\n').replaceAll('␍', '\r');
+  const save = async (typed: string): Promise<void> => {
+    if (typed === shownName) return onClose();
+    const wanted = shownName === name ? typed : typed.replaceAll('␊', '\n').replaceAll('␍', '\r');
     if (wanted.includes('/') || wanted === '.' || wanted === '..')
       throw new Error('A name cannot contain "/" or be "." or "..".');
     if (new TextEncoder().encode(wanted).length > MAX_NAME_BYTES)
       throw new Error(`A name can have at most ${MAX_NAME_BYTES} bytes.`);
     const to = join(at.folder, wanted);
-    const url =
-      name === '' ? fileApiUrl(at, 'new-folder', to) : fileApiUrl(at, 'rename', join(at.folder, name), { to });
-    await sendChange(url);
+    await sendChange(name === '' ? fileApiUrl(at, 'new-folder', wanted) : fileApiUrl(at, 'rename', name, { to }));
     onClose();
-    onChanged();
   };
   return (
-    <Dialog title={name === '' ? 'New folder' : `Rename ${escapeUnprintable(name)}`} onClose={onClose}>
-      <form
-        class="fields"
-        onSubmit={(event) => {
-          event.preventDefault();
-          save().catch((error: unknown) => (problem.value = escapeUnprintable(errorMessage(error))));
-        }}
-      >
-        <Field label="Name" value={typed.value} onType={(text) => (typed.value = text)} required autofocus />
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
-        <footer>
-          <button type="button" onClick={onClose}>
-            Cancel
-          </button>
-          <button type="submit" class="main">
-            {name === '' ? 'Create' : 'Rename'}
-          </button>
-        </footer>
-      </form>
-    </Dialog>
+    <AccountForm verb={name === '' ? 'Create' : 'Rename'} onSubmit={(valueOf) => save(valueOf('name'))}>
+      <Field label="Name" name="name" defaultValue={shownName} required autofocus />
+    </AccountForm>
   );
 }

@@ -1,5 +1,5 @@
 import { computed } from '@preact/signals';
-import { path } from '../route.ts';
+import { decodeAddressPart, path } from '../route.ts';
 import { session } from '../session.ts';
 
 /** A directory on a node, as encoded in a URL such as `/files/p1/web.berlin:22/var/log`. */
@@ -10,11 +10,13 @@ export interface RemoteDirectory {
   readonly address: string;
   /** Absolute path. Empty for the user's home directory. */
   readonly folder: string;
+  /** The account that every request names, so that a new connection cannot fall back to another one. */
+  readonly login?: string;
 }
 
 export const currentDirectory = computed<RemoteDirectory>(() => {
   const [, , proxy = '', address = '', ...folder] = path.value.split('/');
-  return { proxy, address, folder: folder.map((name) => `/${decodeURIComponent(name)}`).join('') };
+  return { proxy, address, folder: folder.map((name) => `/${decodeAddressPart(name)}`).join('') };
 });
 
 export function linkTo({ proxy, address, folder }: RemoteDirectory): string {
@@ -26,17 +28,18 @@ export function linkToFiles(address: string): string {
   return linkTo({ proxy: session.value?.proxy ?? '', address, folder: '' });
 }
 
-/** Returns the API URL for a file operation. `parameters` holds additional query parameters. */
-export function fileApiUrl(
-  at: RemoteDirectory,
-  verb: string,
-  file = at.folder,
-  parameters: Readonly<Record<string, string>> = {},
-): string {
-  const query = new URLSearchParams({ path: file, ...parameters });
+/** Returns the API URL for an operation on the entry `name`, or on the directory itself. */
+export function fileApiUrl(at: RemoteDirectory, verb: string, name = '', parameters = {}): string {
+  const file = name === '' ? at.folder : join(at.folder, name);
+  const query = new URLSearchParams({ path: file, login: at.login ?? '', ...parameters });
   return `/at/${at.proxy}/api/files/${at.address}/${verb}?${query.toString()}`;
 }
 
 export function join(folder: string, name: string): string {
   return folder.endsWith('/') ? folder + name : `${folder}/${name}`;
+}
+
+/** Omits the default port, as in `web.berlin`. */
+export function formatHost(address: string): string {
+  return address.replace(/:22$/, '');
 }

@@ -1,56 +1,42 @@
-import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
 import { apiRequest, sessionUrl } from '../session.ts';
-import { Dialog } from '../ui/dialog.tsx';
-import { reword } from '../ui/reword.ts';
-
-interface PreviewProps {
-  readonly name: string;
-  readonly url: string;
-  readonly onClose: () => void;
-}
+import { Problem } from '../ui/problem.tsx';
+import { ONCE, useQuery } from '../ui/query.tsx';
+import { showDialog } from '../ui/show-dialog.tsx';
 
 const MAX_PREVIEW_BYTES = 262_144;
+const PREVIEW_MS = 60_000;
+const NO_TEXT = { note: 'This is not a text file.' };
 
 /** Previews the start of a text file, and offers other files for download. */
-export function Preview({ name, url, onClose }: PreviewProps) {
-  const text = useSignal<string | undefined>(undefined);
-  const note = useSignal('Loading…');
-  useEffect(() => {
-    const gone = new AbortController();
-    readText(url, gone.signal).then(
-      (read) => {
-        text.value = read?.text;
-        note.value =
-          read === undefined ? 'This is not a text file.' : read.isWhole ? '' : 'Only the beginning is shown.';
-      },
-      (error: unknown) => (note.value = errorMessage(error)),
-    );
-    return () => gone.abort();
-  }, [url]);
+export function showPreview(name: string, url: string): void {
+  void showDialog(name, () => <Preview name={name} url={url} />);
+}
+
+function Preview({ name, url }: { readonly name: string; readonly url: string }) {
+  const { value, error } = useQuery([url], () => readText(url), ONCE);
+  const { text, note = error.value ? '' : 'Loading…' } = value.value ?? {};
   return (
-    <Dialog title={name} onClose={onClose}>
-      {text.value !== undefined && (
+    <>
+      <Problem of={error.value} />
+      {text !== undefined && (
         <pre tabIndex={0} aria-label={`Text of ${name}`}>
           {text}
         </pre>
       )}
       <footer class="choice">
         <p class="dim" role="status">
-          {reword(note.value)}
+          {note}
         </p>
         <a class="button" href={sessionUrl(url)} download="">
           Download
         </a>
       </footer>
-    </Dialog>
+    </>
   );
 }
 
-/** Returns undefined if the file is not text. */
-async function readText(url: string, until: AbortSignal) {
-  const { body } = await apiRequest('GET', url, undefined, until);
+async function readText(url: string): Promise<{ readonly text?: string; readonly note: string }> {
+  const { body } = await apiRequest('GET', url, undefined, AbortSignal.timeout(PREVIEW_MS));
   const reader = body?.getReader();
   const pieces: Uint8Array<ArrayBuffer>[] = [];
   let [bytes, isWhole] = [0, false];
@@ -63,11 +49,11 @@ async function readText(url: string, until: AbortSignal) {
   }
   await reader?.cancel();
   const all = new Uint8Array(await new Blob(pieces).arrayBuffer());
-  if (all.includes(0)) return undefined;
   try {
     // The preview may end in the middle of a UTF-8 sequence.
-    return { text: new TextDecoder('utf-8', { fatal: true }).decode(all, { stream: true }), isWhole };
+    const text = new TextDecoder('utf-8', { fatal: true }).decode(all, { stream: true });
+    return all.includes(0) ? NO_TEXT : { text, note: isWhole ? '' : 'Only the beginning is shown.' };
   } catch {
-    return undefined;
+    return NO_TEXT;
   }
 }

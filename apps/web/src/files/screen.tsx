@@ -1,151 +1,154 @@
-import { signal, useSignal } from '@preact/signals';
-import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { useSignal } from '@preact/signals';
+import { escapeUnprintable } from '@xylem/base';
+import type { Listing, RemoteEntry, FilesLogin } from '@xylem/ssh/proxy/files/messages';
 import { useEffect, useRef } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
+import { replaceAddress } from '../route.ts';
 import { sessionUrl, apiRequest, RequestFailedError, session } from '../session.ts';
-import { LoginForm } from '../terminals/login-form.tsx';
-import { ConfirmDialog } from '../ui/confirm.tsx';
-import { Icon } from '../ui/icon.tsx';
-import { Empty, LoadingIndicator } from '../ui/screen.tsx';
-import { confirmDeletion, deleteEntry, NameDialog } from './changes.tsx';
-import type { Listing, RemoteEntry, FilesLogin } from '@xylem/ssh/proxy/files/messages';
-import { join, linkTo, currentDirectory, fileApiUrl } from './location.ts';
-import type { RemoteDirectory } from './location.ts';
-import { Preview } from './preview.tsx';
-import { readDroppedFiles, startUploads } from './uploads.ts';
-import type { PendingUpload } from './uploads.ts';
-import './files.css';
-import { navigate } from '../route.ts';
 import { AccountMenu } from '../terminals/account-menu.tsx';
 import { ChallengeForm } from '../terminals/challenge-form.tsx';
-import { lastLogin } from '../terminals/logins.ts';
+import { LoginForm } from '../terminals/login-form.tsx';
+import { lastLogin, rememberLogin } from '../terminals/logins.ts';
 import type { NodeCredentials } from '../terminals/tab.ts';
-import { reword } from '../ui/reword.ts';
+import { useFailure } from '../ui/action.ts';
+import { Icon } from '../ui/icon.tsx';
+import { Problem } from '../ui/problem.tsx';
+import { ONCE, useQuery } from '../ui/query.tsx';
+import { Empty, LoadingIndicator } from '../ui/screen.tsx';
 import { Table } from '../ui/table.tsx';
+import { formatDateTime } from '../ui/time.ts';
+import { askForName, confirmDeletion, deleteEntry, fetchListing, uploadFiles } from './changes.tsx';
+import { join, linkTo, currentDirectory, fileApiUrl, formatHost } from './location.ts';
+import type { RemoteDirectory } from './location.ts';
+import { showPreview } from './preview.tsx';
+import { readDroppedFiles } from './uploads.ts';
+import type { PendingUpload } from './uploads.ts';
+import './files.css';
 
-/** Uploads that would overwrite files and await confirmation. */
-const conflictingUploads = signal<readonly PendingUpload[]>([]);
+const GATEWAY_FAILED = 502;
+/** Login timeout. It allows for the two dials that a login may need. */
+const LOGIN_MS = 60_000;
+/** A listing refreshes after a change and when the tab is shown. A timer would keep the SSH connection open for ever. */
+const LISTING_PAUSE_MS = 86_400_000;
+
+type LoginAttempt = { readonly login: string; readonly proof?: NodeCredentials; readonly answers?: readonly string[] };
 
 export function FilesScreen() {
   const at = currentDirectory.value;
-  const now = view.value;
-  const host = at.address.replace(/:22$/, '');
+  const { address } = at;
+  const attempt = useSignal<LoginAttempt>({ login: lastLogin(address, sessionStorage) || lastLogin(address) });
+  const { value, error } = useQuery([attempt.value], () => logIn(at, attempt.value), ONCE);
+  const outcome = value.value;
+  const openAs = (login: string): void => void (attempt.value = { login });
   useEffect(() => {
-    view.value = { kind: 'loading' };
-    void open(at);
-  }, [at.proxy, at.address, at.folder]);
-  useEffect(() => {
-    document.title = `${host} · Files · Xylem`;
-  }, [host]);
-  switch (now.kind) {
-    case 'login':
-      return (
-        <main id="main" tabIndex={-1}>
-          <LoginForm {...now} address={at.address} onLogin={(login, proof) => void open(at, login, { proof })} />
-        </main>
-      );
-    case 'challenge':
-      return (
-        <main id="main" tabIndex={-1}>
-          <ChallengeForm {...now} address={at.address} onAnswer={(answers) => void open(at, '', { answers })} />
-        </main>
-      );
-    case 'listed':
-      return <Folder at={{ ...at, folder: now.listing.path }} listing={now.listing} />;
-    default:
-      return (
-        <main id="main" tabIndex={-1}>
+    document.title = `${formatHost(address)} · Files · Xylem`;
+    if (outcome?.kind === 'open') rememberLogin(address, outcome.login, sessionStorage);
+    const proxy = session.value?.proxy ?? at.proxy;
+    // The root proxy in the URL is unreachable, so fall back to the root proxy that holds the session.
+    if (error.value instanceof RequestFailedError && error.value.status === GATEWAY_FAILED)
+      replaceAddress(linkTo({ ...at, proxy }));
+  }, [outcome, error.value]);
+  if (outcome?.kind === 'open') return <Folder asked={at} account={outcome} onLogIn={openAs} />;
+  return (
+    <main id="main" tabIndex={-1}>
+      {outcome?.kind === 'login' ? (
+        <LoginForm {...outcome} address={address} onLogin={(login, proof) => (attempt.value = { login, proof })} />
+      ) : outcome?.kind === 'challenge' ? (
+        <ChallengeForm
+          {...outcome}
+          address={address}
+          onAnswer={(answers) => (attempt.value = { login: '', answers })}
+        />
+      ) : (
+        <>
           <header class="heading">
             <Breadcrumbs at={at} />
           </header>
-          {now.kind === 'loading' ? (
-            <LoadingIndicator what="files" />
-          ) : (
-            <Empty title={reword(now.detail)}>
-              <button type="button" onClick={() => void open(at)}>
-                Try again
-              </button>
-            </Empty>
+          <Failure error={error.value} onRetry={() => openAs(attempt.value.login)} />
+          {error.value !== undefined && attempt.value.login !== '' && (
+            <button type="button" class="quiet" onClick={() => openAs('')}>
+              Use the default account instead of {attempt.value.login}
+            </button>
           )}
-        </main>
-      );
-  }
+          {error.value === undefined && <LoadingIndicator what="files" />}
+        </>
+      )}
+    </main>
+  );
 }
 
-function Folder({ at, listing }: { readonly at: RemoteDirectory; readonly listing: Listing }) {
-  const isDragOver = useSignal(false);
-  const isCreating = useSignal(false);
-  const refresh = (): void => {
-    if (linkTo(currentDirectory.value) === linkTo(here)) void open(here);
-  };
-  const here = currentDirectory.value;
-  const upload = (chosen: readonly PendingUpload[]): void => {
-    const names = new Set(listing.entries.map(({ name }) => name));
-    const replacing = chosen.filter(({ name }) => names.has(name.split('/', 1)[0] ?? ''));
-    conflictingUploads.value = replacing;
-    startUploads(
-      chosen.filter((one) => !replacing.includes(one)),
-      at,
-      refresh,
-    );
-  };
-  const drop = (event: DragEvent): void => {
-    event.preventDefault();
-    isDragOver.value = false;
-    if (event.dataTransfer !== null) void readDroppedFiles(event.dataTransfer.items).then(upload);
-  };
-  const over = (event: DragEvent): void => {
-    event.preventDefault();
-    isDragOver.value = true;
-  };
+async function logIn(at: RemoteDirectory, attempt: LoginAttempt): Promise<FilesLogin> {
+  const url = fileApiUrl(at, 'log-in');
+  const response = await apiRequest('POST', url, JSON.stringify(attempt), AbortSignal.timeout(LOGIN_MS));
+  return (await response.json()) as FilesLogin;
+}
+
+function Failure({ error, onRetry }: { readonly error: unknown; readonly onRetry: () => void }) {
+  if (error === undefined) return null;
   return (
-    <main
-      id="main"
-      tabIndex={-1}
-      class={isDragOver.value ? 'files over' : 'files'}
-      onDragOver={over}
-      onDragLeave={() => (isDragOver.value = false)}
-      onDrop={drop}
-    >
+    <Empty title="This folder cannot be listed">
+      <Problem of={error} />
+      <button type="button" onClick={onRetry}>
+        Try again
+      </button>
+    </Empty>
+  );
+}
+
+interface FolderProps {
+  readonly asked: RemoteDirectory;
+  readonly account: Extract<FilesLogin, { readonly kind: 'open' }>;
+  readonly onLogIn: (login: string) => void;
+}
+
+function Folder({ asked, account: { login, logins }, onLogIn }: FolderProps) {
+  const query = useQuery([login], () => fetchListing({ ...asked, login }), LISTING_PAUSE_MS);
+  const listing = query.value.value;
+  const at = { ...asked, login, folder: listing?.path ?? asked.folder };
+  const isDragOver = useSignal(false);
+  const [problem, report] = useFailure();
+  const upload = (chosen: Promise<readonly PendingUpload[]>): void => {
+    report(undefined);
+    chosen.then((files) => uploadFiles(at, files)).catch(report);
+  };
+  const drag = (event: DragEvent): void => {
+    event.preventDefault();
+    isDragOver.value = event.type === 'dragover';
+    if (event.type === 'drop' && listing && event.dataTransfer) upload(readDroppedFiles(event.dataTransfer.items));
+  };
+  const classes = isDragOver.value ? 'files over' : 'files';
+  return (
+    <main id="main" tabIndex={-1} class={classes} onDragOver={drag} onDragLeave={drag} onDrop={drag}>
       <header class="heading">
         <Breadcrumbs at={at} />
+        <p>as {login}</p>
         <div class="tools">
-          {account.value !== undefined && <AccountMenu {...account.value} onChoose={(login) => openAs(here, login)} />}
-          <button type="button" onClick={() => (isCreating.value = true)}>
-            New folder
-          </button>
-          <a class="button" href={sessionUrl(fileApiUrl(at, 'archive'))} download="">
-            Download all
-          </a>
-          <UploadButton onChosen={upload} />
+          <AccountMenu login={login} logins={logins} onChoose={onLogIn} />
+          {listing && (
+            <>
+              <button type="button" onClick={() => askForName(at)}>
+                New folder
+              </button>
+              <a class="button" href={sessionUrl(fileApiUrl(at, 'archive'))} download="">
+                Download all
+              </a>
+              <UploadButton onChosen={(files) => upload(Promise.resolve(files))} />
+            </>
+          )}
         </div>
       </header>
-      {listing.entries.length === 0 ? (
-        <Empty title="This folder is empty">
-          <p>Drop files or folders here.</p>
-        </Empty>
-      ) : (
-        <Entries at={at} listing={listing} onChanged={refresh} />
-      )}
-      {isCreating.value && (
-        <NameDialog at={at} name="" onChanged={refresh} onClose={() => (isCreating.value = false)} />
-      )}
-      {conflictingUploads.value.length > 0 && (
-        <Replace
-          files={conflictingUploads.value}
-          onReplace={() => startUploads(conflictingUploads.value, at, refresh)}
-        />
-      )}
+      <Problem of={problem} />
+      <Failure error={query.error.value} onRetry={() => onLogIn(login)} />
+      {listing ? <Entries at={at} listing={listing} /> : !query.error.value && <LoadingIndicator what="files" />}
     </main>
   );
 }
 
 function Breadcrumbs({ at }: { readonly at: RemoteDirectory }) {
   const names = at.folder.split('/').filter((name) => name !== '');
-  const host = at.address.replace(/:22$/, '');
   return (
     <h1 class="trail">
-      <a href={linkTo({ ...at, folder: '/' })}>{host}</a>
+      <a href={linkTo({ ...at, folder: '/' })}>{formatHost(at.address)}</a>
       {names.map((name, index) => (
         <>
           <i>/</i>
@@ -177,73 +180,38 @@ function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly Pendi
   );
 }
 
-function Replace({ files, onReplace }: { readonly files: readonly PendingUpload[]; readonly onReplace: () => void }) {
-  const [first] = files;
-  const isOne = files.length === 1;
-  const confirmation = {
-    title: isOne ? `Replace ${first?.name}?` : `Replace ${files.length} files?`,
-    verb: 'Replace',
-    consequences: [
-      `The folder already has ${isOne ? 'a file of this name' : 'files of these names'}. The upload overwrites ${isOne ? 'it' : 'them'}, which cannot be undone.`,
-    ],
-  };
-  const answered = (isConfirmed: boolean): void => {
-    if (isConfirmed) onReplace();
-    conflictingUploads.value = [];
-  };
-  return <ConfirmDialog confirmation={confirmation} onAnswer={answered} />;
-}
-
 const KINDS = { folder: 0, file: 1, other: 1 } as const;
 
-interface EntriesProps {
-  readonly at: RemoteDirectory;
-  readonly listing: Listing;
-  readonly onChanged: () => void;
-}
-
-function Entries({ at, listing: { entries, isCut }, onChanged }: EntriesProps) {
-  const read = useSignal('');
-  const renaming = useSignal('');
-  const status = useSignal({ text: '', isError: false });
+function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirectory; readonly listing: Listing }) {
+  const status = useSignal('');
+  const [problem, report] = useFailure();
   const remove = async (entry: RemoteEntry): Promise<void> => {
     if (!(await confirmDeletion(at, entry))) return;
-    status.value = { text: `Deleting ${entry.name}…`, isError: false };
-    status.value = await deleteEntry(at, entry).then(
-      () => ({ text: `Deleted ${entry.name}.`, isError: false }),
-      (error: unknown) => ({ text: `Could not delete ${entry.name}. ${errorMessage(error)}`, isError: true }),
-    );
-    onChanged();
+    status.value = `Deleting ${entry.name}…`;
+    report(undefined);
+    const failure = await deleteEntry(at, entry).catch((error: unknown) => error);
+    report(failure);
+    status.value = `${failure === undefined ? 'Deleted' : 'Could not delete'} ${entry.name}.`;
   };
   const sorted = entries.toSorted(
     (a, b) => KINDS[a.kind] - KINDS[b.kind] || a.name.localeCompare(b.name, undefined, { numeric: true }),
   );
   return (
     <>
-      <p class={status.value.isError ? 'file-status bad' : 'file-status dim'} aria-live="polite">
-        {escapeUnprintable(status.value.text)}
+      <p class="file-status dim" aria-live="polite">
+        {escapeUnprintable(status.value)}
       </p>
-      <Table label="Files" headings={['Name', 'Size', 'Modified', { unseen: 'Actions' }]}>
-        {sorted.map((entry) => (
-          <Row
-            key={entry.name}
-            at={at}
-            entry={entry}
-            onRead={() => (read.value = entry.name)}
-            onRename={() => (renaming.value = entry.name)}
-            onDelete={() => void remove(entry)}
-          />
-        ))}
-      </Table>
-      {renaming.value !== '' && (
-        <NameDialog at={at} name={renaming.value} onChanged={onChanged} onClose={() => (renaming.value = '')} />
-      )}
-      {read.value !== '' && (
-        <Preview
-          name={escapeUnprintable(read.value)}
-          url={fileApiUrl(at, 'file', join(at.folder, read.value))}
-          onClose={() => (read.value = '')}
-        />
+      <Problem of={problem} />
+      {entries.length === 0 ? (
+        <Empty title="This folder is empty">
+          <p>Drop files or folders here.</p>
+        </Empty>
+      ) : (
+        <Table label="Files" headings={['Name', 'Size', 'Modified', { unseen: 'Actions' }]}>
+          {sorted.map((entry) => (
+            <Row key={entry.name} at={at} entry={entry} onDelete={() => void remove(entry)} />
+          ))}
+        </Table>
       )}
       {isCut && <p class="more">The folder has more than {entries.length} entries. Use a terminal to list them all.</p>}
     </>
@@ -253,16 +221,15 @@ function Entries({ at, listing: { entries, isCut }, onChanged }: EntriesProps) {
 interface RowProps {
   readonly at: RemoteDirectory;
   readonly entry: RemoteEntry;
-  readonly onRead: () => void;
-  readonly onRename: () => void;
   readonly onDelete: () => void;
 }
 
-function Row({ at, entry, onRead, onRename, onDelete }: RowProps) {
-  const { name, kind, bytes, modifiedMs } = entry;
-  const path = join(at.folder, name);
+function Row({ at, entry, onDelete }: RowProps) {
+  const { name, kind, isLink, bytes, modifiedMs } = entry;
   const text = escapeUnprintable(name);
-  const file = sessionUrl(fileApiUrl(at, kind === 'folder' ? 'archive' : 'file', path));
+  const url = fileApiUrl(at, kind === 'folder' ? 'archive' : 'file', name);
+  const file = sessionUrl(url);
+  const onRename = (): void => askForName(at, name);
   const dragOut = ({ dataTransfer }: DragEvent): void => {
     const saved = kind === 'folder' ? `${text}.zip` : text;
     // In Chromium, this lets the user download an entry by dragging it to the desktop.
@@ -272,7 +239,7 @@ function Row({ at, entry, onRead, onRename, onDelete }: RowProps) {
     <tr>
       <th scope="row">
         {kind === 'folder' ? (
-          <a href={linkTo({ ...at, folder: path })} onDragStart={dragOut}>
+          <a href={linkTo({ ...at, folder: join(at.folder, name) })} onDragStart={dragOut}>
             <Icon name="folder" />
             {text}
           </a>
@@ -283,15 +250,15 @@ function Row({ at, entry, onRead, onRename, onDelete }: RowProps) {
             disabled={kind === 'other'}
             draggable
             onDragStart={dragOut}
-            onClick={onRead}
+            onClick={() => showPreview(text, url)}
           >
             <Icon name="file" />
             {text}
           </button>
         )}
       </th>
-      <td>{kind === 'file' ? formatSize(bytes) : ''}</td>
-      <td class="dim">{new Date(modifiedMs).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}</td>
+      <td>{[isLink && 'Link', kind === 'file' && formatSize(bytes)].filter(Boolean).join(', ')}</td>
+      <td class="dim">{formatDateTime(modifiedMs)}</td>
       <td>
         {kind !== 'other' && (
           <a class="quiet" href={file} download="" aria-label={`Download ${text}`} title="Download">
@@ -307,60 +274,4 @@ function Row({ at, entry, onRead, onRename, onDelete }: RowProps) {
       </td>
     </tr>
   );
-}
-
-type FilesView =
-  | { readonly kind: 'loading' }
-  | Extract<FilesLogin, { readonly kind: 'login' | 'challenge' }>
-  | { readonly kind: 'failed'; readonly detail: string }
-  | { readonly kind: 'listed'; readonly listing: Listing };
-
-/** The view state for the directory in the URL. */
-const view = signal<FilesView>({ kind: 'loading' });
-
-/** The account of the open file session, and the accounts that the user may choose from. */
-const account = signal<{ readonly login: string; readonly logins: readonly string[] | undefined } | undefined>(
-  undefined,
-);
-/**
- * Addresses of the nodes on which the user has switched accounts. The remembered account is ignored for these nodes.
- */
-const switched = new Set<string>();
-
-const GATEWAY_FAILED = 502;
-/** Login timeout. It allows for the two dials that a login may need. */
-const LOGIN_MS = 60_000;
-
-function openAs(at: RemoteDirectory, login: string): void {
-  switched.add(at.address);
-  void open(at, login);
-}
-
-/** Logs in to the node if necessary and lists the directory. */
-async function open(
-  at: RemoteDirectory,
-  login = switched.has(at.address) ? '' : lastLogin(at.address),
-  input?: { readonly proof: NodeCredentials } | { readonly answers: readonly string[] },
-): Promise<void> {
-  try {
-    const body = JSON.stringify({ login, ...input });
-    const response = await apiRequest('POST', fileApiUrl(at, 'log-in'), body, AbortSignal.timeout(LOGIN_MS));
-    const outcome = (await response.json()) as FilesLogin;
-    if (outcome.kind !== 'open') view.value = outcome;
-    else {
-      account.value = { login: outcome.login, logins: outcome.logins };
-      await list(at);
-    }
-  } catch (error) {
-    const own = session.value?.proxy ?? '';
-    const isGone = error instanceof RequestFailedError && error.status === GATEWAY_FAILED;
-    // The root proxy in the URL is unreachable, so fall back to the root proxy that holds the session.
-    if (isGone && own !== at.proxy) return navigate(linkTo({ ...at, proxy: own }));
-    view.value = { kind: 'failed', detail: errorMessage(error) };
-  }
-}
-
-async function list(at: RemoteDirectory): Promise<void> {
-  const listing = (await (await apiRequest('GET', fileApiUrl(at, 'list'))).json()) as Listing;
-  view.value = { kind: 'listed', listing };
 }

@@ -2,7 +2,7 @@ import { formatApproximateDuration } from '@xylem/status/format';
 import { useEffect } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { screen } from '../route.ts';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
 import { cancelUploads, uploads } from './uploads.ts';
 import type { Progress } from './uploads.ts';
 
@@ -19,20 +19,21 @@ export function UploadStatus() {
   }, [isFinished]);
   // Completed uploads are shown only in the file browser.
   if (now === undefined || (now.done === now.files && screen.value !== 'files')) return null;
-  const { files, done, bytes, sent, problems } = now;
+  const { files, done, bytes, sent, problems, interruption } = now;
   return (
     <section class="upload-status" aria-label="Uploads">
       <p role="status">
         {isFinished ? `${done} of ${files} ${files === 1 ? 'file' : 'files'} uploaded` : describeProgress(now)}
       </p>
       <progress aria-label="Upload progress" value={bytes === 0 ? 1 : sent} max={bytes === 0 ? 1 : bytes} />
-      {problems.length > 0 && (
-        <ul>
-          {problems.map((problem) => (
-            <li key={problem}>{reword(problem)}</li>
-          ))}
-        </ul>
-      )}
+      <ul>
+        {interruption !== undefined && <li children={<Explanation of={interruption} />} />}
+        {problems.map(({ name, error }, index) => (
+          <li key={index}>
+            {name}: <Explanation of={error} />
+          </li>
+        ))}
+      </ul>
       <button type="button" class="quiet" onClick={cancelUploads}>
         {isFinished ? 'Close' : 'Stop'}
       </button>
@@ -40,8 +41,8 @@ export function UploadStatus() {
   );
 }
 
-function describeProgress({ files, done, bytes, sent, moved, movingSinceMs, isWaiting }: Progress): string {
-  if (isWaiting) return 'Interrupted. Resuming automatically…';
+function describeProgress({ files, done, bytes, sent, moved, movingSinceMs, interruption }: Progress): string {
+  if (interruption !== undefined) return 'Interrupted. Resuming automatically…';
   const which = files === 1 ? 'Uploading' : `Uploading ${done + 1} of ${files}`;
   const rate = (moved * MS_PER_SECOND) / (performance.now() - movingSinceMs);
   if (moved === 0) return `${which}: ${formatSize(bytes)}`;

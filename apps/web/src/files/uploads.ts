@@ -1,11 +1,12 @@
 import { signal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
+import { backoffMs } from '@xylem/base';
+import { changeCount } from '../changes.ts';
 import { apiRequest, RequestFailedError } from '../session.ts';
 import type { UploadState } from '@xylem/ssh/proxy/files/messages';
-import { join, fileApiUrl } from './location.ts';
+import { fileApiUrl } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
 
-/** A local file and its destination, relative to the current directory. */
+/** A local file and its destination, relative to the current directory. An empty folder's name ends in `/`. */
 export interface PendingUpload {
   readonly file: File;
   readonly name: string;
@@ -20,10 +21,9 @@ export interface Progress {
   /** Bytes transferred since `movingSinceMs`, excluding those that an earlier attempt uploaded. */
   readonly moved: number;
   readonly movingSinceMs: number;
-  /** True while the connection to the node is down. */
-  readonly isWaiting: boolean;
-  /** One error message for each failed file. */
-  readonly problems: readonly string[];
+  /** The last error, while the connection to the node is down. */
+  readonly interruption?: unknown;
+  readonly problems: readonly { readonly name: string; readonly error: unknown }[];
 }
 
 const MAX_CONCURRENT_UPLOADS = 3;
@@ -33,10 +33,13 @@ const SMALLEST_PIECE = 262_144;
 /** Maximum chunk size in bytes, which limits how much must be resent after an interruption. */
 const GREATEST_PIECE = 33_554_432;
 const PIECE_TIMEOUT_MS = 120_000;
-const RETRY_MS = 2_000;
+const RETRY = { minMs: 2_000, maxMs: 15_000 };
+/** An upload fails after this many attempts without progress, which take about ten minutes. */
+const MAX_ATTEMPTS = 40;
 const MS_PER_SECOND = 1_000;
 /** Statuses of transient failures. 0 means that there was no response. */
-const PASSING: readonly number[] = [0, 502, 503];
+const PASSING: readonly number[] = [0, 502, 503, 504];
+const NO_PROGRESS = { files: 0, done: 0, bytes: 0, sent: 0, moved: 0, problems: [] };
 
 /** Upload progress. Undefined before the first upload and after the user dismisses it. */
 export const uploads = signal<Progress | undefined>(undefined);
@@ -45,16 +48,18 @@ let stopping = new AbortController();
 let waiting: (() => Promise<void>)[] = [];
 let running = 0;
 
-/** Uploads files to a directory on a node, resuming after interruptions. Calls `onDone` after the last file. */
-export function startUploads(chosen: readonly PendingUpload[], at: RemoteDirectory, onDone: () => void): void {
+/** Uploads files to a directory on a node, resuming after interruptions. With `isNew`, no file is replaced. */
+export function startUploads(chosen: readonly PendingUpload[], at: RemoteDirectory, isNew: boolean): void {
+  if (chosen.length === 0) return;
+  // The outcome of earlier uploads must not pass for that of these.
+  if (running === 0 && uploads.value?.problems.length === 0) uploads.value = undefined;
   const bytes = chosen.reduce((total, { file }) => total + file.size, 0);
   change(({ files, bytes: more }) => ({ files: files + chosen.length, bytes: bytes + more }));
-  const folders = new Map<string, Promise<void>>();
-  waiting.push(...chosen.map((one) => () => sendOne(one, at, folders, stopping.signal)));
-  while (running < MAX_CONCURRENT_UPLOADS && waiting.length > running) void work(onDone);
+  const folders = new Map<string, Promise<unknown>>();
+  waiting.push(...chosen.map((one) => () => sendOne(one, { at, isNew, folders }, stopping.signal)));
+  while (running < MAX_CONCURRENT_UPLOADS && waiting.length > 0) void work();
 }
 
-/** Cancels the pending uploads. Partial files stay on the node, so that a later upload of the same files can resume. */
 export function cancelUploads(): void {
   stopping.abort();
   stopping = new AbortController();
@@ -62,65 +67,69 @@ export function cancelUploads(): void {
   uploads.value = undefined;
 }
 
-async function work(onDone: () => void): Promise<void> {
+async function work(): Promise<void> {
   running += 1;
   for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) await next();
   running -= 1;
-  if (running === 0) onDone();
+  if (running === 0) changeCount.value += 1;
 }
 
-async function sendOne(
-  { file, name }: PendingUpload,
-  at: RemoteDirectory,
-  folders: Map<string, Promise<void>>,
-  stop: AbortSignal,
-): Promise<void> {
-  const path = join(at.folder, name);
-  const about = { bytes: String(file.size), modified: String(file.lastModified) };
-  let [there, rate]: [UploadState | undefined, number] = [undefined, 0];
+interface Batch {
+  readonly at: RemoteDirectory;
+  readonly isNew: boolean;
+  readonly folders: Map<string, Promise<unknown>>;
+}
+
+async function sendOne({ file, name }: PendingUpload, batch: Batch, stop: AbortSignal): Promise<void> {
+  // A root proxy of release 0.8 requires `modified`, and skips a file that already has this size and time.
+  const about = { bytes: file.size, id: crypto.getRandomValues(new Uint32Array(4)).join(''), modified: Date.now() };
+  const url = (verb: string, more = {}): string => fileApiUrl(batch.at, verb, name, { ...about, ...more });
+  let there: UploadState | undefined = { bytes: 0, isDone: false };
+  let [isNew, rate, failures] = [batch.isNew, 0, 0];
   while (!stop.aborted && there?.isDone !== true) {
+    const known: number = there?.bytes ?? 0;
     try {
-      if (there === undefined) {
-        await makeFolders(name, at, folders);
-        there = await stateOf(apiRequest('GET', fileApiUrl(at, 'upload', path, about)));
-        const { bytes: known } = there;
-        change(({ sent }) => ({ sent: sent + known }));
-      }
-      if (there.isDone) break;
-      const { bytes } = there;
-      const piece = Math.min(GREATEST_PIECE, Math.max(SMALLEST_PIECE, rate * PIECE_SECONDS));
-      const url = fileApiUrl(at, 'upload', path, { ...about, at: String(bytes) });
-      const began = performance.now();
-      const until = AbortSignal.any([stop, AbortSignal.timeout(PIECE_TIMEOUT_MS)]);
-      there = await stateOf(apiRequest('POST', url, file.slice(bytes, bytes + piece), until));
-      const more = there.bytes - bytes;
-      rate = (more * MS_PER_SECOND) / (performance.now() - began);
-      change(({ sent, moved }) => ({ sent: sent + more, moved: moved + more, isWaiting: false }));
+      await makeFolders(name, batch);
+      if (name.endsWith('/')) break;
+      const isResuming = there === undefined;
+      const piece = file.slice(known, known + Math.min(GREATEST_PIECE, Math.max(SMALLEST_PIECE, rate * PIECE_SECONDS)));
+      const [began, until] = [performance.now(), AbortSignal.any([stop, AbortSignal.timeout(PIECE_TIMEOUT_MS)])];
+      const pieceUrl = url('upload', { at: known, isNew });
+      // If the answer to the last piece is lost, a file of this name is the upload's own.
+      isNew &&= isResuming || known + piece.size < file.size;
+      there = await stateOf(isResuming ? apiRequest('GET', pieceUrl) : apiRequest('POST', pieceUrl, piece, until));
+      const more = there.bytes - known;
+      if (stop.aborted) break;
+      change(({ sent, moved }) => ({
+        sent: sent + more,
+        moved: moved + (isResuming ? 0 : more),
+        interruption: undefined,
+      }));
+      if (!isResuming) [rate, failures] = [(more * MS_PER_SECOND) / (performance.now() - began), 0];
     } catch (error) {
-      if (stop.aborted) return;
-      const known = there?.bytes ?? 0;
+      if (stop.aborted) break;
       there = undefined;
       change(({ sent }) => ({ sent: sent - known }));
-      const isPassing = error instanceof RequestFailedError && PASSING.includes(error.status);
-      const detail = `${name}: ${errorMessage(error)}`;
-      if (!isPassing) return change(({ problems }) => ({ problems: [...problems, detail] }));
-      change(() => ({ isWaiting: true, moved: 0, movingSinceMs: performance.now() + RETRY_MS }));
-      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      if (!(error instanceof RequestFailedError && PASSING.includes(error.status)) || failures === MAX_ATTEMPTS)
+        return change(({ problems }) => ({ problems: [...problems, { name, error }], interruption: undefined }));
+      const retryMs = backoffMs(failures++, RETRY);
+      change(() => ({ interruption: error, moved: 0, movingSinceMs: performance.now() + retryMs }));
+      await new Promise((resolve) => setTimeout(resolve, retryMs));
     }
   }
-  if (!stop.aborted) change(({ done }) => ({ done: done + 1 }));
+  if (stop.aborted) await apiRequest('POST', url('stop-upload')).catch(() => undefined);
+  else change(({ done }) => ({ done: done + 1 }));
 }
 
 /** Creates each parent directory once, outermost first. */
-async function makeFolders(name: string, at: RemoteDirectory, made: Map<string, Promise<void>>): Promise<void> {
+async function makeFolders(name: string, { at, folders }: Batch): Promise<void> {
   const parents = name.split('/').slice(0, -1);
   for (let depth = 1; depth <= parents.length; depth += 1) {
     const folder = parents.slice(0, depth).join('/');
-    const making =
-      made.get(folder) ?? apiRequest('POST', fileApiUrl(at, 'folder', join(at.folder, folder))).then(() => undefined);
-    made.set(folder, making);
+    const making = folders.get(folder) ?? apiRequest('POST', fileApiUrl(at, 'folder', folder));
+    folders.set(folder, making);
     await making.catch((error: unknown) => {
-      made.delete(folder);
+      folders.delete(folder);
       throw error;
     });
   }
@@ -131,16 +140,7 @@ async function stateOf(answer: Promise<Response>): Promise<UploadState> {
 }
 
 function change(how: (now: Progress) => Partial<Progress>): void {
-  const now = uploads.value ?? {
-    files: 0,
-    done: 0,
-    bytes: 0,
-    sent: 0,
-    moved: 0,
-    movingSinceMs: performance.now(),
-    isWaiting: false,
-    problems: [],
-  };
+  const now = uploads.value ?? { ...NO_PROGRESS, movingSinceMs: performance.now() };
   uploads.value = { ...now, ...how(now) };
 }
 
@@ -172,7 +172,7 @@ async function filesIn(entry: FileSystemEntry, above: string): Promise<readonly 
   for (;;) {
     // readEntries returns at most 100 entries per call.
     const some = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
-    if (some.length === 0) return found;
+    if (some.length === 0) return found.length > 0 ? found : [{ file: new File([], ''), name: `${name}/` }];
     for (const one of some) found.push(...(await filesIn(one, `${name}/`)));
   }
 }

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
 import { apiRequest, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
+import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { detectInstallSystem, formatInstallCommand, listArchitectures, SYSTEM_NAMES } from './commands.ts';
 import type { InstallSystem } from './commands.ts';
 import type { DownloadOffer, Downloads } from './messages.ts';
@@ -40,8 +40,9 @@ export function InstallInstructions({ downloads, proxy, joinToken }: InstallInst
       </label>
       {downloads === undefined || architectures.length === 0 ? (
         <p class="dim">
-          This server has no xylem executable for {SYSTEM_NAMES[system]}. Ask your administrator for one, and copy it to
-          a directory in the machine's PATH.
+          This server has no xylem executable for {SYSTEM_NAMES[system]}.{' '}
+          {session.value?.isAdmin ? 'Take one from a release' : 'Ask your administrator for one'}, and copy it to a
+          directory in the machine's PATH.
         </p>
       ) : (
         <>
@@ -62,14 +63,11 @@ export function InstallInstructions({ downloads, proxy, joinToken }: InstallInst
 
 /** Fetches the downloads that the signed-in user's root proxy offers, and shows the install command. */
 export function SignedInInstallInstructions({ joinToken }: { readonly joinToken?: string }) {
-  const offer = useSignal<DownloadOffer | 'loading' | 'failed'>('loading');
-  useEffect(() => {
-    apiRequest('GET', '/api/program')
-      .then(async (response) => (offer.value = (await response.json()) as DownloadOffer))
-      .catch(() => (offer.value = 'failed'));
-  }, []);
-  if (offer.value === 'loading') return <p class="dim">Loading the install command…</p>;
-  if (offer.value === 'failed') return <p class="dim">The install command could not be loaded. Try again later.</p>;
   const proxy = session.value?.proxy ?? '';
-  return <InstallInstructions downloads={offer.value.downloads} proxy={proxy} joinToken={joinToken} />;
+  const load = async () => (await (await apiRequest('GET', '/api/program')).json()) as DownloadOffer;
+  return (
+    <QueryResult query={useQuery([proxy], load, ONCE)} what="the install command">
+      {({ downloads }) => <InstallInstructions downloads={downloads} proxy={proxy} joinToken={joinToken} />}
+    </QueryResult>
+  );
 }

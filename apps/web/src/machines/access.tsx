@@ -1,9 +1,8 @@
-import { formatPort, isNetworkPattern, truncateToSeconds } from '@xylem/base';
+import { formatPort, isNetworkPattern } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { useEffect, useMemo } from 'preact/hooks';
 import { GrantButton } from '../access-forms/grant-button.tsx';
 import { loadReport } from '../access-report/question.ts';
 import { call } from '../calls.ts';
@@ -11,9 +10,10 @@ import { PolicyUses } from '../people/policy-uses.tsx';
 import { policyOutline } from '../people/state.ts';
 import { linkToAccessReport, linkToRequest, linkToUser } from '../route.ts';
 import { formatCount } from '../sites/sites.ts';
-import { Query, QueryResult } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
+import { ONCE, QueryResult, useQuery, useWatched } from '../ui/query.tsx';
 import { Table } from '../ui/table.tsx';
+import { formatDateTime } from '../ui/time.ts';
 import { ShortList } from './short-list.tsx';
 
 /** Maximum number of users that CheckMachineAccess accepts in one call. */
@@ -60,12 +60,9 @@ async function fetchAllowedUsers(machine: access.Machine): Promise<readonly Allo
 
 /** Lists the users whom the policy allows to reach a node of the machine. For administrators and auditors only. */
 export function MachineAccess({ machine }: { readonly machine: access.Machine }) {
-  const outline = policyOutline.value.value;
-  const query = useMemo(
-    () => new Query(() => fetchAllowedUsers(machine)),
-    [JSON.stringify([machine.nodes, machine.networks]), JSON.stringify(outline?.uses)],
-  );
-  useEffect(() => void policyOutline.refresh(), []);
+  const outline = useWatched(policyOutline);
+  const inputs = JSON.stringify([machine.nodes, machine.networks, machine.labels, outline?.uses]);
+  const query = useQuery([inputs], () => fetchAllowedUsers(machine), ONCE);
   const rules = new Set(query.value.value?.flatMap(({ rows = [] }) => rows.map(({ rule }) => rule)));
   const uses = outline?.uses.filter(({ role, rule }) => role === 'allow' && rules.has(rule?.name ?? '')) ?? [];
   const [only, ...others] = machine.nodes;
@@ -101,9 +98,7 @@ export function MachineAccess({ machine }: { readonly machine: access.Machine })
         }
       </QueryResult>
       {uses.length > 0 && <PolicyUses uses={uses} showsSubject />}
-      <p class="problem" role="alert">
-        {reword(policyOutline.problem.value)}
-      </p>
+      <Problem of={policyOutline.error.value} />
       <div class="tools">
         <GrantButton preset={{ place: machine.leaf, node: others.length === 0 ? (only?.name ?? '') : '' }} />
         <a class="button" href={linkToAccessReport({ target: machine.leaf })}>
@@ -122,7 +117,7 @@ function Ends({ rows }: Pick<AllowedUser, 'rows'>) {
     <>
       {[...byRule].map(([key, { rule, request, expiresAt }]) => (
         <p key={key}>
-          <span>{expiresAt === '' ? 'Never' : truncateToSeconds(expiresAt)}</span>{' '}
+          <span>{expiresAt === '' ? 'Never' : formatDateTime(expiresAt)}</span>{' '}
           <span class="dim">
             {request === '' ? `rule ${rule}` : <a href={linkToRequest(request)}>request {request}</a>}
           </span>

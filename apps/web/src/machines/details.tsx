@@ -6,6 +6,7 @@ import { Facts } from '../ui/facts.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { Table } from '../ui/table.tsx';
+import { formatDateTime } from '../ui/time.ts';
 import { MinuteChart } from './chart.tsx';
 import { combineSamples, formatLatency, sumSeries } from './history.ts';
 
@@ -44,10 +45,7 @@ function hostOf(address: string): string {
 function describeLastSeen(offline: access.MachineAbsence | undefined, nowMs: number): string {
   if (offline === undefined) return 'Connected now';
   if (offline.lastProxy === '') return 'Never';
-  return new Date(nowMs - Number(offline.absentMs)).toLocaleString(undefined, {
-    dateStyle: 'medium',
-    timeStyle: 'short',
-  });
+  return formatDateTime(nowMs - Number(offline.absentMs));
 }
 
 export function MachineCharts({ response }: DetailsProps) {

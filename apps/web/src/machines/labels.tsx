@@ -1,57 +1,40 @@
 import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import { formatLabels, parseLabels, splitLabelList } from '@xylem/policy/labels';
+import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
-import { useEffect } from 'preact/hooks';
+import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
 import { session } from '../session.ts';
 import { LabelTags } from '../sites/label-tags.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
-import { fetchOwners, ManagedNotice } from '../ui/managed.tsx';
+import { assertUnmanaged, fetchOwners, ManagedNotice } from '../ui/managed.tsx';
 import { confirmLabelChange } from '../access-forms/preview.tsx';
-import { reword } from '../ui/reword.ts';
-
-interface LabelsProps {
-  readonly machine: access.Machine;
-  /** Called after the labels were changed. */
-  readonly onChange: () => void;
-}
+import { ONCE, useQuery } from '../ui/query.tsx';
+import { diffLabels, listConflicts } from './label-edit.ts';
 
 /** Shows the trusted labels of a machine's site. Administrators can edit the labels of the site and of the nodes. */
-export function MachineLabels({ machine, onChange }: LabelsProps) {
+export function MachineLabels({ machine }: { readonly machine: access.Machine }) {
   const isEditing = useSignal(false);
   const labels = machine.labels?.labels ?? [];
   const isAdmin = session.value?.isAdmin === true;
-  /**
-   * The owner name under which `xylem apply` manages the labels. Empty if they are unmanaged, undefined while loading.
-   */
-  const owner = useSignal<string | undefined>(undefined);
-  useEffect(() => {
-    owner.value = undefined;
-    if (!isAdmin) return;
-    fetchOwners('Labels', machine.leaf).then(
-      (owners) => (owner.value = owners.get(machine.leaf) ?? ''),
-      () => (owner.value = ''),
-    );
-  }, [machine.leaf, isAdmin]);
+  const owners = useQuery([isAdmin], async () => (isAdmin ? fetchOwners('Labels', machine.leaf) : undefined), ONCE);
+  const owner = owners.value.value?.get(machine.leaf);
   if (labels.length === 0 && !isAdmin) return null;
   return (
     <>
       <h2>Site labels</h2>
       <div class="card machine-labels">
         <p>{labels.length === 0 ? <span class="dim">This site has no labels.</span> : <LabelTags labels={labels} />}</p>
-        {owner.value === '' && (
+        {owners.value.value !== undefined && owner === undefined && (
           <button type="button" aria-haspopup="dialog" onClick={() => (isEditing.value = true)}>
             Edit labels
           </button>
         )}
       </div>
-      {owner.value && <ManagedNotice owner={owner.value}>To change the labels,</ManagedNotice>}
-      {isEditing.value && (
-        <LabelDialog machine={machine} onChange={onChange} onClose={() => (isEditing.value = false)} />
-      )}
+      {owner && <ManagedNotice owner={owner}>To change the labels,</ManagedNotice>}
+      {isEditing.value && <LabelDialog machine={machine} onClose={() => (isEditing.value = false)} />}
     </>
   );
 }
@@ -61,37 +44,37 @@ export function parseLabelField(text: string): string[] {
   return formatLabels(parseLabels(splitLabelList(text)));
 }
 
-function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly onClose: () => void }) {
-  const { leaf, labels: site } = machine;
-  const load = (name: string): readonly string[] =>
-    (name === '' ? site?.labels : site?.nodes.find((each) => each.node === name)?.labels) ?? [];
+/** Returns the labels of a node, or of the site if `node` is empty. */
+function readLabels(site: access.SiteLabels | undefined, node: string): readonly string[] {
+  return (node === '' ? site?.labels : site?.nodes.find((each) => each.node === node)?.labels) ?? [];
+}
+
+function LabelDialog({ machine, onClose }: { readonly machine: access.Machine; readonly onClose: () => void }) {
+  const { leaf, agent, labels: site } = machine;
   /** The site or node being edited, with the labels that it had when it was chosen. */
-  const target = useSignal({ node: '', before: load('') });
-  const text = useSignal(load('').join(', '));
-  const problem = useSignal('');
-  const choose = (node: string): void => {
-    target.value = { node, before: load(node) };
-    text.value = load(node).join(', ');
+  const target = useSignal({ node: '', before: readLabels(site, '') });
+  const text = useSignal(target.value.before.join(', '));
+  const choose = (node: string, before = readLabels(site, node)): void => {
+    target.value = { node, before };
+    text.value = before.join(', ');
   };
-  const submit = async (event: SubmitEvent): Promise<void> => {
-    event.preventDefault();
-    try {
-      // Only the edits are sent, so that another administrator's change to a different key is not undone.
-      const { node, before } = target.value;
-      const after = parseLabelField(text.value);
-      const set = after.filter((label) => !before.includes(label));
-      const remove = before.filter((label) => !after.includes(label)).map((label) => label.replace(/=.*/, ''));
-      if (!(await confirmLabelChange([leaf], { node, set, remove }))) return;
-      await call(AdminService.updateLabels, { leaf, node, set, remove });
-      onChange();
-      onClose();
-    } catch (error) {
-      problem.value = errorMessage(error);
+  const submit = async (): Promise<void> => {
+    const [{ node, before }, after] = [target.value, parseLabelField(text.value)];
+    const change = { node, ...diffLabels(before, after) };
+    await assertUnmanaged('Labels', leaf);
+    if (!(await confirmLabelChange([leaf], change))) return;
+    const now = readLabels((await call(AccessService.getMachine, { leaf, agent })).machine?.labels, node);
+    const conflicts = listConflicts(before, after, now).join(' and ');
+    if (conflicts !== '') {
+      choose(node, now);
+      throw new Error(`Nothing was saved, because someone else has ${conflicts}. The field shows the current labels.`);
     }
+    await call(AdminService.updateLabels, { leaf, ...change });
+    onClose();
   };
   return (
     <Dialog title="Edit labels" onClose={onClose}>
-      <form class="fields" onSubmit={(event) => void submit(event)}>
+      <AccountForm verb="Save" onSubmit={submit}>
         <label>
           Applies to
           <select value={target.value.node} onChange={({ currentTarget }) => choose(currentTarget.value)}>
@@ -111,15 +94,7 @@ function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly on
           autofocus
         />
         <p class="dim">Policy rules select by these labels, so you will be asked to confirm any change of access.</p>
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
-        <footer>
-          <button type="submit" class="main">
-            Save
-          </button>
-        </footer>
-      </form>
+      </AccountForm>
     </Dialog>
   );
 }

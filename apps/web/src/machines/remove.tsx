@@ -1,24 +1,19 @@
-import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
-import { navigate } from '../route.ts';
-import { formatMachineName } from '../sites/sites.ts';
+import { navigate, path } from '../route.ts';
+import { formatMachineName, linkToMachine } from '../sites/sites.ts';
+import { onThisPage, useAction } from '../ui/action.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
 
 /** Removes a machine from its site after confirmation, then returns to the list of sites. */
 export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: access.Machine }) {
-  const problem = useSignal('');
+  const { error, run } = useAction();
+  const check = () => call(AdminService.removeSite, { leaf, agent, checkOnly: true });
   const remove = async (): Promise<void> => {
-    problem.value = '';
     const { remainingAgents, rules, apps, published, retiresSshKeys, isReversible, siteProxies, unpublished } =
-      await call(AdminService.removeSite, {
-        leaf,
-        agent,
-        checkOnly: true,
-      });
+      await onThisPage(check());
     const references = [...rules.map((rule) => `rule ${rule}`), ...apps, ...(retiresSshKeys === true ? [] : published)];
     const isConfirmed = await askToConfirm({
       title: `Remove ${formatMachineName({ leaf, agent })}?`,
@@ -42,27 +37,23 @@ export function RemoveMachine({ machine: { leaf, agent } }: { readonly machine: 
         ...(references.length === 0
           ? []
           : [`These references to the machine are not removed: ${references.join(', ')}.`]),
-        'To undo this, someone must run xylem join on that machine with a new token:',
+        `To undo this, someone must run xylem join --name ${agent} on that machine, with a token from:`,
       ],
       command: `xylem tokens add --site ${leaf} --name ${agent}`,
     });
     if (!isConfirmed) return;
+    if ((await check()).remainingAgents < remainingAgents)
+      throw new Error(`Someone else has just removed a machine of ${leaf}, so this one was kept. Try again.`);
     await call(AdminService.removeSite, { leaf, agent, checkOnly: false });
-    navigate('/');
+    if (path.value === linkToMachine({ leaf, agent })) navigate('/');
   };
   return (
     <div class="card remove-machine">
       <div>
         <p class="dim">Disconnects the agent and revokes its identity. Nothing is deleted on the machine.</p>
-        <p class="bad" role="alert">
-          {reword(problem.value)}
-        </p>
+        <Problem of={error} />
       </div>
-      <button
-        type="button"
-        aria-haspopup="dialog"
-        onClick={() => void remove().catch((error: unknown) => (problem.value = errorMessage(error)))}
-      >
+      <button type="button" aria-haspopup="dialog" onClick={() => run(remove)}>
         Remove machine
       </button>
     </div>

@@ -1,17 +1,16 @@
-import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
 import { sites } from '../live.ts';
 import { path } from '../route.ts';
-import { mayAudit, RequestFailedError, session } from '../session.ts';
+import { mayAudit, session } from '../session.ts';
 import { markAsRecent } from '../sites/bookmarks.ts';
 import { ConnectDialog, NodeActions, NodePorts } from '../sites/node.tsx';
 import { FavouriteButton } from '../sites/favourite-button.tsx';
 import { describeAbsence, formatMachineName, linkToMachine, mergeNodes } from '../sites/sites.ts';
-import { reword } from '../ui/reword.ts';
+import { Explanation, Problem } from '../ui/problem.tsx';
+import { useQuery } from '../ui/query.tsx';
 import { Empty, LoadingIndicator, Screen } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { MachineAccess } from './access.tsx';
@@ -22,53 +21,14 @@ import { ShortList } from './short-list.tsx';
 import './machines.css';
 
 const REFRESH_MS = 5_000;
-const NOT_FOUND = 404;
 
 /** The page of one machine, at `/machines/<site>/<agent>`. */
 export function MachineScreen() {
   const [leaf = '', agent = ''] = path.value.split('/').slice(2);
-  return <MachinePage key={`${leaf}/${agent}`} leaf={leaf} agent={agent} />;
-}
-
-interface MachineState {
-  readonly response?: access.GetMachineResponse | undefined;
-  readonly problem?: string;
-}
-
-/**
- * Polls the machine while the tab is visible. After a temporary failure, the last response stays on display.
- *
- * @param edits The number of changes made on this page. The machine is fetched again after each one.
- */
-function useMachine(request: access.GetMachineRequest, edits: number): MachineState {
-  const state = useSignal<MachineState>({});
-  useEffect(() => {
-    let timer = 0;
-    let isStopped = false;
-    const refresh = async (): Promise<void> => {
-      try {
-        const isFirst = state.value.response === undefined;
-        if (isFirst || !document.hidden) state.value = { response: await call(AccessService.getMachine, request) };
-        if (isFirst) markAsRecent(request.leaf);
-      } catch (error) {
-        const isGone = error instanceof RequestFailedError && error.status === NOT_FOUND;
-        state.value = { response: isGone ? undefined : state.value.response, problem: errorMessage(error) };
-      }
-      if (!isStopped) timer = window.setTimeout(() => void refresh(), REFRESH_MS);
-    };
-    void refresh();
-    return () => {
-      isStopped = true;
-      clearTimeout(timer);
-    };
-  }, [edits]);
-  return state.value;
-}
-
-function MachinePage({ leaf, agent }: access.GetMachineRequest) {
-  const edits = useSignal(0);
-  const { response, problem } = useMachine({ leaf, agent }, edits.value);
+  const query = useQuery([leaf, agent], () => call(AccessService.getMachine, { leaf, agent }), REFRESH_MS);
+  const [response, problem] = [query.value.value, query.error.value];
   const machine = response?.machine;
+  useEffect(() => machine && markAsRecent(leaf), [machine?.leaf]);
   if (response === undefined || machine === undefined) {
     return (
       <Screen title="Machine">
@@ -76,7 +36,9 @@ function MachinePage({ leaf, agent }: access.GetMachineRequest) {
           <LoadingIndicator what="the machine" />
         ) : (
           <Empty title="Cannot show this machine">
-            <p>{reword(problem)}</p>
+            <p>
+              <Explanation of={problem} />
+            </p>
             <a class="button" href="/">
               Go to Sites
             </a>
@@ -94,14 +56,10 @@ function MachinePage({ leaf, agent }: access.GetMachineRequest) {
     >
       <div class="machine">
         <SiblingTabs machine={machine} />
-        {problem !== undefined && (
-          <p class="remark bad" role="alert">
-            {reword(problem)}
-          </p>
-        )}
+        <Problem of={problem} />
         {absence !== undefined && <p class="remark">{absence.detail}</p>}
         <MachineFacts response={response} />
-        <MachineLabels machine={machine} onChange={() => (edits.value += 1)} />
+        <MachineLabels machine={machine} />
         <h2>Last hour</h2>
         <MachineCharts response={response} />
         <h2>Nodes</h2>

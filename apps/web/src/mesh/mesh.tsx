@@ -1,50 +1,48 @@
-import { computed, signal } from '@preact/signals';
+import { useComputed, useSignal } from '@preact/signals';
+import type { Signal } from '@preact/signals';
 import { buildMatrix, formatApproximateDuration } from '@xylem/status';
-import type { AgentRow, MatrixCell, LeafRows, StatusMatrix, ProxyColumn, CellState } from '@xylem/status';
+import type { MatrixCell, LeafRows, StatusMatrix, ProxyColumn, CellState } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import { useEffect } from 'preact/hooks';
-import { sites, subscribeToMethod } from '../live.ts';
-import { formatCount, formatMachineName, linkToMachine } from '../sites/sites.ts';
-import type { Site } from '../sites/sites.ts';
+import { useLive } from '../live.ts';
+import { mayAudit } from '../session.ts';
+import { describeAbsence, formatCount, formatMachineName, linkToMachine } from '../sites/sites.ts';
 import { Search } from '../ui/search.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { LatestChanges } from './changes.tsx';
 
-/** The selected cell, identified by leaf cluster, agent and root proxy. */
-const selected = signal('');
-const search = signal('');
-const status = signal<access.GetStatusResponse | undefined>(undefined);
-const matrix = computed(() => status.value && buildMatrix(status.value));
-
 /** Limits the rendered sites to keep the table responsive. Search finds the rest. */
 const MAX_SITES = 50;
 
+/** The selected cell, identified by leaf cluster, agent and root proxy. */
+interface Selected {
+  readonly selected: Signal<string>;
+}
+
 export function MeshScreen() {
-  useEffect(() => {
-    const stop = subscribeToMethod(AccessService.getStatus, status);
-    return () => {
-      stop();
-      status.value = undefined;
-    };
-  }, []);
-  const known = matrix.value;
+  const status = useLive(AccessService.getStatus);
+  const matrix = useComputed(() => status.value && buildMatrix(status.value)).value;
+  const [selected, search] = [useSignal(''), useSignal('')];
+  const { absent = [], changes, omission } = status.value ?? {};
   return (
     <Screen
       title="Mesh"
-      note={sites.value?.length ? known && <MeshSummary matrix={known} /> : ''}
+      note={matrix && <MeshSummary {...matrix} />}
       tools={<Search label="Search sites" text={search} />}
     >
-      {known === undefined ? (
+      {omission !== undefined && (
+        <p class="remark">The machines that have been offline longest are listed only under Machines.</p>
+      )}
+      {matrix === undefined ? (
         <LoadingIndicator what="the mesh" />
       ) : (
         <div class="mesh">
-          <Grid matrix={known} />
+          <Grid matrix={matrix} absent={absent} search={search.value} selected={selected} />
           <div>
-            {known.leaves.length > 0 && <CellDetails leaves={known.leaves} />}
-            <LatestChanges changes={status.value?.changes?.entries ?? []} />
+            {matrix.leaves.length > 0 && <CellDetails leaves={matrix.leaves} selected={selected} />}
+            {mayAudit() && <LatestChanges changes={changes} />}
           </div>
         </div>
       )}
@@ -52,34 +50,38 @@ export function MeshScreen() {
   );
 }
 
-function offlineSites(): readonly Site[] {
-  return sites.value?.filter(({ absence }) => absence !== undefined) ?? [];
-}
-
-function MeshSummary({ matrix: { complete, leaves, proxies } }: { readonly matrix: StatusMatrix }) {
-  const allOffline = offlineSites();
-  const [first] = allOffline;
+function MeshSummary({ leaves, proxies, absences }: StatusMatrix) {
+  const silent = proxies.filter(({ silence }) => silence !== '').length;
+  if (silent > 0)
+    return <State mood="bad">{silent === 1 ? 'A root proxy is' : `${silent} root proxies are`} not responding</State>;
+  const sites = absences.filter(({ agent }) => agent === '');
+  const [first, ...others] = sites.length > 0 ? sites : absences;
+  if (first !== undefined) {
+    const name = first.agent === '' ? first.leaf : formatMachineName(first);
+    const subject =
+      others.length === 0
+        ? `${name} is`
+        : `${formatCount(others.length + 1, sites.length > 0 ? 'site' : 'machine')} are`;
+    return <State mood={sites.length > 0 ? 'bad' : 'partly'}>{subject} offline</State>;
+  }
+  const gaps = leaves.reduce((total, { unclaimed }) => total + unclaimed.length, 0);
+  if (gaps > 0) return <State mood="partly">{gaps === 1 ? 'One tunnel is' : `${gaps} tunnels are`} missing</State>;
   const isPartial = leaves.some(({ agents }) =>
     agents.some(({ cells }) => cells.some(({ state }) => state === 'unused')),
   );
-  if (complete && first === undefined)
-    return <State mood="good">Every site is connected to {isPartial ? 'its root proxies' : 'every root proxy'}</State>;
-  const silent = proxies.filter(({ silence }) => silence !== '').length;
-  const gaps = leaves.reduce((total, { unclaimed }) => total + unclaimed.length, 0);
-  if (silent > 0)
-    return <State mood="bad">{silent === 1 ? 'A root proxy is' : `${silent} root proxies are`} not responding</State>;
-  if (first !== undefined)
-    return (
-      <State mood="bad">
-        {allOffline.length === 1 ? `${first.name} is offline` : `${allOffline.length} sites are offline`}
-      </State>
-    );
-  return <State mood="partly">{gaps === 1 ? 'One tunnel is missing' : `${gaps} tunnels are missing`}</State>;
+  return leaves.length === 0 ? null : (
+    <State mood="good">Every site is connected to {isPartial ? 'its root proxies' : 'every root proxy'}</State>
+  );
 }
 
-function Grid({ matrix: { leaves, proxies } }: { readonly matrix: StatusMatrix }) {
-  const allOffline = offlineSites();
-  if (leaves.length + allOffline.length === 0) {
+interface GridProps extends Selected {
+  readonly matrix: StatusMatrix;
+  readonly absent: readonly access.KnownAgent[];
+  readonly search: string;
+}
+
+function Grid({ matrix: { leaves, proxies, absences }, absent, search, selected }: GridProps) {
+  if (leaves.length + absent.length === 0) {
     return (
       <Empty title="No site is connected yet">
         <p>Each site's agent opens tunnels to the root proxies. The tunnels appear here.</p>
@@ -89,14 +91,16 @@ function Grid({ matrix: { leaves, proxies } }: { readonly matrix: StatusMatrix }
       </Empty>
     );
   }
-  const text = search.value.trim().toLowerCase();
-  // Sites with missing tunnels come first, so that the MAX_SITES limit does not hide them.
-  const online = leaves
-    .filter(({ leaf }) => leaf.includes(text))
-    .toSorted((a, b) => b.unclaimed.length - a.unclaimed.length);
-  const offline = allOffline.filter(({ name }) => name.includes(text));
-  const hidden = Math.max(0, online.length - MAX_SITES) + Math.max(0, offline.length - MAX_SITES);
-  if (online.length + offline.length === 0) return <Empty title={`No sites match “${search.value}”`}> </Empty>;
+  const offline = Map.groupBy(absent, ({ leaf }) => leaf);
+  const away = absences.flatMap(({ leaf, agent }) => (agent === '' ? { leaf, agents: [], unclaimed: [] } : []));
+  const countProblems = ({ leaf, unclaimed }: LeafRows): number => unclaimed.length + (offline.get(leaf)?.length ?? 0);
+  // Sites with problems come first. Offline sites have their own limit, so that they cannot push out the others.
+  const groups = [leaves.toSorted((a, b) => countProblems(b) - countProblems(a)), away].map((group) =>
+    group.filter(({ leaf }) => leaf.includes(search.trim().toLowerCase())),
+  );
+  const shown = groups.flatMap((group) => group.slice(0, MAX_SITES));
+  const hidden = groups.flat().length - shown.length;
+  if (shown.length === 0) return <Empty title={`No sites match “${search}”`}> </Empty>;
   return (
     <div class="scroll" tabIndex={0} role="region" aria-label="Agents and root proxies">
       <table onKeyDown={moveFocus}>
@@ -108,29 +112,14 @@ function Grid({ matrix: { leaves, proxies } }: { readonly matrix: StatusMatrix }
             ))}
           </tr>
         </thead>
-        {online.slice(0, MAX_SITES).map((leaf) => (
-          <tbody key={leaf.leaf}>
-            {leaf.agents.length > 1 && (
-              <tr class="leaf">
-                <th scope="rowgroup" colSpan={proxies.length + 1}>
-                  {leaf.leaf}
-                </th>
-              </tr>
-            )}
-            {leaf.agents.map((row) => (
-              <Row key={row.agent} leaf={leaf} row={row} />
-            ))}
-          </tbody>
-        ))}
-        {offline.slice(0, MAX_SITES).map(({ name, absence }) => (
-          <tbody key={name}>
-            <tr class="leaf">
-              <th scope="row">{name}</th>
-              <td colSpan={proxies.length}>
-                <State mood="bad">{absence?.state}</State>
-              </td>
-            </tr>
-          </tbody>
+        {shown.map((leaf) => (
+          <SiteRows
+            key={leaf.leaf}
+            {...leaf}
+            offline={offline.get(leaf.leaf) ?? []}
+            columns={proxies.length}
+            selected={selected}
+          />
         ))}
       </table>
       {hidden > 0 && <p class="more">{formatCount(hidden, 'more site')}. Search to find them.</p>}
@@ -147,30 +136,53 @@ function Column({ column: { proxy, draining, silence, openConnections } }: { rea
   );
 }
 
-function Row({ leaf, row }: { readonly leaf: LeafRows; readonly row: AgentRow }) {
+interface SiteRowsProps extends LeafRows, Selected {
+  readonly offline: readonly access.KnownAgent[];
+  readonly columns: number;
+}
+
+function SiteRows({ leaf, agents, offline, columns, selected }: SiteRowsProps) {
+  const isGroup = agents.length + offline.length > 1;
+  const heading = ({ agent, version }: Pick<access.KnownAgent, 'agent' | 'version'>) => (
+    <th scope="row">
+      <a href={linkToMachine({ leaf, agent })}>{isGroup ? agent : formatMachineName({ leaf, agent })}</a>{' '}
+      <small class="dim" title="Agent version">
+        {version}
+      </small>
+    </th>
+  );
   return (
-    <tr class={leaf.agents.length > 1 ? undefined : 'leaf'}>
-      <th scope="row">
-        <a href={linkToMachine({ leaf: leaf.leaf, agent: row.agent })}>
-          {leaf.agents.length > 1 ? row.agent : formatMachineName({ leaf: leaf.leaf, agent: row.agent })}
-        </a>
-        {row.version !== undefined && (
-          <small class="dim" title="Agent version">
-            {' '}
-            {row.version}
-          </small>
-        )}
-      </th>
-      {row.cells.map((cell) => (
-        <td key={cell.proxy}>
-          <CellButton name={`${leaf.leaf} ${cell.agent} ${cell.proxy}`} cell={cell} />
-        </td>
+    <tbody>
+      {isGroup && (
+        <tr class="leaf">
+          <th scope="rowgroup" colSpan={columns + 1}>
+            {leaf}
+          </th>
+        </tr>
+      )}
+      {agents.map((row) => (
+        <tr key={row.agent} class={isGroup ? undefined : 'leaf'}>
+          {heading(row)}
+          {row.cells.map((cell) => (
+            <td key={cell.proxy}>
+              <CellButton name={`${leaf} ${cell.agent} ${cell.proxy}`} cell={cell} selected={selected} />
+            </td>
+          ))}
+        </tr>
       ))}
-    </tr>
+      {offline.map((machine) => (
+        <tr key={machine.agent} class={isGroup ? undefined : 'leaf'}>
+          {heading(machine)}
+          <td colSpan={columns}>
+            <State mood="bad">{describeAbsence({ agent: machine.agent, offline: machine })?.state}</State>
+          </td>
+        </tr>
+      ))}
+    </tbody>
   );
 }
 
-function CellButton({ name, cell }: { readonly name: string; readonly cell: MatrixCell }) {
+function CellButton({ name, cell, selected }: Selected & { readonly name: string; readonly cell: MatrixCell }) {
   const { word, mood } = CELL_LABELS[cell.state];
   const isSelected = selected.value === name;
   return (
@@ -188,7 +200,7 @@ function CellButton({ name, cell }: { readonly name: string; readonly cell: Matr
   );
 }
 
-function CellDetails({ leaves }: { readonly leaves: readonly LeafRows[] }) {
+function CellDetails({ leaves, selected }: Selected & { readonly leaves: readonly LeafRows[] }) {
   const [leafName, agent, proxy] = selected.value.split(' ');
   const leaf = leaves.find((candidate) => candidate.leaf === leafName);
   const cell = leaf?.agents.find((row) => row.agent === agent)?.cells.find((candidate) => candidate.proxy === proxy);

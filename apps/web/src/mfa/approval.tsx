@@ -1,11 +1,11 @@
-import { signal } from '@preact/signals';
+import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
 import { Logo } from '../ui/logo.tsx';
-import { reword } from '../ui/reword.ts';
-import { postMfaRequest, signWithPasskey } from './api.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { ONCE, useQuery } from '../ui/query.tsx';
 import type { PasskeyPrompt } from './api.ts';
+import { postMfaRequest, signWithPasskey } from './requests.ts';
 
 interface PendingApproval {
   readonly user: string;
@@ -18,39 +18,32 @@ interface PendingApproval {
 
 const PURPOSES = { login: 'log in', 'ssh-key': 'log in with an SSH key', session: 'reach a protected node' } as const;
 
-const pending = signal<PendingApproval | undefined>(undefined);
-const isApproved = signal(false);
-const problem = signal('');
-
-async function approve(factor: object): Promise<void> {
-  await postMfaRequest({ approval: location.hash.slice(1), ...factor });
-  isApproved.value = true;
-}
-
-async function approveWithPasskey({ passkey }: PendingApproval): Promise<void> {
-  if (passkey === undefined) throw new Error('This account has no passkey.');
-  await approve({ passkey: await signWithPasskey(passkey) });
-}
-
 /** The page at which a second factor approves a request from the CLI or the SSH gateway. It needs no session. */
 export function ApprovalScreen() {
-  useEffect(() => {
-    // Pasting another link into the same tab changes only the URL fragment, so force a reload.
-    window.addEventListener('hashchange', () => location.reload());
-    postMfaRequest<PendingApproval>({ approval: location.hash.slice(1) }).then(
-      (answer) => (pending.value = answer),
-      (error: unknown) => (problem.value = errorMessage(error)),
-    );
-  }, []);
+  // Pasting another link into the same tab changes only the URL fragment, so force a reload.
+  useEffect(() => window.addEventListener('hashchange', () => location.reload()), []);
+  const approval = location.hash.slice(1);
+  const { value: pending, error } = useQuery([approval], () => postMfaRequest<PendingApproval>({ approval }), ONCE);
+  const isApproved = useSignal(false);
+  const approve = async (factor: object): Promise<void> => {
+    await postMfaRequest({ approval, ...factor });
+    isApproved.value = true;
+  };
+  const approveWithPasskey = async ({ passkey }: PendingApproval): Promise<void> => {
+    if (passkey === undefined) throw new Error('This account has no passkey.');
+    await approve({ passkey: await signWithPasskey(passkey) });
+  };
   const request = pending.value;
   return (
     <main class="sign-in invitation">
       <section>
         <Logo />
-        {problem.value !== '' && (
+        {error.value !== undefined && (
           <>
             <h1>This link cannot be used</h1>
-            <p role="alert">{reword(problem.value)}</p>
+            <p role="alert">
+              <Explanation of={error.value} />
+            </p>
           </>
         )}
         {isApproved.value && (

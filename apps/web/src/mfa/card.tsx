@@ -1,29 +1,31 @@
-import { ownAccount } from '../account/api.ts';
 import type { OwnAccount } from '../account/api.ts';
 import { changeCredential } from '../account/form.tsx';
+import { useAction } from '../ui/action.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
+import { Problem } from '../ui/problem.tsx';
 import { formatDateTime } from '../ui/time.ts';
 import { answerChallenge, showRecoveryCodes } from './dialog.tsx';
 
+const REPLACEMENT = 'When you verify, the recovery codes that you have saved stop working, as does any earlier app.';
+const RENEWAL = {
+  title: 'Create new recovery codes?',
+  verb: 'Create new codes',
+  consequences: ['The recovery codes that you have saved stop working.'],
+};
+
 async function addTotp(): Promise<void> {
-  const { mfaChallenge } = await changeCredential({ action: 'add-totp' });
-  if (mfaChallenge !== undefined) await answerChallenge(mfaChallenge);
+  const { mfaChallenge, mfa } = await changeCredential({ action: 'add-totp' });
+  const note = mfa?.recoveryCodesLeft || mfa?.totpAddedAtMs ? REPLACEMENT : undefined;
+  if (mfaChallenge !== undefined) await answerChallenge(mfaChallenge, undefined, note);
 }
 
 async function renewRecoveryCodes(): Promise<void> {
-  await showRecoveryCodes((await changeCredential({ action: 'new-recovery-codes' })).recoveryCodes ?? []);
-}
-
-async function removeTotp(): Promise<void> {
-  await changeCredential({ action: 'remove-totp' });
-}
-
-/** Runs a change and ignores its rejection, because the error is already displayed above the card. */
-function run(change: () => Promise<void>): void {
-  ownAccount.change(change).catch(() => undefined);
+  const { recoveryCodes = [] } = await changeCredential({ action: 'new-recovery-codes' });
+  await showRecoveryCodes(recoveryCodes);
 }
 
 export function SecondFactorCard({ account: { mfa, passkeys } }: { readonly account: OwnAccount }) {
+  const { error, run } = useAction();
   if (mfa === undefined) return null;
   const hasTotp = mfa.totpAddedAtMs > 0;
   const next =
@@ -41,6 +43,7 @@ export function SecondFactorCard({ account: { mfa, passkeys } }: { readonly acco
           </button>
         </span>
       </header>
+      <Problem of={error} />
       {!hasTotp && (
         <p class="within">
           An authenticator app protects your password with a code that changes every 30 seconds. A passkey also counts
@@ -55,7 +58,7 @@ export function SecondFactorCard({ account: { mfa, passkeys } }: { readonly acco
             <ConfirmButton
               confirmation={{ title: 'Remove the authenticator app?', verb: 'Remove', consequences }}
               name="the authenticator app"
-              act={() => ownAccount.change(removeTotp)}
+              act={() => changeCredential({ action: 'remove-totp' })}
             />
           </li>
         )}
@@ -63,9 +66,7 @@ export function SecondFactorCard({ account: { mfa, passkeys } }: { readonly acco
           <li>
             <b>Recovery codes</b>
             <span class="ports">{mfa.recoveryCodesLeft} left</span>
-            <button type="button" onClick={() => run(renewRecoveryCodes)}>
-              Create new codes
-            </button>
+            <ConfirmButton confirmation={RENEWAL} name="recovery codes" act={renewRecoveryCodes} />
           </li>
         )}
       </ul>

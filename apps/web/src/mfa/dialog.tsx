@@ -1,12 +1,13 @@
-import { useSignal } from '@preact/signals';
-import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
+import { changeCount } from '../changes.ts';
 import { RequestFailedError, apiRequest, startSingleSignOn } from '../session.ts';
+import { useAction } from '../ui/action.ts';
 import { Copyable } from '../ui/copy.tsx';
-import { reword } from '../ui/reword.ts';
+import { Field } from '../ui/field.tsx';
+import { Problem } from '../ui/problem.tsx';
 import { showDialog } from '../ui/show-dialog.tsx';
-import { postMfaRequest, signWithPasskey } from './api.ts';
 import type { FactorChallenge, FactorResult } from './api.ts';
+import { postMfaRequest, signWithPasskey } from './requests.ts';
 
 type SendAnswer = (answer: object) => Promise<FactorResult>;
 
@@ -47,20 +48,29 @@ async function offerSingleSignOn(): Promise<never> {
  * Prompts for a second factor until `send` accepts an answer, then shows any new recovery codes. Rejects if the user
  * cancels.
  */
-export async function answerChallenge(challenge: FactorChallenge, send: SendAnswer = postMfaRequest): Promise<void> {
+export async function answerChallenge(
+  challenge: FactorChallenge,
+  send: SendAnswer = postMfaRequest,
+  note?: string,
+): Promise<void> {
   const title = challenge.enrolment === undefined ? 'Verify your identity' : 'Set up an authenticator app';
   const result = await showDialog<FactorResult>(title, (done) => (
-    <ChallengeForm
-      challenge={challenge}
-      send={async (answer) => done(await send({ ticket: challenge.ticket, ...answer }))}
-    />
+    <>
+      {note !== undefined && <p>{note}</p>}
+      <ChallengeForm
+        challenge={challenge}
+        send={async (answer) => done(await send({ ticket: challenge.ticket, ...answer }))}
+      />
+    </>
   ));
-  if (result === undefined) throw new Error(CANCELLED);
+  if (result === undefined) throw new Error(challenge.enrolment ? 'The authenticator app was not set up.' : CANCELLED);
+  // An answer adds an app or uses up a recovery code, and the account page shows both.
+  changeCount.value += 1;
   if (result.recoveryCodes !== undefined) await showRecoveryCodes(result.recoveryCodes);
 }
 
 export async function showRecoveryCodes(codes: readonly string[]): Promise<void> {
-  await showDialog<true>('Save your recovery codes', (done) => (
+  const content = (done: (value: true) => void) => (
     <div class="fields">
       <p>Each code works once in place of your second factor. Store them safely, because they are not shown again.</p>
       <Copyable label="the recovery codes" text={codes.join('\n')} />
@@ -70,7 +80,8 @@ export async function showRecoveryCodes(codes: readonly string[]): Promise<void>
         </button>
       </footer>
     </div>
-  ));
+  );
+  await showDialog('Save your recovery codes', content, { outlivesPage: true });
 }
 
 interface ChallengeFormProps {
@@ -79,40 +90,23 @@ interface ChallengeFormProps {
 }
 
 function ChallengeForm({ challenge: { hasTotp, hasRecoveryCodes, passkey, enrolment }, send }: ChallengeFormProps) {
-  const problem = useSignal('');
+  const { error, run } = useAction();
+  const codeLabel = hasTotp ? 'Code from your authenticator app' : 'Recovery code';
   const withPasskey = async (): Promise<void> => passkey && send({ passkey: await signWithPasskey(passkey) });
   return (
     <>
       {passkey !== undefined && (
         <div class="fields">
-          <button
-            type="button"
-            class={hasTotp ? '' : 'main'}
-            onClick={() => void withPasskey().catch((error: unknown) => (problem.value = errorMessage(error)))}
-          >
+          <button type="button" class={hasTotp ? '' : 'main'} onClick={() => run(withPasskey)}>
             Verify with a passkey
           </button>
-          {problem.value !== '' && (
-            <p class="problem" role="alert">
-              {reword(problem.value)}
-            </p>
-          )}
+          <Problem of={error} />
         </div>
       )}
       {(hasTotp || hasRecoveryCodes) && (
         <AccountForm verb="Verify" onSubmit={(valueOf) => send({ code: valueOf('code') })}>
           {enrolment !== undefined && <Enrolment {...enrolment} />}
-          <label>
-            {hasTotp ? 'Code from your authenticator app' : 'Recovery code'}
-            <input
-              name="code"
-              autocomplete="one-time-code"
-              autocapitalize="none"
-              spellcheck={false}
-              required
-              autofocus
-            />
-          </label>
+          <Field label={codeLabel} name="code" autocomplete="one-time-code" required autofocus />
           {hasTotp && hasRecoveryCodes && <p class="dim">Lost your device? Enter a recovery code instead.</p>}
         </AccountForm>
       )}

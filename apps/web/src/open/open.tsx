@@ -1,12 +1,10 @@
-import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
 import { formatAppUrl, tellApp, trackUser } from '../opened-apps.ts';
 import { keepReceipt } from '../receipts.ts';
-import { path, screen } from '../route.ts';
+import { decodeAddressPart, path, screen } from '../route.ts';
 import { apiRequest, session } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
+import { ONCE, useQuery } from '../ui/query.tsx';
 import { appName } from './app-name.ts';
 
 /**
@@ -25,25 +23,16 @@ export const followsShareLink = screen.value === 'open' && location.search === '
 
 /** Redirects a signed-in user from `/open/<host>#<encoded path>` to that web app. */
 export function OpenScreen() {
-  const problem = useSignal('');
   const host = path.value.slice('/open/'.length);
   const name = appName.value || 'This app';
-  useEffect(() => {
-    document.title = `${host} · Xylem`;
-    const enterAsGuest = (): void =>
-      submit(host, { isGuest: 'true', path: decodeURIComponent(location.hash.slice(1)) });
-    if (followsShareLink && session.value?.apps.some((app) => app.host === host) !== true) return enterAsGuest();
-    open(host).catch((error: unknown) => (followsShareLink ? enterAsGuest() : (problem.value = errorMessage(error))));
-  }, [host]);
+  const error = useQuery([host], () => openAsMemberOrGuest(host), ONCE).error.value;
   return (
     <main class="sign-in">
       <section>
         <Logo />
-        <h1>{problem.value === '' ? `Opening ${name}…` : `${name} cannot be opened`}</h1>
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
-        {problem.value !== '' && (
+        <h1>{error === undefined ? `Opening ${name}…` : `${name} cannot be opened`}</h1>
+        <Problem of={error} isInForm />
+        {error !== undefined && (
           <p>
             <a class="button" href="/apps">
               Your apps
@@ -53,6 +42,13 @@ export function OpenScreen() {
       </section>
     </main>
   );
+}
+
+async function openAsMemberOrGuest(host: string): Promise<void> {
+  document.title = `${host} · Xylem`;
+  if (!followsShareLink) return open(host);
+  const enterAsGuest = (): void => submit(host, { isGuest: 'true', path: decodeURIComponent(location.hash.slice(1)) });
+  return session.value?.apps.some((app) => app.host === host) ? open(host).catch(enterAsGuest) : enterAsGuest();
 }
 
 /** A sign-in to `host` that first passes through the apps that it embeds, because a picture cannot sign in. */
@@ -75,7 +71,7 @@ async function open(host: string): Promise<void> {
   keepReceipt(`${host} ${session.value?.notAfterMs} ${user}`, user, receipt);
   const stored = JSON.parse(sessionStorage.getItem(DETOUR) ?? 'null') as Detour | null;
   const detour = stored !== null && Date.now() - stored.atMs < DETOUR_MS ? stored : undefined;
-  const asked = decodeURIComponent(location.hash.slice(1));
+  const asked = decodeAddressPart(location.hash.slice(1));
   if (asked === '' && detour?.tried.at(-1) === host)
     return (await isReachable(host))
       ? enter(host, { pass, embedder: detour.host }, '')
@@ -135,5 +131,8 @@ function submit(host: string, fields: Readonly<Record<string, string>>, fragment
     form.append(field);
   }
   document.body.append(form);
+  // A form cannot replace this history entry, which would open the app again. Back leads to the list of apps instead.
+  history.replaceState(undefined, '', '/apps');
+  window.addEventListener('pageshow', ({ persisted }) => persisted && location.reload());
   form.submit();
 }

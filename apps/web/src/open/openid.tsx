@@ -1,34 +1,27 @@
 /** Answers an app's OpenID authorization request. The registry decides; this page only supplies the login. */
-import { useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
-import { apiRequest, session } from '../session.ts';
+import { apiRequest, postWithoutSession, session } from '../session.ts';
 import { askForFreshSignIn } from '../sign-in/fresh-sign-in.tsx';
 import { SignInScreen } from '../sign-in/sign-in.tsx';
 import { Logo } from '../ui/logo.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
+import { ONCE, useQuery } from '../ui/query.tsx';
 import { appName } from './app-name.ts';
 
 interface Answer {
   readonly outcome: 'redirect' | 'needs-login' | 'refused';
   readonly location: string;
-  readonly detail: string;
+  /** Why the request is refused: a message or an error. */
+  readonly detail: unknown;
   readonly app: string;
 }
 
 /** The sessionStorage key of the request for which a sign-in was asked. Single sign-on leaves the page in between. */
 const ASKED = 'openid sign-in';
-const TIMEOUT_MS = 15_000;
 
 export function OpenIdScreen() {
-  const [answer, isSignedIn] = [useSignal<Answer | undefined>(undefined), Boolean(session.value)];
-  useEffect(() => {
-    answer.value = undefined;
-    void authorize(isSignedIn)
-      .catch((error: unknown) => refuse(errorMessage(error)))
-      .then((result) => (answer.value = result));
-  }, [isSignedIn]);
-  const { outcome, location = '', detail = '' } = answer.value ?? {};
+  const isSignedIn = Boolean(session.value);
+  const answer = useQuery([isSignedIn], () => authorize(isSignedIn).catch(refuse), ONCE).value;
+  const { outcome, location = '', detail } = answer.value ?? {};
   if (outcome === 'needs-login') return <SignInScreen reauthenticate={demandsAuthentication()} />;
   const name = appName.value || 'the app';
   return (
@@ -36,9 +29,7 @@ export function OpenIdScreen() {
       <section>
         <Logo />
         <h1>{outcome === 'refused' ? `You cannot sign in to ${name}` : `Signing in to ${name}…`}</h1>
-        <p class="problem" role="alert">
-          {reword(detail)}
-        </p>
+        <Problem of={detail} isInForm />
         {outcome !== undefined && (
           <div class="ways">
             {/* A phone may open another app only after a tap. */}
@@ -57,7 +48,7 @@ export function OpenIdScreen() {
   );
 }
 
-function refuse(detail: string, location = ''): Answer {
+function refuse(detail: unknown, location = ''): Answer {
   return { outcome: 'refused', location, detail, app: '' };
 }
 
@@ -70,7 +61,7 @@ function demandsAuthentication(): boolean {
 async function authorize(isSignedIn: boolean): Promise<Answer> {
   const query = location.search.slice(1);
   const isFresh = sessionStorage.getItem(ASKED) === query;
-  const answer = await send(isSignedIn, JSON.stringify({ query, isFresh }));
+  const answer = await send(isSignedIn, { query, isFresh });
   appName.value = answer.app;
   if (answer.outcome === 'redirect') {
     sessionStorage.removeItem(ASKED);
@@ -83,10 +74,7 @@ async function authorize(isSignedIn: boolean): Promise<Answer> {
   return isSignedIn ? authorize(true) : answer;
 }
 
-async function send(isSignedIn: boolean, body: string): Promise<Answer> {
-  if (isSignedIn) return (await (await apiRequest('POST', '/api/openid/authorize', body)).json()) as Answer;
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const response = await fetch('/api/openid/authorize-signed-out', { method: 'POST', body, signal });
-  const answer = (await response.json()) as Answer & { readonly error?: string };
-  return answer.error === undefined ? answer : refuse(answer.error);
+async function send(isSignedIn: boolean, body: object): Promise<Answer> {
+  if (!isSignedIn) return postWithoutSession('/api/openid/authorize-signed-out', body);
+  return (await apiRequest('POST', '/api/openid/authorize', JSON.stringify(body))).json() as Promise<Answer>;
 }

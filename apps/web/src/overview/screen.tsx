@@ -1,17 +1,19 @@
+import { explain } from '@xylem/base';
+import type { Explanation as ExplanationFields } from '@xylem/base';
 import { PROBLEMS, couldNotCheck, formatNames, formatTitle, runChecks } from '@xylem/status/problems';
 import type { Finding, Problem } from '@xylem/status/problems';
 import { AccessService } from '@xylem/wire/access';
 import { UpgradeService } from '@xylem/wire/upgrade';
-import { useEffect, useMemo } from 'preact/hooks';
 import { accessSummary } from '../access/summary.ts';
 // Needed because the health check for approvers imports the policy parser.
 import '../administration/policy/parser-setup.ts';
 import { call } from '../calls.ts';
 import { proxyNames, sites, unresponsiveProxies } from '../live.ts';
 import { RequestFailedError } from '../session.ts';
-import { Query, useRefreshing } from '../ui/query.tsx';
-import { reword } from '../ui/reword.ts';
-import { LoadingIndicator, Screen } from '../ui/screen.tsx';
+import { isSiteOffline } from '../sites/sites.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
+import { Screen } from '../ui/screen.tsx';
 import { Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import { waitingDevices } from '../waiting-devices.ts';
@@ -30,7 +32,8 @@ const MAX_EXPLAINED = 3;
 
 interface AttentionItem extends Pick<Problem, 'severity' | 'link'> {
   readonly title: string;
-  readonly lines: readonly string[];
+  /** `names` is empty if the cause has them. */
+  readonly lines: readonly ({ readonly names: string } & ExplanationFields)[];
 }
 
 async function fetchItems(): Promise<readonly AttentionItem[]> {
@@ -49,21 +52,21 @@ async function fetchItems(): Promise<readonly AttentionItem[]> {
 
 function summarize(problem: Problem, findings: readonly Finding[]): AttentionItem {
   const listNames = (some: readonly Finding[]): string[] => [...new Set(some.flatMap(({ subjects }) => subjects))];
-  const byText = Map.groupBy(findings, ({ text }) => text);
-  const lines = Array.from(
-    byText.size > MAX_EXPLAINED ? new Map([[problem.remedy, findings]]) : byText,
-    ([text, own]) => {
-      const names = formatNames(listNames(own));
-      const explanation = reword(shortenMachineNames(text));
-      return text.split(';')[0]?.includes(names) ? explanation : `${shortenMachineNames(names)}\n${explanation}`;
-    },
-  );
+  const groups = [...Map.groupBy(findings, ({ text }) => text).values()];
+  const general = explain('', ...(problem.remedies ?? [problem.remedy]));
+  const isExplained = groups.length <= MAX_EXPLAINED;
+  const lines = (isExplained ? groups : [findings]).map((own) => {
+    const names = formatNames(listNames(own));
+    const { cause, remedies } = (isExplained && own[0]?.explanation) || general;
+    const shown = cause.includes(names) ? '' : shortenMachineNames(names);
+    return { names: shown, cause: shortenMachineNames(cause), remedies };
+  });
   return { ...problem, title: formatTitle(problem.title, listNames(findings).length), lines };
 }
 
-/** Shortens `web/web` to `web`, as other screens do. Text after the semicolon is left alone, as it may be a command. */
+/** Shortens `web/web` to `web`, as other screens do. */
 function shortenMachineNames(line: string): string {
-  return line.replace(/^[^;]*/, (cause) => cause.replaceAll(/(?<=^| )([\w-]+)\/\1(?![\w-])/g, '$1'));
+  return line.replaceAll(/(?<=^| )([\w-]+)\/\1(?![\w-])/g, '$1');
 }
 
 /** Builds the item for pending access requests. It is not part of PROBLEMS, because the count depends on the viewer. */
@@ -74,10 +77,7 @@ function summarizeRequests(pending: number): readonly AttentionItem[] {
 
 /** Shows administrators and auditors what needs attention. */
 export function OverviewScreen() {
-  const checks = useMemo(() => new Query(fetchItems), []);
-  useRefreshing(checks, REFRESH_MS);
-  useEffect(() => void checks.refresh(), [checks]);
-  const isLoading = checks.value.value === undefined;
+  const checks = useQuery([], fetchItems, REFRESH_MS);
   const items = [...summarizeRequests(accessSummary.value.pending), ...(checks.value.value ?? [])].sort(
     (a, b) => SEVERITIES[a.severity].order - SEVERITIES[b.severity].order,
   );
@@ -92,12 +92,15 @@ export function OverviewScreen() {
             ))}
           </ul>
         )}
-        {isLoading && <LoadingIndicator what="the checks" />}
-        {!isLoading && items.length === 0 && (
-          <p class="placeholder">
-            <State mood="good">Nothing needs attention</State>
-          </p>
-        )}
+        <QueryResult query={checks} what="the checks">
+          {() =>
+            items.length === 0 && (
+              <p class="placeholder">
+                <State mood="good">Nothing needs attention</State>
+              </p>
+            )
+          }
+        </QueryResult>
       </Section>
     </Screen>
   );
@@ -105,7 +108,7 @@ export function OverviewScreen() {
 
 function Figures() {
   const all = sites.value;
-  const online = all?.filter(({ held }) => held > 0).length;
+  const online = all?.filter((site) => !isSiteOffline(site)).length;
   const proxies = all && proxyNames.value.split(' ').filter(Boolean).length;
   const connections = all?.reduce((total, site) => total + site.openConnections, 0);
   const { pending } = accessSummary.value;
@@ -138,7 +141,14 @@ function Item({ item: { severity, title, lines, link } }: { readonly item: Atten
         <span class="unseen">{SEVERITIES[severity].label}</span>
       </State>
       <b>{link === undefined ? title : <a href={link}>{title}</a>}</b>
-      <span class="dim">{lines.join('\n')}</span>
+      <div class="dim">
+        {lines.map(({ names, ...explanation }) => (
+          <div key={names + explanation.cause}>
+            {names && `${names}\n`}
+            <Explanation of={explanation} />
+          </div>
+        ))}
+      </div>
     </li>
   );
 }

@@ -1,25 +1,28 @@
 import { useSignal } from '@preact/signals';
-import { normalizeUserName } from '@xylem/base';
+import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
 import type { ComponentChildren } from 'preact';
-import { confirmMembership } from '../access-forms/preview.tsx';
 import { GrantButton } from '../access-forms/grant-button.tsx';
 import { RoleButton } from '../access-forms/role-button.tsx';
 import { AccountForm } from '../account/form.tsx';
-import { confirmChange } from '../administration/user-dialog.tsx';
-import { owners, users } from '../administration/users.tsx';
+import { createUpdate } from '../administration/user-form.ts';
+import { confirmUserUpdate, readAgain } from '../administration/user-review.tsx';
+import { users } from '../administration/users.tsx';
 import { call } from '../calls.ts';
-import { linkToAccessReport, linkToGroup } from '../route.ts';
+import { linkToAccessReport, linkToGroup, navigate } from '../route.ts';
 import { formatCount } from '../sites/sites.ts';
-import { Dialog } from '../ui/dialog.tsx';
+import { onThisPage, useAction } from '../ui/action.ts';
 import { Field } from '../ui/field.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
+import { Problem } from '../ui/problem.tsx';
 import { QueryResult } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
+import { showDialog } from '../ui/show-dialog.tsx';
 import { State } from '../ui/state.tsx';
 import { buildGroups, ROLE_NAMES, SOURCE_NAMES } from './groups.ts';
 import type { Group } from './groups.ts';
@@ -30,7 +33,7 @@ import { policyOutline, readNameInPath } from './state.ts';
 /** Lists the groups at `/groups`, and shows a group's details at `/groups/<name>`. */
 export function GroupsScreen() {
   const name = readNameInPath();
-  return name === '' ? <GroupList /> : <GroupPage key={name} name={name} />;
+  return name === '' ? <GroupList /> : <GroupPage name={name} />;
 }
 
 function WithGroups({ children }: { readonly children: (groups: readonly Group[]) => ComponentChildren }) {
@@ -49,7 +52,15 @@ function GroupList() {
   const search = useSignal('');
   const text = search.value.trim().toLowerCase();
   return (
-    <Screen title="Groups" tools={<Search label="Search groups" text={search} />}>
+    <Screen
+      title="Groups"
+      tools={
+        <>
+          <Search label="Search groups" text={search} />
+          <AddMemberButton />
+        </>
+      }
+    >
       <WithGroups>
         {(groups) => {
           const found = groups.filter(({ name }) => name.toLowerCase().includes(text));
@@ -86,15 +97,8 @@ function GroupTable({ groups }: { readonly groups: readonly Group[] }) {
 }
 
 function GroupPage({ name }: { readonly name: string }) {
-  const isAdding = useSignal(false);
-  const add = !isAuditor() && (
-    <button type="button" class="main" aria-haspopup="dialog" onClick={() => (isAdding.value = true)}>
-      <Icon name="plus" />
-      Add a member
-    </button>
-  );
   return (
-    <Screen title={name} note="Group" tools={add}>
+    <Screen title={name} note="Group" tools={<AddMemberButton group={name} />}>
       <WithGroups>
         {(groups) => {
           const group = groups.find((each) => each.name === name) ?? { name, members: new Map(), uses: [] };
@@ -105,7 +109,7 @@ function GroupPage({ name }: { readonly name: string }) {
                 tools={
                   <div class="tools">
                     <GrantButton preset={{ subject: `group:${name}` }} />
-                    <RoleButton subject={`group:${name}`} />
+                    <RoleButton subject={`group:${name}`} uses={group.uses} />
                   </div>
                 }
               >
@@ -122,91 +126,111 @@ function GroupPage({ name }: { readonly name: string }) {
           );
         }}
       </WithGroups>
-      {isAdding.value && <AddMemberDialog group={name} onClose={() => (isAdding.value = false)} />}
     </Screen>
   );
 }
 
-const NO_CHANGE = {
-  addGroups: [],
-  removeGroups: [],
-  addLogins: [],
-  removeLogins: [],
-  addSshKeys: [],
-  removeSshKeys: [],
-};
-
-async function removeMember(group: string, name: string): Promise<void> {
-  const groups = users.value.value?.find((each) => each.name === name)?.groups.filter((each) => each !== group) ?? [];
-  const confirmation = {
-    title: `Remove ${name} from ${group}?`,
-    verb: 'Remove',
-    consequences: [
-      `The policy rules for ${group} no longer apply to this user, unless single sign-on or the policy also makes the user a member.`,
-    ],
-  };
-  if (!(await confirmChange(confirmation, { name, deactivate: false, groups }))) return;
-  await users.change(() => call(AdminService.updateUser, { ...NO_CHANGE, name, password: '', removeGroups: [group] }));
+/** Resolves with false if the administrator declines the review. */
+async function setMembership(shown: admin.User, group: string, isMember: boolean): Promise<boolean> {
+  const user = await readAgain(shown);
+  if (user.groups.includes(group) === isMember) return true;
+  const groups = isMember ? { addGroups: [group] } : { removeGroups: [group] };
+  const update = createUpdate(user.name, { ...groups, expectedId: user.details?.id });
+  const question = isMember
+    ? { title: `Add ${user.name} to ${group}?`, verb: 'Add' }
+    : { title: `Remove ${user.name} from ${group}?`, verb: 'Remove' };
+  if (!(await confirmUserUpdate(user, update, question))) return false;
+  await call(AdminService.updateUser, update);
+  return true;
 }
 
 function Members({ group }: { readonly group: Group }) {
+  const { run, error } = useAction();
   if (group.members.size === 0) return <Placeholder>Nobody is known to be in this group.</Placeholder>;
   const headings = ['User', { extra: 'Member through' }, { unseen: 'Actions' }];
+  const byName = new Map(users.value.value?.map((user) => [user.name, user]));
+  const rows = Array.from(group.members, ([name, sources]) => ({ name, sources, user: byName.get(name) }));
   return (
-    <PagedTable label="Members" headings={headings} items={[...group.members]}>
-      {([name, sources]) => (
-        <tr key={name}>
-          <th scope="row" class="wrap">
-            <UserLink name={name} />
-          </th>
-          <td class="dim extra">
-            {sources.map((source) => SOURCE_NAMES[source]).join(', ')}
-            {owners.value.has(name) && ' (managed in files)'}
-          </td>
-          <td class="row-actions">
-            <a class="button" href={linkToAccessReport({ user: name })} aria-label={`Access report: ${name}`}>
-              Access report
-            </a>
-            {!isAuditor() && sources.includes('record') && !owners.value.has(name) && (
-              <button
-                type="button"
-                aria-haspopup="dialog"
-                aria-label={`Remove: ${name}`}
-                onClick={() => void users.reportErrors(() => removeMember(group.name, name))}
-              >
-                Remove
-              </button>
-            )}
-          </td>
-        </tr>
-      )}
-    </PagedTable>
+    <>
+      <Problem of={error} />
+      <PagedTable label="Members" headings={headings} items={rows}>
+        {({ name, sources, user }) => (
+          <tr key={name}>
+            <th scope="row" class="wrap">
+              <UserLink name={name} />
+            </th>
+            <td class="dim extra">
+              {sources.map((source) => SOURCE_NAMES[source]).join(', ')}
+              {user?.owner !== undefined && ' (managed in files)'}
+            </td>
+            <td class="row-actions">
+              <a class="button" href={linkToAccessReport({ user: name })} aria-label={`Access report: ${name}`}>
+                Access report
+              </a>
+              {!isAuditor() && user && user.owner === undefined && sources.includes('record') && (
+                <button
+                  type="button"
+                  aria-haspopup="dialog"
+                  aria-label={`Remove: ${name}`}
+                  onClick={() => run(() => setMembership(user, group.name, false))}
+                >
+                  Remove
+                </button>
+              )}
+            </td>
+          </tr>
+        )}
+      </PagedTable>
+    </>
   );
 }
 
-function AddMemberDialog({ group, onClose }: { readonly group: string; readonly onClose: () => void }) {
-  const submit = async (valueOf: (name: string) => string): Promise<void> => {
-    const typed = valueOf('user').trim();
-    const name = normalizeUserName(typed) ?? typed;
-    const owner = owners.value.get(name);
-    if (owner !== undefined)
-      throw new Error(`${name} is managed in files (owner: ${owner}). Edit those files and run xylem apply.`);
-    if (!(await confirmMembership(name, group))) return;
-    await call(AdminService.updateUser, { ...NO_CHANGE, name, password: '', addGroups: [group] });
-    onClose();
-    await users.refresh();
+/** Without `group`, it creates a group, which comes into being with its first member. */
+function AddMemberButton({ group }: { readonly group?: string }) {
+  if (isAuditor()) return null;
+  const open = async (): Promise<void> => {
+    const title = group === undefined ? 'Create a group' : `Add a member to ${group}`;
+    const joined = await showDialog<string>(title, (done) => <MemberForm group={group} onDone={done} />);
+    if (joined !== undefined && group === undefined) navigate(linkToGroup(joined));
   };
   return (
-    <Dialog title={`Add a member to ${group}`} onClose={onClose}>
-      <AccountForm verb="Add" onSubmit={submit}>
-        <Field
-          label="User"
-          name="user"
-          suggestions={users.value.value?.flatMap(({ name, groups }) => (groups.includes(group) ? [] : name)) ?? []}
-          required
-          autofocus
-        />
-      </AccountForm>
-    </Dialog>
+    <button type="button" class="main" aria-haspopup="dialog" onClick={() => void open()}>
+      <Icon name="plus" />
+      {group === undefined ? 'Create a group' : 'Add a member'}
+    </button>
+  );
+}
+
+function MemberForm({
+  group,
+  onDone,
+}: {
+  readonly group: string | undefined;
+  readonly onDone: (group: string) => void;
+}) {
+  const all = users.value.value ?? [];
+  const submit = async (valueOf: (name: string) => string): Promise<void> => {
+    const [typed, joined] = [valueOf('user').trim(), group ?? normalizeGroupName(valueOf('group')) ?? valueOf('group')];
+    await onThisPage(users.refresh());
+    const user = users.value.value?.find(({ name }) => name === normalizeUserName(typed));
+    if (user === undefined)
+      throw (
+        (users.error.value as Error | undefined) ?? new Error(`There is no user ${typed}. Invite them under Users.`)
+      );
+    if (user.owner !== undefined)
+      throw new Error(`Files manage ${user.name} (owner: ${user.owner}). Edit those files and run xylem apply.`);
+    if (await setMembership(user, joined, true)) onDone(joined);
+  };
+  return (
+    <AccountForm verb={group === undefined ? 'Create' : 'Add'} onSubmit={submit}>
+      {group === undefined && <Field label="Name" name="group" required autofocus />}
+      <Field
+        label={group === undefined ? 'First member' : 'User'}
+        name="user"
+        suggestions={all.flatMap(({ name, groups }) => (groups.includes(group ?? '') ? [] : name))}
+        required
+        autofocus={group !== undefined}
+      />
+    </AccountForm>
   );
 }

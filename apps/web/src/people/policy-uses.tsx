@@ -3,13 +3,15 @@ import { formatApproximateDuration } from '@xylem/status/format';
 import { reviewAndApply } from '../access-forms/apply-edit.tsx';
 import { formatSubjectOf } from '../access-forms/role-button.tsx';
 import { session } from '../session.ts';
+import { useAction } from '../ui/action.ts';
+import type { Action } from '../ui/action.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
+import { Problem } from '../ui/problem.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { ROLE_NAMES } from './groups.ts';
 import { GroupTags, UserLink } from './links.tsx';
-import { policyOutline } from './state.ts';
 
 const SEVERITIES: Readonly<Partial<Record<SubjectOutline['role'], Severity>>> = {
   allow: 'good',
@@ -31,14 +33,22 @@ interface PolicyUsesProps {
 /** Lists the policy entries that apply to a user or group. */
 export function PolicyUses({ uses, showsSubject = false }: PolicyUsesProps) {
   const headings = ['Effect', 'Applies to', ...(showsSubject ? [{ extra: 'Through' }] : []), { unseen: 'Actions' }];
+  const { run, error } = useAction();
   return (
-    <PagedTable label="Policy entries" headings={headings} items={uses}>
-      {(use) => <Row use={use} showsSubject={showsSubject} />}
-    </PagedTable>
+    <>
+      <Problem of={error} />
+      <PagedTable label="Policy entries" headings={headings} items={uses}>
+        {(use) => <Row use={use} showsSubject={showsSubject} run={run} />}
+      </PagedTable>
+    </>
   );
 }
 
-function Row({ use, showsSubject }: { readonly use: SubjectOutline; readonly showsSubject: boolean }) {
+interface RowProps extends Pick<Action, 'run'> {
+  readonly use: SubjectOutline;
+}
+
+function Row({ use, showsSubject, run }: RowProps & { readonly showsSubject: boolean }) {
   const { subject, role, rule } = use;
   return (
     <tr>
@@ -54,14 +64,14 @@ function Row({ use, showsSubject }: { readonly use: SubjectOutline; readonly sho
           {subject.kind === 'everyone' && 'Everyone'}
         </td>
       )}
-      <td class="row-actions">{rule !== undefined && <RuleAction use={use} rule={rule} />}</td>
+      <td class="row-actions">{rule !== undefined && <RuleAction use={use} rule={rule} run={run} />}</td>
     </tr>
   );
 }
 
-function RuleAction({ use, rule }: { readonly use: SubjectOutline; readonly rule: RuleOutline }) {
+function RuleAction({ use, rule, run }: RowProps & { readonly rule: RuleOutline }) {
   if (session.value?.isAdmin !== true) return null;
-  if (rule.text !== undefined)
+  if (rule.text !== undefined || use.role === 'approve')
     return (
       <a class="button" href="/administration/policy" aria-label={`Edit as text: ${rule.name}`}>
         Edit as text
@@ -72,14 +82,12 @@ function RuleAction({ use, rule }: { readonly use: SubjectOutline; readonly rule
     title: `Remove ${subject.replace(/^user:/, '').replace(/^group:/, 'the group ')} from rule ${rule.name}?`,
     verb: 'Remove',
   };
-  const remove = (): Promise<void> =>
-    policyOutline.reportErrors(() => reviewAndApply({ revoke: { subject, rule: rule.name } }, question));
   return (
     <button
       type="button"
       aria-haspopup="dialog"
       aria-label={`Remove from rule ${rule.name}`}
-      onClick={() => void remove()}
+      onClick={() => run(() => reviewAndApply({ revoke: { subject, rule: rule.name } }, question))}
     >
       Remove
     </button>
@@ -87,13 +95,14 @@ function RuleAction({ use, rule }: { readonly use: SubjectOutline; readonly rule
 }
 
 function RuleScope({
-  rule: { sites, targets, labels, logins, databaseRoles, untilMs, mfaMs, text },
+  rule: { sites, targets, labels, logins, databaseRoles, untilMs, mfaMs, requestTerms, text },
 }: {
   readonly rule: RuleOutline;
 }) {
   const notes = [
     logins.length > 0 && `As ${logins.join(', ')}`,
     databaseRoles.length > 0 && `Database roles: ${databaseRoles.join(', ')}`,
+    requestTerms !== '' && `On request ${requestTerms}`,
     mfaMs !== undefined && `Second factor from the last ${formatApproximateDuration(mfaMs)}`,
     untilMs !== undefined && `${untilMs > Date.now() ? 'Expires' : 'Expired'} ${formatRelativeTime(untilMs)}`,
   ];

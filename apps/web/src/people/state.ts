@@ -1,7 +1,7 @@
 import type { PolicyOutline } from '@xylem/policy/review';
 import { AdminService } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
-import { path } from '../route.ts';
+import { segments } from '../route.ts';
 import { Query } from '../ui/query.tsx';
 
 export const policyOutline = new Query(async (): Promise<PolicyOutline> => {
@@ -16,10 +16,5 @@ export const policyOutline = new Query(async (): Promise<PolicyOutline> => {
 
 /** Returns the name in `/users/<name>` or `/groups/<name>`. */
 export function readNameInPath(): string {
-  const encoded = path.value.split('/')[2] ?? '';
-  try {
-    return decodeURIComponent(encoded);
-  } catch {
-    return encoded;
-  }
+  return segments.value[1] ?? '';
 }

@@ -2,8 +2,10 @@ import type { PolicyOutline } from '@xylem/policy/review';
 import type { admin } from '@xylem/wire/admin';
 import { GrantButton } from '../access-forms/grant-button.tsx';
 import { RoleButton } from '../access-forms/role-button.tsx';
+import { editUser } from '../administration/user-dialog.tsx';
 import { buildUserRow, STATUS_SEVERITY } from '../administration/user-list.ts';
-import { editUser, owners, UserDialogs, users, UserWarnings } from '../administration/users.tsx';
+import type { ListedUser } from '../administration/user-list.ts';
+import { users, UserWarnings } from '../administration/users.tsx';
 import { PublicationTable, usePublications } from '../published/screen.tsx';
 import { linkToAccessReport, linkToAudit, linkToRecordingsOf } from '../route.ts';
 import { Facts } from '../ui/facts.tsx';
@@ -46,11 +48,10 @@ export function UserScreen() {
   );
   return (
     <Screen title={name} note={row && <State mood={STATUS_SEVERITY[row.status]}>{row.status}</State>} tools={tools}>
-      <UserWarnings standing={user?.details?.warnings ?? []} />
+      <UserWarnings of={user ? [user] : []} />
       <QueryResult query={users} what="the user">
         {() => (user === undefined ? <NoSuchUser /> : <UserSections user={user} />)}
       </QueryResult>
-      <UserDialogs />
     </Screen>
   );
 }
@@ -71,10 +72,12 @@ function listGroups({ name, groups, externalGroups }: admin.User, policy: Policy
   return [...new Set([...groups, ...externalGroups, ...inPolicy])];
 }
 
-function UserSections({ user }: { readonly user: admin.User }) {
+function UserSections({ user }: { readonly user: ListedUser }) {
   const publications = usePublications();
   const { role, methods, factors, lastLoginMs } = buildUserRow(user, Date.now());
-  const groups = listGroups(user, policyOutline.value.value);
+  const policy = policyOutline.value.value;
+  const groups = listGroups(user, policy);
+  const uses = policy === undefined ? [] : findUserUses(user.name, groups, policy);
   return (
     <>
       <Facts
@@ -86,7 +89,7 @@ function UserSections({ user }: { readonly user: admin.User }) {
           ['Second factor', user.details?.isMfaRequired ? `${factors} (required)` : factors],
           ['SSH logins', user.details?.logins.join(', ')],
           ['Identity provider', user.issuer],
-          ['Managed in files by', owners.value.get(user.name)],
+          ['Managed in files by', user.owner],
         ]}
       />
       <Section
@@ -95,13 +98,12 @@ function UserSections({ user }: { readonly user: admin.User }) {
         tools={
           <div class="tools">
             <GrantButton preset={{ subject: `user:${user.name}` }} />
-            <RoleButton subject={`user:${user.name}`} />
+            {policy && <RoleButton subject={`user:${user.name}`} uses={uses} />}
           </div>
         }
       >
         <QueryResult query={policyOutline} what="the policy">
-          {(policy) => {
-            const uses = findUserUses(user.name, groups, policy);
+          {() => {
             if (uses.length > 0) return <PolicyUses uses={uses} showsSubject />;
             return <Placeholder>This user has no access yet.</Placeholder>;
           }}
@@ -112,7 +114,7 @@ function UserSections({ user }: { readonly user: admin.User }) {
           {(all) => {
             const own = all.filter((each) => each.user === user.name);
             if (own.length === 0) return <Placeholder>This user has published nothing.</Placeholder>;
-            return <PublicationTable publications={own} onChange={() => void publications.refresh()} />;
+            return <PublicationTable publications={own} all={all} />;
           }}
         </QueryResult>
       </Section>

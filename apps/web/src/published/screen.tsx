@@ -1,26 +1,24 @@
 import { useSignal } from '@preact/signals';
 import type { user } from '@xylem/wire/admin';
-import { useMemo } from 'preact/hooks';
 import { fetchPublications } from '../administration/lists.ts';
 import { CommandButton } from '../commands/command-button.tsx';
 import { PUBLISH_PORT, unpublishPort } from '../commands/recipes.ts';
 import { UserLink } from '../people/links.tsx';
 import { session } from '../session.ts';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Empty, Screen } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
+import { formatDateTime } from '../ui/time.ts';
 
-/** Creates the query for each screen instead of caching it globally, because the list depends on the signed-in user. */
-export function usePublications(): Query<readonly user.Publication[]> {
-  return useMemo(() => new Query(fetchPublications), []);
+export function usePublications() {
+  return useQuery([], fetchPublications);
 }
 
 /** Lists the user's published ports and host names. Administrators and auditors see those of all users. */
 export function PublishedScreen() {
   const publications = usePublications();
   const search = useSignal('');
-  const refresh = (): void => void publications.refresh();
   const text = search.value.trim().toLowerCase();
   return (
     <Screen
@@ -28,7 +26,7 @@ export function PublishedScreen() {
       tools={
         <>
           <Search label="Search ports, nodes, users" text={search} />
-          <CommandButton label="Publish a port" recipe={PUBLISH_PORT} onClose={refresh} />
+          <CommandButton label="Publish a port" recipe={PUBLISH_PORT} />
         </>
       }
     >
@@ -37,7 +35,7 @@ export function PublishedScreen() {
           const found = all.filter((each) =>
             [each.at, each.to, each.user, ...each.keys.map(({ name }) => name)].join(' ').includes(text),
           );
-          if (found.length > 0) return <PublicationTable key={text} publications={found} onChange={refresh} />;
+          if (found.length > 0) return <PublicationTable key={text} publications={found} all={all} />;
           return (
             <Empty title={all.length === 0 ? 'Nothing is published' : 'No published ports match'}>
               <p>A published port lets anyone reach a node's service through the root proxy, without signing in.</p>
@@ -51,16 +49,19 @@ export function PublishedScreen() {
 
 interface TableProps {
   readonly publications: readonly user.Publication[];
-  readonly onChange: () => void;
+  /** The unfiltered list. An app has an entry for each user who shares it, and any of them can make it public. */
+  readonly all: readonly user.Publication[];
 }
 
 /** Shows a row for each publication, followed by a row for each of its keys. */
-export function PublicationTable({ publications, onChange }: TableProps) {
+export function PublicationTable({ publications, all }: TableProps) {
   const headings = ['Public address', 'Open to', { extra: 'Published by' }, { unseen: 'Actions' }];
-  const rows = publications.flatMap((each) => [undefined, ...each.keys].map((key) => ({ ...each, key })));
+  const rows = publications.flatMap((each) =>
+    [undefined, ...each.keys.filter(({ isPublic }) => !isPublic)].map((key) => ({ each, key })),
+  );
   return (
     <PagedTable label="Published ports" headings={headings} items={rows}>
-      {({ at, to, user: owner, requiresKey, keys, key, passthrough, isApp, sources, isSuspended }) => (
+      {({ each, each: { at, to, user: owner, passthrough, isApp, sources, isSuspended }, key }) => (
         <tr key={`${at} ${owner} ${key?.name}`}>
           <th scope="row" class="wrap">
             {key === undefined ? (
@@ -77,13 +78,14 @@ export function PublicationTable({ publications, onChange }: TableProps) {
             )}
           </th>
           <td class="wrap">
-            {key === undefined ? describeClients(requiresKey, keys.length) : describeKey(key)}
+            {key === undefined
+              ? describeClients(each, all)
+              : `${key.isCertificate ? 'Certificate' : 'Key'} ${key.name}`}
             {key?.pathPrefix && ` for ${key.pathPrefix}`}
             {(key?.sources ?? sources).length > 0 && ` from ${(key?.sources ?? sources).join(', ')}`}
-            {key && key.isPublic !== true && (
+            {key && (
               <p class="dim">
-                {Date.parse(key.expiresAt) > Date.now() ? 'until' : 'expired'}{' '}
-                {new Date(key.expiresAt).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}
+                {Date.parse(key.expiresAt) > Date.now() ? 'until' : 'expired'} {formatDateTime(key.expiresAt)}
               </p>
             )}
           </td>
@@ -99,7 +101,6 @@ export function PublicationTable({ publications, onChange }: TableProps) {
                 label={key ? 'Revoke' : 'Stop'}
                 name={key?.name ?? at}
                 recipe={unpublishPort(at, key?.name)}
-                onClose={onChange}
               />
             )}
           </td>
@@ -109,11 +110,13 @@ export function PublicationTable({ publications, onChange }: TableProps) {
   );
 }
 
-function describeKey({ name, isCertificate, isPublic }: user.PublicationKey): string {
-  return isPublic === true ? 'Anyone' : `${isCertificate === true ? 'Certificate' : 'Key'} ${name}`;
-}
-
-function describeClients(requiresKey: boolean, keyCount: number): string {
+function describeClients({ at, requiresKey, keys, isApp }: user.Publication, all: readonly user.Publication[]): string {
   if (!requiresKey) return 'Anyone';
-  return keyCount === 0 ? 'Nobody: it has no keys' : 'Clients with a key';
+  const entry = all
+    .flatMap((each) => (each.at === at && !each.isSuspended ? each.keys : []))
+    .find(({ isPublic }) => isPublic);
+  if (entry !== undefined) return entry.sources.length === 0 ? 'Anyone' : `Anyone from ${entry.sources.join(', ')}`;
+  const hasKey = keys.some(({ expiresAt, isPublic }) => !isPublic && Date.parse(expiresAt) > Date.now());
+  if (isApp) return hasKey ? 'Its users, and clients with a key' : 'Its users';
+  return hasKey ? 'Clients with a key' : 'Nobody: it has no valid key';
 }

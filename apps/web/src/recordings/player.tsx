@@ -1,16 +1,15 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { formatPlaybackTime, isDatabaseSession } from '@xylem/recordings/view';
 import type { ListedRecording } from '@xylem/recordings/view';
-import { linkToAudit, linkToUser } from '../route.ts';
+import { linkToAudit, linkToUser, queryString } from '../route.ts';
 import { apiRequest, mayAudit, sessionUrl } from '../session.ts';
-import { formatFilters } from '../ui/filters.tsx';
 import { Icon } from '../ui/icon.tsx';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
 import { formatDateTime } from '../ui/time.ts';
 import type { Cast, Playback } from './playback.ts';
-import { databaseNodes, FILTERS } from './recordings.ts';
+import { databaseNodes } from './recordings.ts';
 import { Statements } from './statements.tsx';
 import { Timeline } from './timeline.tsx';
 import { describeRecording } from './title.ts';
@@ -42,7 +41,7 @@ export function Player({ id, listed, from }: PlayerProps) {
   const element = useRef<HTMLDivElement>(null);
   const cast = useSignal<Cast | undefined>(undefined);
   const playback = useSignal<Playback | undefined>(undefined);
-  const note = useSignal('Loading…');
+  const note = useSignal<unknown>('Loading…');
   const file = urlOf(id, listed);
   useEffect(() => {
     const unmounted = new AbortController();
@@ -61,7 +60,7 @@ export function Player({ id, listed, from }: PlayerProps) {
       playback.value.seek(from);
       playback.value.play();
     };
-    start().catch((error: unknown) => (note.value = errorMessage(error)));
+    start().catch((error: unknown) => (note.value = error));
     return () => {
       unmounted.abort();
       playback.value?.close();
@@ -81,7 +80,7 @@ export function Player({ id, listed, from }: PlayerProps) {
         <div ref={element} class="cells" />
         {note.value !== '' && (
           <p class="note" role="status">
-            {reword(note.value)}
+            <Explanation of={note.value} />
           </p>
         )}
       </div>
@@ -102,7 +101,7 @@ function Heading({ about, file }: HeadingProps) {
   const title = about === undefined ? 'Recording' : describeRecording(about, databaseNodes.value).title;
   return (
     <header class="heading">
-      <a href={`/recordings${formatFilters(FILTERS)}`} class="back" aria-label="All recordings">
+      <a href={`/recordings${queryString.value}`} class="back" aria-label="All recordings">
         <Icon name="back" />
       </a>
       <h1>{title}</h1>

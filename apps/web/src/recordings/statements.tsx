@@ -12,7 +12,6 @@ import type { StatementRow } from '@xylem/recordings/view';
 import { Search } from '../ui/search.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import type { Cast } from './playback.ts';
-import { recordingQuery } from './recordings.ts';
 
 const PAGE_ROWS = 200;
 /** Longer texts are truncated to this length. Each press of "Show more" multiplies the limit by `UNFOLD_FACTOR`. */
@@ -23,9 +22,8 @@ const HEADINGS = ['#', 'Time', 'Statement', 'Outcome', 'Rows', 'Duration'];
 /** Lists the statements of a database session. The filter is prefilled with the search that found the recording. */
 export function Statements({ cast }: { readonly cast: Cast }) {
   const all = useMemo(() => listStatements(cast.entries), [cast]);
-  const query = useSignal(
-    useMemo(() => (filter(all, recordingQuery.peek()).length > 0 ? recordingQuery.peek() : ''), []),
-  );
+  const searched = new URLSearchParams(location.search).get('q') ?? '';
+  const query = useSignal(useMemo(() => (filter(all, searched).length > 0 ? searched : ''), []));
   const rows = useMemo(() => filter(all, query.value), [all, query.value]);
   return (
     <div class="statement-list">

@@ -3,7 +3,7 @@ import { useMemo } from 'preact/hooks';
 import { formatPlaybackTime, listActivities, transcribe } from '@xylem/recordings/view';
 import { formatSize } from '@xylem/status/format';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { Search } from '../ui/search.tsx';
 import type { Cast } from './playback.ts';
 
@@ -20,7 +20,7 @@ export function Timeline({ cast, seek }: TimelineProps) {
   const search = useSignal('');
   const wanted = search.value.trim().toLowerCase();
   const has = (text: string): boolean => text.toLowerCase().includes(wanted);
-  const transcript = useMemo(() => new Query(() => transcribe(cast.entries)), [cast]);
+  const transcript = useQuery([cast], () => transcribe(cast.entries), ONCE);
   const lines = transcript.value.value?.lines.filter(({ text }) => has(text)) ?? [];
   const activities = useMemo(() => listActivities(cast.entries), [cast]).filter(({ subject }) => has(subject));
   const link = (seconds: number, text: string) => (

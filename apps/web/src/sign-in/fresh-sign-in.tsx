@@ -1,14 +1,13 @@
 /** Signs the user in again without leaving the page, so that an open dialog keeps its input. */
-import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
 import { AccountForm } from '../account/form.tsx';
 import { fetchSignInMethods, loadSession, session, signIn, startSingleSignOn } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
-import { reword } from '../ui/reword.ts';
+import { useAction } from '../ui/action.ts';
+import { Problem } from '../ui/problem.tsx';
 import { showDialog } from '../ui/show-dialog.tsx';
 import { Empty } from '../ui/screen.tsx';
-import { explainSignInError, signInByPasskey } from './sign-in.tsx';
+import { signInByPasskey } from './sign-in.tsx';
 
 /** Single sign-on navigates to the provider, so it runs in a second window, which opens at this path. */
 const WINDOW_PATH = '/sign-in-again';
@@ -49,19 +48,12 @@ interface FormProps {
 }
 
 function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps) {
-  const problem = useSignal('');
-  const finish = (attempt: Promise<void>): void => {
-    attempt.then(onDone, (error: unknown) => (problem.value = explainSignInError(error)));
-  };
+  const { error, run } = useAction();
   useEffect(() => {
     const channel = new BroadcastChannel(CHANNEL);
-    channel.onmessage = () => finish(loadSession());
+    channel.onmessage = () => run(() => loadSession().then(onDone));
     return () => channel.close();
   }, []);
-  const openProvider = (): void => {
-    const opened = window.open(WINDOW_PATH, '_blank', 'popup,width=520,height=680');
-    problem.value = opened === null ? 'The browser blocked the sign-in window. Allow pop-ups for this site.' : '';
-  };
   return (
     <>
       <AccountForm verb="Sign in" onSubmit={(valueOf) => signIn({ user, password: valueOf('password') }).then(onDone)}>
@@ -72,22 +64,23 @@ function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps
         </label>
       </AccountForm>
       {passkey !== undefined && 'PublicKeyCredential' in window && (
-        <button type="button" onClick={() => finish(signInByPasskey())}>
+        <button type="button" onClick={() => run(() => signInByPasskey().then(onDone))}>
           Use a passkey
         </button>
       )}
       {oidc !== undefined && (
-        <button type="button" onClick={openProvider}>
+        <button type="button" onClick={() => run(openProvider)}>
           Continue with {new URL(oidc.issuer).host}
         </button>
       )}
-      {problem.value !== '' && (
-        <p class="problem" role="alert">
-          {reword(problem.value)}
-        </p>
-      )}
+      <Problem of={error} />
     </>
   );
+}
+
+async function openProvider(): Promise<void> {
+  if (window.open(WINDOW_PATH, '_blank', 'popup,width=520,height=680') === null)
+    throw new Error('The browser blocked the sign-in window. Allow pop-ups for this site.');
 }
 
 /**
@@ -95,7 +88,7 @@ function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps
  * redirects back.
  */
 export function SignInWindowScreen() {
-  const problem = useSignal('');
+  const { error, run } = useAction();
   const isDone = location.hash === DONE;
   useEffect(() => {
     if (isDone) {
@@ -103,14 +96,12 @@ export function SignInWindowScreen() {
       window.close();
       return;
     }
-    startSingleSignOn({ reauthenticate: true, returnTo: WINDOW_PATH + DONE }).catch((error: unknown) => {
-      problem.value = errorMessage(error);
-    });
+    run(() => startSingleSignOn({ reauthenticate: true, returnTo: WINDOW_PATH + DONE }));
   }, []);
   return (
     <main>
       <Empty title={isDone ? 'You are signed in' : 'Signing in…'}>
-        <p role="status">{isDone ? 'You can close this window.' : reword(problem.value)}</p>
+        {isDone ? <p role="status">You can close this window.</p> : <Problem of={error} />}
       </Empty>
     </main>
   );

@@ -11,6 +11,7 @@ import type { Option } from '../ui/choice.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { openModal } from '../ui/modal.ts';
 import { State } from '../ui/state.tsx';
 import type { Site } from './sites.ts';
 
@@ -40,8 +41,13 @@ async function invite(site: string, pairs: string[]): Promise<Invitation> {
   throw new Error('This registry cannot apply labels. Upgrade it, or leave the labels empty.');
 }
 
+export function openAddDialog(what: 'site' | 'machine'): void {
+  const Add = what === 'site' ? AddSiteDialog : AddMachineDialog;
+  void openModal((done) => <Add onClose={() => done()} />);
+}
+
 /** Shows the join command for a new site and waits for its agent to connect. */
-export function AddSiteDialog({ onClose }: DialogProps) {
+function AddSiteDialog({ onClose }: DialogProps) {
   const [name, labels, invitation] = [useSignal(''), useSignal(''), useSignal<Invitation | undefined>(undefined)];
   const submit = async (): Promise<void> => {
     const set = splitLabelList(labels.value);
@@ -78,8 +84,8 @@ export function AddSiteDialog({ onClose }: DialogProps) {
 }
 
 /** Like `AddSiteDialog`, for a further machine of an existing site. */
-export function AddMachineDialog({ site = '', onClose }: DialogProps & { readonly site?: string }) {
-  const [name, invitation] = [useSignal(site), useSignal<Invitation | undefined>(undefined)];
+function AddMachineDialog({ onClose }: DialogProps) {
+  const [name, invitation] = [useSignal(''), useSignal<Invitation | undefined>(undefined)];
   if (invitation.value !== undefined) return <JoinCommand {...invitation.value} onClose={onClose} />;
   const options = sites.value?.map((each): Option => [each.name, each.name]) ?? [];
   const labels = findSite(name.value)?.labels.join(', ');

@@ -1,14 +1,14 @@
 import { signal } from '@preact/signals';
-import { exampleNetworkHost, formatPort, parsePortRange } from '@xylem/base';
+import { exampleNetworkHost, formatPort, isUdp, parsePortRange } from '@xylem/base';
 import { useEffect } from 'preact/hooks';
-import { linkToFiles } from '../files/location.ts';
+import { formatHost, linkToFiles } from '../files/location.ts';
 import { session } from '../session.ts';
 import { openTab } from '../terminals/tabs.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { markAsRecent } from './bookmarks.ts';
 import { LabelTags } from './label-tags.tsx';
-import { wellKnownService } from './sites.ts';
+import { isSshPort, listSshPorts, wellKnownService } from './sites.ts';
 import type { SiteNode } from './sites.ts';
 
 // Limited to the number of app buttons that fit in a row on a phone.
@@ -21,6 +21,8 @@ interface NodeProps {
   readonly site: string;
   readonly node: SiteNode;
 }
+
+type DialogProps = NodeProps & { readonly onClose: () => void };
 
 /**
  * The node whose connection commands are shown. The dialog is rendered outside the list, because list rows are
@@ -37,7 +39,8 @@ export function NodePorts(node: SiteNode) {
   );
 }
 
-export function PortList({ ports, networkPorts, databaseProtocol }: SiteNode) {
+export function PortList(node: SiteNode) {
+  const { ports, networkPorts, databaseProtocol } = node;
   return (
     <>
       {networkPorts && (
@@ -47,7 +50,7 @@ export function PortList({ ports, networkPorts, databaseProtocol }: SiteNode) {
       )}
       {ports.map((port) => (
         <span key={port} class="port">
-          {formatPort(port)} <i>{databaseProtocol ?? wellKnownService(port)}</i>
+          {formatPort(port)} <i>{databaseProtocol ?? (isSshPort(node, port) ? 'ssh' : wellKnownService(port))}</i>
         </span>
       ))}
     </>
@@ -63,7 +66,7 @@ export function NodeActions({ site, node }: NodeProps) {
   if (absence || isInaccessible) return <span class="actions">{notice}</span>;
   // Hide the app, terminal and file buttons if the node is closed or locked, because a browser cannot reach it.
   const apps = restriction ? [] : appsAt(host);
-  const shell = restriction ? undefined : node.ports.find((port) => wellKnownService(port) === 'ssh');
+  const [shell] = listSshPorts(node);
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
       {notice}
@@ -80,7 +83,7 @@ export function NodeActions({ site, node }: NodeProps) {
       )}
       {shell !== undefined && (
         <>
-          <button type="button" onClick={() => openTab(`${host}:${shell}`)} aria-label={`Terminal on ${host}`}>
+          <button type="button" onClick={() => void openTab(`${host}:${shell}`)} aria-label={`Terminal on ${host}`}>
             Terminal
           </button>
           <a class="button" href={linkToFiles(`${host}:${shell}`)} aria-label={`Files on ${host}`}>
@@ -111,28 +114,38 @@ export function addressOf(host: string): string {
 
 /** Shows the CLI command for each port of the node whose Connect button was pressed. */
 export function ConnectDialog() {
-  const close = (): void => void (connecting.value = undefined);
-  useEffect(() => close, []);
+  const onClose = (): void => void (connecting.value = undefined);
+  useEffect(() => onClose, []);
   if (connecting.value === undefined) return null;
   const { site, node } = connecting.value;
-  if (node.networkPorts !== undefined) return <NetworkDialog site={site} node={node} onClose={close} />;
-  if (node.databaseProtocol !== undefined) return <DatabaseDialog site={site} node={node} onClose={close} />;
+  const props = { site, node, onClose };
+  if (node.networkPorts !== undefined) return <NetworkDialog {...props} />;
+  if (node.databaseProtocol !== undefined) return <DatabaseDialog {...props} />;
   const host = `${node.name}.${site}`;
+  const [shell, ...shells] = listSshPorts(node);
+  // An agent finds an SSH server on an unusual port only at the first login.
+  const unknown = node.ports.filter((port) => !node.restriction && !isUdp(port) && wellKnownService(port) === '');
+  const others = [...new Set([...shells, ...unknown])].filter((port) => port !== shell);
   return (
-    <Dialog title={`Connect to ${host}`} onClose={close}>
+    <Dialog title={`Connect to ${host}`} onClose={onClose}>
       <LoginHint {...node} />
       {node.ports.map((port) => (
-        <Copyable key={port} label={`the command for port ${formatPort(port)}`} text={commandFor(host, port)} />
+        <Copyable key={port} label={`the command for port ${formatPort(port)}`} text={commandFor(host, port, node)} />
       ))}
-      {node.ports.includes(SSH_PORT) && !node.restriction && (
+      {shell !== undefined && (
         <>
           <p class="dim">Without xylem:</p>
           <Copyable
             label="the ssh command"
-            text={`ssh -p ${location.port || HTTPS_PORT} ${host}@${location.hostname}`}
+            text={`ssh -p ${location.port || HTTPS_PORT} ${formatHost(`${host}:${shell}`)}@${location.hostname}`}
           />
         </>
       )}
+      {others.map((port) => (
+        <button key={port} type="button" onClick={() => void openTab(`${host}:${port}`)}>
+          Open a terminal{isSshPort(node, port) ? ` on port ${port}` : `, if port ${port} is SSH`}
+        </button>
+      ))}
     </Dialog>
   );
 }
@@ -143,7 +156,7 @@ function LoginHint({ restriction }: SiteNode) {
   );
 }
 
-function DatabaseDialog({ site, node, onClose }: NodeProps & { readonly onClose: () => void }) {
+function DatabaseDialog({ site, node, onClose }: DialogProps) {
   const host = `${node.name}.${site}`;
   const [port = 0] = node.ports;
   const scheme = node.databaseProtocol === 'postgres' ? 'postgresql' : node.databaseProtocol;
@@ -164,13 +177,13 @@ function DatabaseDialog({ site, node, onClose }: NodeProps & { readonly onClose:
         That name reaches your default profile. For another profile, replace xylem.internal with xylem-PROFILE.internal.
       </p>
       <p class="dim">Or forward a local port, and log in there as {user}:</p>
-      <Copyable label="the forward command" text={commandFor(host, port)} />
+      <Copyable label="the forward command" text={commandFor(host, port, node)} />
     </Dialog>
   );
 }
 
 /** Shows how to address a host in a network, with an example command for each port range. */
-function NetworkDialog({ site, node, onClose }: NodeProps & { readonly onClose: () => void }) {
+function NetworkDialog({ site, node, onClose }: DialogProps) {
   const host = `${exampleNetworkHost(node.name)}.${site}`;
   const ranges = (node.networkPorts ?? []).flatMap((text) => parsePortRange(text) ?? []);
   const ports = ranges.map(({ from, to }) => (from <= SSH_PORT && SSH_PORT <= to ? SSH_PORT : from));
@@ -181,12 +194,13 @@ function NetworkDialog({ site, node, onClose }: NodeProps & { readonly onClose: 
         {site}. For example, on a machine where you have run xylem login:
       </p>
       {ports.map((port) => (
-        <Copyable key={port} label={`the command for port ${formatPort(port)}`} text={commandFor(host, port)} />
+        <Copyable key={port} label={`the command for port ${formatPort(port)}`} text={commandFor(host, port, node)} />
       ))}
     </Dialog>
   );
 }
 
-function commandFor(host: string, port: number): string {
-  return wellKnownService(port) === 'ssh' ? `xylem ssh ${host}` : `xylem forward ${host}:${formatPort(port)}`;
+function commandFor(host: string, port: number, node: SiteNode): string {
+  if (!isSshPort(node, port)) return `xylem forward ${host}:${formatPort(port)}`;
+  return port === SSH_PORT ? `xylem ssh ${host}` : `xylem ssh -p ${port} ${host}`;
 }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { udpPort } from '@xylem/base';
 import { access } from '@xylem/wire/access';
 import { buildSiteRows, filterSites, formatSiteQuery, listProtocols, parseSiteQuery, sortSites } from './query.ts';
-import { buildSites, formatMachineName } from './sites.ts';
+import { buildSites, formatMachineName, isSiteOffline } from './sites.ts';
 
 const racks = Array.from({ length: 206 }, (_, index) => ({ name: `rack-${index}`, ports: [22] }));
 const SITES = buildSites(
@@ -45,12 +45,12 @@ test('keeps the nodes of an offline machine in an online site, and marks them', 
 
 for (const [search, expected] of [
   ['fold=all&sort=name-desc', ['tokyo', 'site-10', 'site-2']],
-  ['fold=all&sort=status', ['tokyo', 'site-10', 'site-2']],
+  ['fold=all&sort=status', ['tokyo', 'site-2', 'site-10']],
   ['fold=all&sort=nodes', ['site-10', 'site-2', 'tokyo']],
   ['fold=all&sort=connections', ['site-2', 'site-10', 'tokyo']],
   ['fold=all&sort=constructor&status=maybe&open=tokyo', ['site-2', 'site-10', 'tokyo']],
   ['fold=all&open=site-2', ['site-2', 'db.site-2', 'dns.site-2', 'gone.site-2', 'site-10', 'tokyo']],
-  ['status=offline', ['tokyo']],
+  ['fold=all&status=offline', ['site-2', 'tokyo']],
   ['status=online&closed=site-2,site-10', ['site-2', 'site-10']],
   ['protocol=udp', ['site-2', 'dns.site-2']],
   ['q=DB.site-2:5432', ['site-2', 'db.site-2']],
@@ -120,4 +120,10 @@ test('a site that lacks a tunnel sorts before one that needs only a single tunne
   ];
   const sites = buildSites(access.ListMachinesResponse.fromPartial({ proxies, machines }));
   assert.equal(sortSites(sites, 'status')[0]?.name, 'lacking');
+});
+
+test('a site is online for a user who sees only its spare machine', () => {
+  const list = access.ListMachinesResponse.fromPartial({ proxies: [{}], machines: [{ leaf: 'lima', agent: 'spare' }] });
+  const [site] = buildSites(list, false);
+  assert.deepEqual([isSiteOffline(site), site.held, site.proxies], [false, 1, 1]);
 });

@@ -1,5 +1,5 @@
 import { formatPort } from '@xylem/base';
-import { isSiteOffline, wellKnownService } from './sites.ts';
+import { countOfflineMachines, isSiteOffline, wellKnownService } from './sites.ts';
 import type { Site, SiteNode } from './sites.ts';
 
 /** What the list of sites shows. Each key is a URL parameter, and an empty string selects the default. */
@@ -7,7 +7,7 @@ export interface SiteQuery {
   readonly q: string;
   /** `favourites` or `recent`. */
   readonly view: string;
-  /** `online` or `offline`. */
+  /** `online` or `offline`. A site with machines in both states matches both. */
   readonly status: string;
   /** A service such as `ssh`, or `tcp` or `udp`. */
   readonly protocol: string;
@@ -37,10 +37,15 @@ const MAX_LABEL_CHOICES = 200;
 
 const ORDERS = new Map<string, (sites: readonly Site[]) => readonly Site[]>([
   ['name-desc', (sites) => sites.toReversed()],
-  ['status', (sites) => sites.toSorted((a, b) => a.held / (a.proxies || 1) - b.held / (b.proxies || 1))],
+  ['status', (sites) => sites.toSorted((a, b) => rankHealth(a) - rankHealth(b))],
   ['nodes', (sites) => sites.toSorted((a, b) => b.nodes.length - a.nodes.length)],
   ['connections', (sites) => sites.toSorted((a, b) => b.openConnections - a.openConnections)],
 ]);
+
+/** Offline sites come first, then those with an offline machine, then those that lack a tunnel. */
+function rankHealth(site: Site): number {
+  return isSiteOffline(site) ? -2 : countOfflineMachines(site) > 0 ? -1 : site.held / (site.proxies || 1);
+}
 
 /** Reads a URL's query string. Unknown values of `view`, `status`, `sort` and `fold` select the default. */
 export function parseSiteQuery(search: string): SiteQuery {
@@ -119,7 +124,7 @@ export function filterSites(sites: readonly Site[], { q, status, protocol, label
   const wantedLabels = label.split(',').filter(Boolean);
   const found: Site[] = [];
   for (const site of sites) {
-    if (status !== '' && isSiteOffline(site) !== (status === 'offline')) continue;
+    if (status === 'online' ? isSiteOffline(site) : status === 'offline' && countOfflineMachines(site) === 0) continue;
     const missing = words.filter((word) => !site.keywords.includes(word));
     const missingLabels = wantedLabels.filter((each) => !site.labels.includes(each));
     if (missing.length + missingLabels.length === 0 && protocol === '') {

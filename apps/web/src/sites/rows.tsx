@@ -1,4 +1,3 @@
-import { mayAudit } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import { State } from '../ui/state.tsx';
 import { FavouriteButton } from './favourite-button.tsx';
@@ -7,7 +6,8 @@ import { NodeActions, PortList } from './node.tsx';
 import { listFoldedNodes, setListed } from './query.ts';
 import type { SiteListRow } from './query.ts';
 import { SiteCheckbox } from './selection.tsx';
-import { countNodes, formatCount, linkToMachine, repeatsSiteName } from './sites.ts';
+import type { Selection } from './selection.tsx';
+import { countNodes, countOfflineMachines, formatCount, linkToMachine, repeatsSiteName } from './sites.ts';
 import type { Site, SiteNode } from './sites.ts';
 import { siteQuery, updateSiteQuery } from './url-state.ts';
 
@@ -17,14 +17,13 @@ const LINKED_MACHINES = 2;
 const SHOWN_LABELS = [1, 2, 4];
 const MAX_LABELS = Math.max(...SHOWN_LABELS);
 
-/** Renders one row of the list of sites. `shown` holds all sites in the list. */
-export function SiteRow({ row, shown }: { readonly row: SiteListRow; readonly shown: readonly Site[] }) {
+export function SiteRow({ row, selection }: { readonly row: SiteListRow; readonly selection: Selection }) {
   const { site } = row;
   if (row.kind === 'site') {
     const Cells = site.isOneMachine ? MachineCells : SiteCells;
     return (
       <div class={row.isOpen && listFoldedNodes(site).length > 0 ? 'site-row open' : 'site-row'}>
-        <SiteCheckbox site={site.name} shown={shown} />
+        <SiteCheckbox site={site.name} {...selection} />
         <Cells site={site} isOpen={row.isOpen} />
         <FavouriteButton site={site.name} />
       </div>
@@ -177,14 +176,12 @@ function summarize({ nodes, openConnections }: Site, isOpen: boolean): string {
   return openConnections === 0 ? contents : `${contents} · ${formatCount(openConnections, 'connection')}`;
 }
 
-function SiteStatus({ site: { held, proxies, absence, machines } }: { readonly site: Site }) {
+function SiteStatus({ site }: { readonly site: Site }) {
+  const { held, proxies, absence, machines } = site;
   if (absence !== undefined) return <State mood="bad">{absence.state}</State>;
-  if (held === 0) return <State mood="bad">Unreachable</State>;
-  const offline = machines.filter((machine) => machine.offline).length;
+  const offline = countOfflineMachines(site);
   if (offline > 0) return <State mood="partly">{`${offline} of ${machines.length} offline`}</State>;
-  // Show missing tunnels only to administrators and auditors. Users are unaffected, because root proxies relay for each
-  // other.
-  if (held === proxies || !mayAudit()) return <State mood="good">Online</State>;
+  if (held === proxies) return <State mood="good">Online</State>;
   return (
     <State mood="partly">
       {held} of {formatCount(proxies, 'root proxy')}

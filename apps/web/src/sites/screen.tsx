@@ -1,4 +1,4 @@
-import { computed, signal } from '@preact/signals';
+import { computed, useSignal } from '@preact/signals';
 import { ApprovedRequests } from '../access/approved-requests.tsx';
 import { RequestableNodes } from '../access/requestable-nodes.tsx';
 import { accessSummary } from '../access/summary.ts';
@@ -7,13 +7,12 @@ import { mayAudit, session } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
-import type { AddSiteDialog } from './add-site.tsx';
 import { favouriteSites, recentSites } from './bookmarks.ts';
 import { SiteFilters } from './filters.tsx';
 import { ConnectDialog } from './node.tsx';
 import { buildSiteRows, filterSites, listFoldedNodes, sortSites } from './query.ts';
 import { SiteRow } from './rows.tsx';
-import { BulkDialog, ListHeader } from './selection.tsx';
+import { ListHeader } from './selection.tsx';
 import { countNodes, formatCount } from './sites.ts';
 import type { Site } from './sites.ts';
 import { siteQuery, siteSearch, updateSiteQuery, useSiteQueryInUrl } from './url-state.ts';
@@ -23,9 +22,6 @@ import './sites.css';
 /** The mean width of a character in the name of a site. */
 const NAME_CHARACTER_PX = 9.5;
 const FOLD_BUTTON_PX = 24;
-
-/** The "Add a site" dialog while it is open. It is loaded on demand because most users never need it. */
-const Adding = signal<typeof AddSiteDialog | undefined>(undefined);
 
 // These are separate signals so that a keystroke in the search does not sort the sites again.
 const view = computed(() => siteQuery.value.view);
@@ -64,8 +60,6 @@ export function SitesScreen() {
       {all !== undefined && (all.length === 0 ? <NoSites /> : <SiteList found={found} />)}
       <RequestableNodes search={siteSearch.value} />
       <ConnectDialog />
-      <BulkDialog />
-      {Adding.value && <Adding.value onClose={() => (Adding.value = undefined)} />}
     </Screen>
   );
 }
@@ -73,9 +67,7 @@ export function SitesScreen() {
 function AddButton({ what = 'site' }: { readonly what?: 'site' | 'machine' }) {
   const open = (): void => {
     // Reload the page if the import fails, because a root proxy upgrade changes the chunk's file name.
-    import('../lazy-screens.ts')
-      .then((file) => (Adding.value = what === 'site' ? file.AddSiteDialog : file.AddMachineDialog))
-      .catch(() => location.reload());
+    import('../lazy-screens.ts').then((file) => file.openAddDialog(what)).catch(() => location.reload());
   };
   return (
     <button type="button" class={what === 'site' ? 'main' : undefined} onClick={open}>
@@ -103,6 +95,7 @@ const nameWidth = computed(() => {
 function SiteList({ found }: { readonly found: readonly Site[] }) {
   const query = siteQuery.value;
   const rows = buildSiteRows(found, query);
+  const selection = { shown: found, selected: useSignal<ReadonlySet<string>>(new Set()), anchor: useSignal('') };
   const resetKey = [query.q, query.view, query.status, query.protocol, query.label, query.sort, query.fold].join('\n');
   return (
     <>
@@ -123,9 +116,9 @@ function SiteList({ found }: { readonly found: readonly Site[] }) {
           rows={rows}
           resetKey={resetKey}
           style={{ '--name-width': nameWidth.value }}
-          header={<ListHeader shown={found} />}
+          header={<ListHeader {...selection} />}
         >
-          {(row) => <SiteRow row={row} shown={found} />}
+          {(row) => <SiteRow row={row} selection={selection} />}
         </WindowedList>
       )}
     </>

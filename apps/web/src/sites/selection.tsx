@@ -1,23 +1,18 @@
 /** Lets administrators select sites, and act on all of them at once. */
-import { signal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
-import type { BulkAction, BulkActionDialog } from '../bulk/dialog.tsx';
+import type { Signal } from '@preact/signals';
+import type { BulkAction } from '../bulk/dialog.tsx';
 import { session } from '../session.ts';
 import type { Site } from './sites.ts';
 
-const selected = signal<ReadonlySet<string>>(new Set());
-/** The site whose checkbox was pressed last. Pressing another with Shift selects the range between them. */
-let anchor = '';
-
-interface OpenAction {
-  readonly Dialog: typeof BulkActionDialog;
-  readonly action: BulkAction;
-  readonly sites: readonly Site[];
+export interface Selection {
+  /** The sites in the list, with the nodes that the filters leave. */
+  readonly shown: readonly Site[];
+  readonly selected: Signal<ReadonlySet<string>>;
+  /** The site whose checkbox was pressed last. Pressing another with Shift selects the range between them. */
+  readonly anchor: Signal<string>;
 }
 
-const openAction = signal<OpenAction | undefined>(undefined);
-
-function setSelected(sites: readonly Pick<Site, 'name'>[], isSelected: boolean): void {
+function setSelected(selected: Selection['selected'], sites: readonly Pick<Site, 'name'>[], isSelected: boolean): void {
   const names = new Set(selected.peek());
   for (const { name } of sites) {
     if (isSelected) names.add(name);
@@ -26,15 +21,15 @@ function setSelected(sites: readonly Pick<Site, 'name'>[], isSelected: boolean):
   selected.value = names;
 }
 
-export function SiteCheckbox({ site, shown }: { readonly site: string; readonly shown: readonly Site[] }) {
+export function SiteCheckbox({ site, shown, selected, anchor }: Selection & { readonly site: string }) {
   if (session.value?.isAdmin !== true) return <span class="check" />;
   const isSelected = selected.value.has(site);
   const toggle = ({ shiftKey }: MouseEvent): void => {
     const indexOf = (wanted: string): number => shown.findIndex(({ name }) => name === wanted);
-    const [here, there] = [indexOf(site), shiftKey ? indexOf(anchor) : -1];
+    const [here, there] = [indexOf(site), shiftKey ? indexOf(anchor.value) : -1];
     const other = there === -1 ? here : there;
-    setSelected(shown.slice(Math.min(here, other), Math.max(here, other) + 1), !isSelected);
-    anchor = site;
+    setSelected(selected, shown.slice(Math.min(here, other), Math.max(here, other) + 1), !isSelected);
+    anchor.value = site;
   };
   return (
     <label class="check">
@@ -44,12 +39,13 @@ export function SiteCheckbox({ site, shown }: { readonly site: string; readonly 
 }
 
 /** Shows the column headings, or the bulk actions if sites are selected. Actions skip sites that a filter hides. */
-export function ListHeader({ shown }: { readonly shown: readonly Site[] }) {
+export function ListHeader({ shown, selected }: Selection) {
   const sites = selected.value.size === 0 ? [] : shown.filter(({ name }) => selected.value.has(name));
   const isAll = sites.length === shown.length;
   const open = (action: BulkAction): void => {
+    // Sites for which the action fails stay selected.
     import('../lazy-screens.ts')
-      .then((file) => (openAction.value = { Dialog: file.BulkActionDialog, action, sites }))
+      .then((file) => file.openBulkAction(action, sites, (name) => setSelected(selected, [{ name }], false)))
       .catch(() => location.reload());
   };
   return (
@@ -61,7 +57,7 @@ export function ListHeader({ shown }: { readonly shown: readonly Site[] }) {
             aria-label="Select all listed sites"
             checked={isAll}
             indeterminate={!isAll && sites.length > 0}
-            onClick={() => setSelected(shown, !isAll)}
+            onClick={() => setSelected(selected, shown, !isAll)}
           />
         </label>
       ) : (
@@ -89,26 +85,5 @@ export function ListHeader({ shown }: { readonly shown: readonly Site[] }) {
         </>
       )}
     </div>
-  );
-}
-
-/** The dialog of the bulk action in progress. Sites for which the action fails stay selected. */
-export function BulkDialog() {
-  useEffect(
-    () => () => {
-      openAction.value = undefined;
-      selected.value = new Set();
-    },
-    [],
-  );
-  if (openAction.value === undefined) return null;
-  const { Dialog, action, sites } = openAction.value;
-  return (
-    <Dialog
-      action={action}
-      sites={sites}
-      onSuccess={(name) => setSelected([{ name }], false)}
-      onClose={() => (openAction.value = undefined)}
-    />
   );
 }

@@ -6,6 +6,8 @@ export interface SiteNode {
   /** A node name, or the subnet or DNS suffix of a network. */
   readonly name: string;
   readonly ports: readonly number[];
+  /** The ports other than 22 on which an agent has found an SSH server. */
+  readonly sshPorts?: readonly number[] | undefined;
   /** Set for a network, whose ports are ranges such as `8000-8100`. */
   readonly networkPorts?: readonly string[];
   /** `postgres` or `mysql` if the agent logs users in to a database. */
@@ -57,8 +59,12 @@ export interface OfflineStatus {
 
 const NAME_ORDER = new Intl.Collator('en', { numeric: true });
 
-/** Groups machines into sites, sorted by name. */
-export function buildSites(list: access.ListMachinesResponse): readonly Site[] {
+/**
+ * Groups machines into sites, sorted by name.
+ *
+ * @param isComplete If false, a machine that the list hides may hold the claims, so no tunnel counts as missing.
+ */
+export function buildSites(list: access.ListMachinesResponse, isComplete = true): readonly Site[] {
   const isServing = list.proxies.map(({ draining }) => !draining);
   const serving = isServing.filter(Boolean).length;
   const sites = [...Map.groupBy(list.machines, ({ leaf }) => leaf)].map(([name, machines]): Site => {
@@ -77,9 +83,9 @@ export function buildSites(list: access.ListMachinesResponse): readonly Site[] {
     const absence = machines[0] && describeAbsence(machines[0]);
     const ownNode = machines.length === 1 ? findOwnNode(nodes, [name, machines[0]?.agent]) : undefined;
     const isOneMachine = ownNode !== undefined || (machines.length === 1 && nodes.length === 0);
-    const held = claimed.size;
-    const needed = Math.max(held, ...online.map(({ tunnelLimit = serving }) => tunnelLimit));
+    const needed = Math.max(claimed.size, ...online.map(({ tunnelLimit = serving }) => tunnelLimit));
     const proxies = online.length === 0 ? serving : Math.min(serving, needed);
+    const held = isComplete || online.length === 0 ? claimed.size : proxies;
     return { name, machines, held, proxies, openConnections, nodes, isOneMachine, ownNode, absence, labels, keywords };
   });
   return sites.sort(byName);
@@ -116,7 +122,10 @@ function absentMsOf({ offline }: access.Machine): number {
 }
 
 /** Explains why a machine is offline. Returns undefined if it is online. */
-export function describeAbsence({ agent, offline }: access.Machine): OfflineStatus | undefined {
+export function describeAbsence({
+  agent,
+  offline,
+}: Pick<access.Machine, 'agent' | 'offline'>): OfflineStatus | undefined {
   if (offline === undefined) return undefined;
   const { absentMs, lastProxy, detail } = offline;
   const time = formatApproximateDuration(Number(absentMs));
@@ -132,9 +141,12 @@ export function describeAbsence({ agent, offline }: access.Machine): OfflineStat
   };
 }
 
-/** Reports whether no root proxy can reach the site. */
-export function isSiteOffline({ held }: Site): boolean {
-  return held === 0;
+export function isSiteOffline({ absence }: Site): boolean {
+  return absence !== undefined;
+}
+
+export function countOfflineMachines({ machines }: Site): number {
+  return machines.filter(({ offline }) => offline !== undefined).length;
 }
 
 function byName(a: { readonly name: string }, b: { readonly name: string }): number {
@@ -148,6 +160,7 @@ export function mergeNodes(
   const merged = new Map<string, readonly number[]>();
   const trusted = new Map<string, readonly string[]>();
   const reported = new Map<string, readonly string[]>();
+  const servers = new Map<string, readonly number[]>();
   const databases = new Map<string, string>();
   const restrictions = new Map<string, string>();
   const accessible = new Set<string>();
@@ -156,6 +169,7 @@ export function mergeNodes(
     for (const {
       name,
       ports,
+      sshPorts,
       databaseProtocol,
       restriction,
       isInaccessible,
@@ -164,6 +178,7 @@ export function mergeNodes(
     } of nodes) {
       if (!isInaccessible) accessible.add(name);
       if (restriction) restrictions.set(name, restriction);
+      if (sshPorts) servers.set(name, sshPorts.ports);
       if (databaseProtocol) databases.set(name, databaseProtocol);
       // Duplicates `listReportedLabels`, because importing it would add the label parser to the initial bundle.
       const pairs = [reportedLabels, extendedLabels].flatMap((each) => each?.pairs ?? []);
@@ -182,6 +197,7 @@ export function mergeNodes(
     return {
       name,
       ports: ports.toSorted((a, b) => a - b),
+      ...(servers.has(name) && { sshPorts: servers.get(name) }),
       databaseProtocol,
       ...(restriction && { restriction }),
       ...(!accessible.has(name) && { isInaccessible: true }),
@@ -250,4 +266,15 @@ const SERVICES: ReadonlyMap<number, string> = new Map([
 /** Returns the name of the well-known service on a port, or an empty string. */
 export function wellKnownService(port: number): string {
   return SERVICES.get(port) ?? '';
+}
+
+export function isSshPort({ sshPorts }: SiteNode, port: number): boolean {
+  return wellKnownService(port) === 'ssh' || sshPorts?.includes(port) === true;
+}
+
+/** Returns the ports on which a browser can open a terminal now. It cannot reach a closed or locked node. */
+export function listSshPorts(node: SiteNode): readonly number[] {
+  return node.absence || node.isInaccessible || node.restriction
+    ? []
+    : node.ports.filter((port) => isSshPort(node, port));
 }

@@ -1,6 +1,6 @@
 import { useEffect, useRef } from 'preact/hooks';
 import type { NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
 import './login.css';
 
 interface ChallengeFormProps {
@@ -34,9 +34,7 @@ export function ChallengeForm({ address, challenge, banner, onAnswer }: Challeng
           <input {...(!isEchoed && { type: 'password' })} autocomplete="off" autocapitalize="none" spellcheck={false} />
         </label>
       ))}
-      <p class="problem" role="alert">
-        {reword(challenge.problem ?? '')}
-      </p>
+      <Problem of={challenge.problem} isInForm />
       <footer>
         <button type="submit" class="main">
           Continue

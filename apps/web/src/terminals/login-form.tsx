@@ -3,7 +3,7 @@ import { NodeText } from './challenge-form.tsx';
 import { rememberLogin } from './logins.ts';
 import type { NodeCredentials } from './tab.ts';
 import { Field } from '../ui/field.tsx';
-import { reword } from '../ui/reword.ts';
+import { Problem } from '../ui/problem.tsx';
 
 interface LoginFormProps {
   /** Address of the SSH server, such as `web.berlin:22`. */
@@ -47,9 +47,7 @@ export function LoginForm({ address, login: proposed, problem, banner, onLogin }
         required
       />
       {isByKey.value ? <KeyFields /> : <PasswordField />}
-      <p class="problem" role="alert">
-        {reword(problem)}
-      </p>
+      <Problem of={problem} isInForm />
       <footer>
         <button type="button" class="quiet" onClick={() => (isByKey.value = !isByKey.value)}>
           {isByKey.value ? 'Use a password' : 'Use a private key'}

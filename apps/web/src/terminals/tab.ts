@@ -1,5 +1,6 @@
 import { signal } from '@preact/signals';
 import { nextBackoffMs } from '@xylem/base';
+import type { Explanation } from '@xylem/base';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
 import type { TerminalClientMessage, TerminalServerMessage, NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
 import type { TerminalView } from './terminal-view.ts';
@@ -16,7 +17,7 @@ export type Phase =
   /** The connection to the root proxy was lost. The shell keeps running while the tab reconnects. */
   | { readonly kind: 'lost' }
   | { readonly kind: 'moved' }
-  | { readonly kind: 'ended'; readonly detail: string };
+  | { readonly kind: 'ended'; readonly detail: string; readonly explanation?: Explanation | undefined };
 
 /** Identifies a detached session on its root proxy. */
 export interface SessionLocation {
@@ -184,8 +185,8 @@ export class Tab {
         this.login = message.login;
         return;
       case 'ended':
-        if (needsSecondFactor(message.code, message.detail)) return this.#verifyAndRetry();
-        return this.#finish({ kind: 'ended', detail: message.detail });
+        if (needsSecondFactor(message.code)) return this.#verifyAndRetry();
+        return this.#finish({ kind: 'ended', detail: message.detail, explanation: message.explanation });
       case 'delay':
         this.delay.value = message;
         return;

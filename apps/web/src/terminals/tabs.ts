@@ -1,34 +1,37 @@
-import { computed, effect, signal } from '@preact/signals';
+import { batch, effect, signal } from '@preact/signals';
 import { requestFromAllProxies } from '../all-proxies.ts';
 import { isLive, proxyNames } from '../live.ts';
-import { navigate, path } from '../route.ts';
+import { navigate, replaceAddress, segments } from '../route.ts';
 import { session } from '../session.ts';
 import { lastLogin } from './logins.ts';
 import type { ShellSummary } from '@xylem/ssh/proxy/terminals/messages';
-import { Tab } from './tab.ts';
+import type { Tab } from './tab.ts';
 
 export const tabs = signal<readonly Tab[]>([]);
 /** The active tab. Undefined shows the node picker. */
 export const activeTab = signal<Tab | undefined>(undefined);
 
-/** The session in the URL (`/terminals/p1/<id>`), so that a reload reattaches to it. */
-const addressed = computed(() => {
-  const [, screen, proxy, id] = path.value.split('/');
-  return screen === 'terminals' && proxy !== undefined && id !== undefined ? { proxy, id } : undefined;
-});
-
 /** Opens a terminal to a target such as `web.berlin:22`. */
-export function openTab(address: string, login = lastLogin(address)): void {
-  const tab = new Tab(address, login);
+export async function openTab(address: string, login = lastLogin(address)): Promise<void> {
+  // Without the code, the Terminals screen cannot load either, and it says why.
+  const code = await import('./tab.ts').catch(() => undefined);
+  if (code === undefined) return navigate('/terminals');
+  const tab = new code.Tab(address, login);
   tabs.value = [...tabs.value, tab];
   select(tab);
   void tab.connect();
 }
 
 export function select(tab: Tab | undefined): void {
-  activeTab.value = tab;
+  batch(() => {
+    activeTab.value = tab;
+    navigate(linkToTab(tab));
+  });
+}
+
+function linkToTab(tab: Tab | undefined): string {
   const place = tab?.place.value;
-  navigate(place === undefined ? '/terminals' : `/terminals/${place.proxy}/${place.id}`);
+  return place === undefined ? '/terminals' : `/terminals/${place.proxy}/${place.id}`;
 }
 
 export function closeTab(tab: Tab): void {
@@ -42,13 +45,16 @@ export function closeTab(tab: Tab): void {
 /** Finds the sessions that the user left open, before a reload or in another browser. */
 async function restoreShells(proxies: string): Promise<void> {
   const responses = await requestFromAllProxies<readonly ShellSummary[]>(proxies, '/api/terminals');
+  const shells = responses.flatMap(({ answer = [] }) => answer);
+  if (shells.length === 0) return;
+  const code = await import('./tab.ts');
   const known = new Set(tabs.value.map((tab) => tab.place.value?.id));
-  const found = responses.flatMap(({ answer = [] }) => answer).filter(({ id }) => !known.has(id));
-  const more = found.map((shell) => new Tab(shell.address, shell.login, shell));
+  const more = shells
+    .filter(({ id }) => !known.has(id))
+    .map((shell) => new code.Tab(shell.address, shell.login, shell));
+  // Select a tab now, so that it is visible when the user opens Terminals. A shell that the address names comes first.
+  if (segments.value[0] !== 'terminals' || segments.value[2] === undefined) activeTab.value ??= more.at(-1);
   tabs.value = [...tabs.value, ...more];
-  const wanted = addressed.value;
-  // Select a tab now, so that it is visible when the user opens Terminals.
-  activeTab.value ??= wanted === undefined ? more.at(-1) : more.find(({ place }) => place.value?.id === wanted.id);
 }
 
 /** Looks for the user's open sessions once per sign-in, as soon as the root proxies are known. */
@@ -57,8 +63,14 @@ effect(() => {
   if (session.value && isLive.value && proxies !== '') void restoreShells(proxies);
 });
 
-/** Keeps the URL in sync with the active tab once its session has an ID. */
+/** The ID of the session that the address and the screen last agreed on. */
+let shownId: string | undefined;
+
+/** Shows the session that a new address names, as after Back or a reload. Otherwise the address follows the tab. */
 effect(() => {
-  const place = activeTab.value?.place.value;
-  if (place !== undefined && path.peek() === '/terminals') navigate(`/terminals/${place.proxy}/${place.id}`);
+  const [screen, , id] = segments.value;
+  if (screen !== 'terminals') return;
+  if (id !== undefined && id !== shownId) activeTab.value = tabs.value.find(({ place }) => place.value?.id === id);
+  shownId = activeTab.value?.place.value?.id;
+  if (activeTab.value !== undefined) replaceAddress(linkToTab(activeTab.value));
 });

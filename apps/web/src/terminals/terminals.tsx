@@ -1,8 +1,9 @@
 import { useSignalEffect, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
+import { formatHost } from '../files/location.ts';
 import { sites } from '../live.ts';
 import { linkToRequest } from '../route.ts';
-import { wellKnownService } from '../sites/sites.ts';
+import { formatCount, listSshPorts } from '../sites/sites.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, LoadingIndicator } from '../ui/screen.tsx';
@@ -15,7 +16,9 @@ import type { Tab } from './tab.ts';
 import { closeTab, activeTab, openTab, select, tabs } from './tabs.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { Search } from '../ui/search.tsx';
+import { localizeTimes } from '../ui/time.ts';
 import '@xterm/xterm/css/xterm.css';
 
 const MAX_CHOICES = 60;
@@ -57,7 +60,7 @@ export function TerminalsScreen() {
 }
 
 function TabHead({ tab, isShown }: { readonly tab: Tab; readonly isShown: boolean }) {
-  const host = tab.address.replace(/:22$/, '');
+  const host = formatHost(tab.address);
   return (
     <li class={`tab ${isShown ? (isText(tab) ? 'shown dark' : 'shown') : ''}`}>
       <button type="button" aria-current={isShown} title={tab.title.value || host} onClick={() => select(tab)}>
@@ -88,19 +91,20 @@ function isText(tab: Tab): boolean {
   return ['open', 'lost', 'ended'].includes(tab.phase.value.kind);
 }
 
-/** Lists the nodes that offer SSH. */
+/** Lists the SSH servers that can be reached now. */
 function Chooser() {
-  const known = sites.value;
-  if (known === undefined) return <LoadingIndicator what="nodes" />;
-  const hosts = known.flatMap((site) =>
-    site.nodes.flatMap(({ name, ports }) =>
-      ports.filter((port) => wellKnownService(port) === 'ssh').map((port) => `${name}.${site.name}:${port}`),
-    ),
-  );
+  const search = useSignal('');
+  if (sites.value === undefined) return <LoadingIndicator what="nodes" />;
+  const hosts = sites.value
+    .filter(({ absence }) => absence === undefined)
+    .flatMap((site) =>
+      site.nodes.flatMap((node) => listSshPorts(node).map((port) => `${node.name}.${site.name}:${port}`)),
+    );
+  const words = search.value.toLowerCase().split(/\s+/);
+  const found = hosts.filter((host) => words.every((word) => host.includes(word)));
   if (hosts.length === 0) {
     return (
-      <Empty title="No node offers SSH">
-        <p>To open a terminal, add a node with port 22 to an agent's configuration.</p>
+      <Empty title="No node that offers SSH is online">
         <a class="button" href="/">
           Go to Sites
         </a>
@@ -110,17 +114,18 @@ function Chooser() {
   return (
     <section class="chooser">
       <h2>Open a terminal on</h2>
-      {hosts.slice(0, MAX_CHOICES).map((host) => (
-        <button key={host} type="button" onClick={() => openTab(host)}>
+      <Search label="Search nodes" text={search} />
+      {found.slice(0, MAX_CHOICES).map((host) => (
+        <button key={host} type="button" onClick={() => void openTab(host)}>
           <Icon name="terminal" />
-          {host.replace(/:22$/, '')}
+          {formatHost(host)}
         </button>
       ))}
-      {hosts.length > MAX_CHOICES && (
-        <p class="more">
-          {hosts.length - MAX_CHOICES} more. Search for them under <a href="/">Sites</a>.
-        </p>
-      )}
+      <p class="more" role="status">
+        {found.length > MAX_CHOICES &&
+          `Showing ${MAX_CHOICES} of ${formatCount(found.length, 'node')}. Search for the others.`}
+        {found.length === 0 && 'No online node matches.'}
+      </p>
     </section>
   );
 }
@@ -167,10 +172,10 @@ function Panel({ tab }: { readonly tab: Tab }) {
   }
 }
 
-function describePhase(phase: Tab['phase']['value']): string {
+function describePhase(phase: Tab['phase']['value']): unknown {
   if (phase.kind === 'lost')
     return 'Connection lost. The shell keeps running unless its root proxy has stopped. Reconnecting…';
-  return phase.kind === 'ended' ? phase.detail : '';
+  return phase.kind === 'ended' ? (phase.explanation ?? localizeTimes(phase.detail)) : '';
 }
 
 function Notice({ children }: { readonly children: preact.ComponentChildren }) {
@@ -181,7 +186,7 @@ function Notice({ children }: { readonly children: preact.ComponentChildren }) {
   );
 }
 
-function Text({ tab, note }: { readonly tab: Tab; readonly note: string }) {
+function Text({ tab, note }: { readonly tab: Tab; readonly note: unknown }) {
   const element = useRef<HTMLDivElement>(null);
   useEffect(() => {
     if (element.current !== null) tab.attach(element.current);
@@ -192,7 +197,7 @@ function Text({ tab, note }: { readonly tab: Tab; readonly note: string }) {
       {tab.phase.value.kind === 'open' && <ExpiryWarning tab={tab} />}
       {note !== '' && (
         <p class="note" role="status">
-          {reword(note)}
+          <Explanation of={note} />
           {tab.phase.value.kind === 'ended' && (
             <button type="button" onClick={() => tab.again()}>
               Open again
@@ -248,7 +253,7 @@ function Status({ tab }: { readonly tab: Tab }) {
           ))}
         </p>
       )}
-      <AccountMenu login={tab.login} logins={place.logins} onChoose={(login) => openTab(tab.address, login)} />
+      <AccountMenu login={tab.login} logins={place.logins} onChoose={(login) => void openTab(tab.address, login)} />
       <button type="button" class="quiet" onClick={share}>
         {label}
       </button>

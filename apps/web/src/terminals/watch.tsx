@@ -4,7 +4,8 @@ import { path } from '../route.ts';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
 import type { FixedScreen } from './fixed-screen.ts';
 import type { TerminalClientMessage, TerminalServerMessage } from '@xylem/ssh/proxy/terminals/messages';
-import { reword } from '../ui/reword.ts';
+import { Explanation } from '../ui/problem.tsx';
+import { localizeTimes } from '../ui/time.ts';
 import { createOutputAcknowledger } from './tab.ts';
 
 /** A read-only view of another user's session, at `/watch/p1/<code>`. */
@@ -21,7 +22,7 @@ export function WatchScreen() {
     const drawn = createOutputAcknowledger(say);
     const handleMessage = async (incoming: TerminalServerMessage): Promise<void> => {
       if (incoming.kind === 'ended') note.value = incoming.detail;
-      if (incoming.kind === 'ended' && needsSecondFactor(incoming.code, incoming.detail))
+      if (incoming.kind === 'ended' && needsSecondFactor(incoming.code))
         askForSecondFactor().then(
           () => location.reload(),
           (error: Error) => (note.value = error.message),
@@ -63,7 +64,7 @@ export function WatchScreen() {
         <div ref={element} class="cells" />
         {note.value !== '' && (
           <p class="note" role="status">
-            {reword(note.value)}
+            <Explanation of={localizeTimes(note.value)} />
           </p>
         )}
       </div>

@@ -32,18 +32,22 @@ export function Choice({ label, value, options, onChoose, optionalPrompt }: Choi
   );
 }
 
-export function Tick({
-  label,
-  value,
-  onTick,
-}: {
+interface TickProps {
   readonly label: string;
   readonly value: boolean;
+  readonly disabled?: boolean;
   readonly onTick: (value: boolean) => void;
-}) {
+}
+
+export function Tick({ label, value, onTick, ...rest }: TickProps) {
   return (
     <label class="tick">
-      <input type="checkbox" checked={value} onChange={({ currentTarget }) => onTick(currentTarget.checked)} />
+      <input
+        type="checkbox"
+        checked={value}
+        {...rest}
+        onChange={({ currentTarget }) => onTick(currentTarget.checked)}
+      />
       {label}
     </label>
   );

@@ -1,10 +1,12 @@
 import { useSignal } from '@preact/signals';
-import { render } from 'preact';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { useAction } from './action.ts';
 import { Copyable } from './copy.tsx';
 import { Dialog } from './dialog.tsx';
-import { reword } from './reword.ts';
+import { openModal } from './modal.ts';
+import { Explanation, Problem } from './problem.tsx';
+import { showDialog } from './show-dialog.tsx';
 
 export interface Confirmation {
   /** A question that names the object, such as `Revoke root proxy p1?`. */
@@ -28,22 +30,12 @@ export interface Confirmation {
 const ARMING_MS = 600;
 
 /** Opens a modal dialog and resolves with true only if the user confirms. */
-export function askToConfirm(confirmation: Confirmation): Promise<boolean> {
-  if (document.querySelector('.confirmation') !== null) return Promise.resolve(false);
-  const host = document.body.appendChild(document.createElement('div'));
-  host.className = 'confirmation';
-  const { promise, resolve } = Promise.withResolvers<boolean>();
-  const cancel = (): void => resolve(false);
-  window.addEventListener('popstate', cancel);
-  render(<ConfirmDialog confirmation={confirmation} onAnswer={resolve} />, host);
-  return promise.finally(() => {
-    window.removeEventListener('popstate', cancel);
-    // Close the dialog before removing it. Removal alone would not return the focus to the button that opened the
-    // dialog.
-    host.querySelector('dialog')?.close();
-    render(null, host);
-    host.remove();
+export async function askToConfirm(confirmation: Confirmation): Promise<boolean> {
+  if (document.querySelector('.confirmation') !== null) return false;
+  const answer = await openModal<boolean>((done) => <ConfirmDialog confirmation={confirmation} onAnswer={done} />, {
+    className: 'confirmation',
   });
+  return answer === true;
 }
 
 interface ConfirmDialogProps {
@@ -69,7 +61,7 @@ export function ConfirmDialog({ confirmation, onAnswer }: ConfirmDialogProps) {
     <Dialog title={title} onClose={() => onAnswer(false)}>
       {warning !== undefined && (
         <p class="severe" role="alert">
-          {reword(warning)}
+          <Explanation of={warning} />
         </p>
       )}
       {details}
@@ -95,20 +87,19 @@ interface ConfirmButtonProps {
   readonly name: string;
   /** Makes the button less prominent than its neighbours. */
   readonly isQuiet?: boolean;
-  /** Runs after confirmation. It must report its own errors. */
+  /** Runs after confirmation. A dialog shows its error, because the button's row may be gone by then. */
   readonly act: () => Promise<unknown>;
 }
 
 /** A button for a destructive action. */
 export function ConfirmButton({ confirmation, name, isQuiet, act }: ConfirmButtonProps) {
-  const isBusy = useSignal(false);
+  const { isBusy, run } = useAction();
   const press = async (): Promise<void> => {
-    if (isBusy.value || !(await askToConfirm(confirmation))) return;
-    isBusy.value = true;
-    await act().catch(() => undefined);
-    isBusy.value = false;
+    if (!isBusy && (await askToConfirm(confirmation))) run(() => act().catch(showError));
   };
-  const label = isBusy.value ? 'Wait…' : confirmation.verb;
+  const showError = (error: unknown): Promise<unknown> =>
+    showDialog(`${confirmation.verb}: ${name}`, () => <Problem of={error} />, { outlivesPage: true });
+  const label = isBusy ? 'Wait…' : confirmation.verb;
   return (
     <button
       type="button"

@@ -8,6 +8,9 @@ interface DialogProps {
   readonly children: ComponentChildren;
 }
 
+/** What a stray click must not discard: input, and text to copy, which may be a secret that is shown only once. */
+const WORK = 'input, textarea, select, .copyable';
+
 /** A modal dialog that is open while mounted. The browser traps and restores the focus. */
 export function Dialog({ title, onClose, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
@@ -15,7 +18,7 @@ export function Dialog({ title, onClose, children }: DialogProps) {
   useLayoutEffect(() => element.current?.showModal(), []);
   const outside = (event: MouseEvent): void => {
     // Ignore the second click of a double click on the button that opened the dialog, which would hit the backdrop.
-    if (event.target === element.current && event.detail <= 1) onClose();
+    if (event.target === element.current && event.detail <= 1 && !element.current?.querySelector(WORK)) onClose();
   };
   return (
     <dialog ref={element} aria-label={title} onClose={onClose} onMouseDown={outside}>

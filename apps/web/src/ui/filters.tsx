@@ -1,47 +1,66 @@
+import { signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/audit/view';
-import { useLayoutEffect } from 'preact/hooks';
-import { path, queryString, replaceQueryString } from '../route.ts';
+import { AUDIT_TIME_FORMS, parseAuditTime, parsePeriodEnd } from '@xylem/audit/view';
+import { useEffect, useLayoutEffect, useMemo } from 'preact/hooks';
+import { queryString, replaceQueryString } from '../route.ts';
 import { Field } from './field.tsx';
 import './page.css';
 
-/** A list's filter values, keyed by URL query parameter. */
-type Filters = Readonly<Record<string, Signal<string>>>;
-type Period = Readonly<Record<'since' | 'until', Signal<string>>>;
+/** The fields of a list's filters, keyed by URL query parameter. */
+export type FilterFields<Name extends string> = Readonly<Record<Name, Signal<string>>>;
 
-/** Returns the filters as a query string, which is empty if none is set. */
-export function formatFilters(filters: Filters): string {
-  const given = Object.entries(filters).flatMap(([name, { value }]) => (value === '' ? [] : [[name, value]]));
-  return given.length === 0 ? '' : `?${new URLSearchParams(given).toString()}`;
-}
+const TYPING_MS = 250;
 
-/** Keeps the filters and the URL in sync while the calling screen is shown, so that a search can be shared as a link. */
-export function useFiltersInUrl(filters: Filters): void {
-  const shown = path.value;
+/**
+ * Keeps a screen's filters in its URL, so that a search can be shared as a link. `typed` is the query string of what the
+ * fields hold, and `applied` follows it when the user pauses.
+ */
+export function useFilters<Name extends string>(names: readonly Name[]) {
+  const shown = useMemo(() => location.pathname, []);
+  const read = (name: Name): string => new URLSearchParams(queryString.value).get(name) ?? '';
+  const format = (get: typeof read): string => {
+    const given = names.filter((name) => get(name) !== '').map((name) => [name, get(name)]);
+    return given.length === 0 ? '' : `?${new URLSearchParams(given).toString()}`;
+  };
+  const fields = useMemo(
+    () => Object.fromEntries(names.map((name) => [name, signal(read(name))])),
+    [],
+  ) as FilterFields<Name>;
+  const [typed, applied] = [format((name) => fields[name].value), format(read)];
   useLayoutEffect(() => {
-    return queryString.subscribe(() => {
-      if (location.pathname !== shown) return;
-      const given = new URLSearchParams(location.search);
-      for (const [name, filter] of Object.entries(filters)) filter.value = given.get(name) ?? '';
-    });
-  }, [shown]);
-  useLayoutEffect(() => replaceQueryString(formatFilters(filters)), [formatFilters(filters)]);
+    for (const name of names) fields[name].value = read(name);
+  }, [applied]);
+  useLayoutEffect(() => {
+    const timer = setTimeout(() => location.pathname === shown && replaceQueryString(typed), TYPING_MS);
+    return () => clearTimeout(timer);
+  }, [typed]);
+  return { fields, typed, applied };
 }
 
-/** Parses the period to Unix milliseconds, with 0 for an empty field. Throws a user-facing Error if it is invalid. */
-export function readPeriod({ since, until }: Period): { readonly sinceMs: number; readonly untilMs: number } {
-  const [sinceMs, untilMs] = [readTime('Since', since.value), readTime('Until', until.value)];
+/** Returns a signal that aborts when the filters change or their screen is left. */
+export function useSuperseded(filters: string): AbortSignal {
+  const controller = useMemo(() => new AbortController(), [filters]);
+  useEffect(() => () => controller.abort(), [controller]);
+  return controller.signal;
+}
+
+/**
+ * Parses the period to Unix milliseconds, with 0 for an empty field. A date in "Until" belongs to the period. Throws a
+ * user-facing Error if the period is invalid.
+ */
+export function readPeriod(filters: URLSearchParams): { readonly sinceMs: number; readonly untilMs: number } {
+  const read = (label: string, parse: typeof parseAuditTime): number => {
+    const text = filters.get(label.toLowerCase()) ?? '';
+    const ms = text.trim() === '' ? 0 : parse(text, Date.now());
+    if (ms === undefined) throw new Error(`Invalid time in “${label}”. Enter ${AUDIT_TIME_FORMS}.`);
+    return ms;
+  };
+  const [sinceMs, untilMs] = [read('Since', parseAuditTime), read('Until', parsePeriodEnd)];
   if (untilMs !== 0 && sinceMs >= untilMs) throw new Error('“Since” must be earlier than “Until”.');
   return { sinceMs, untilMs };
 }
 
-function readTime(label: string, text: string): number {
-  const ms = text.trim() === '' ? 0 : parseAuditTime(text, Date.now());
-  if (ms === undefined) throw new Error(`Invalid time in “${label}”. Enter ${AUDIT_TIME_FORMS}.`);
-  return ms;
-}
-
-export function PeriodFilters({ since, until }: Period) {
+export function PeriodFilters({ since, until }: FilterFields<'since' | 'until'>) {
   return (
     <>
       <TextFilter label="Since" example="7d, 2026-03-01" filter={since} />

@@ -2,7 +2,7 @@
 import { ResourceService, fetchAllPages } from '@xylem/wire/admin';
 import type { ComponentChildren } from 'preact';
 import { call } from '../calls.ts';
-import { RequestFailedError, session } from '../session.ts';
+import { session } from '../session.ts';
 
 const NOTICE_STYLE = {
   margin: '8px 0',
@@ -18,14 +18,15 @@ export async function fetchOwners(
   kind: 'Policy' | 'User' | 'Labels' | 'OpenIdClient',
   name = '',
 ): Promise<ReadonlyMap<string, string>> {
-  try {
-    const pages = await fetchAllPages((page) => call(ResourceService.listResourceOwners, { ...page, kind, name }));
-    return new Map(pages.flatMap(({ resources }) => resources.map((each) => [each.name, each.owner])));
-  } catch (error) {
-    // The separate request for the resources fails too, and reports the error.
-    if (error instanceof RequestFailedError) return new Map();
-    throw error;
-  }
+  const pages = await fetchAllPages((page) => call(ResourceService.listResourceOwners, { ...page, kind, name }));
+  return new Map(pages.flatMap(({ resources }) => resources.map((each) => [each.name, each.owner])));
+}
+
+/** Rejects if files manage a resource, which they may have taken over since its form was opened. */
+export async function assertUnmanaged(kind: 'Policy' | 'User' | 'Labels', name: string): Promise<void> {
+  const owner = (await fetchOwners(kind, name)).get(name);
+  if (owner !== undefined)
+    throw new Error(`This is now managed in files (owner: ${owner}). Edit those files and run xylem apply.`);
 }
 
 /** Whether the user is an auditor but not an administrator, and therefore has read-only access. */

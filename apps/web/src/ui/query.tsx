@@ -1,42 +1,106 @@
-import { signal } from '@preact/signals';
+/** How every screen loads what it shows, and keeps it current. */
+import { batch, signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import { useEffect } from 'preact/hooks';
-import { errorMessage } from '@xylem/base';
-import { reword } from './reword.ts';
-import { LoadingIndicator } from './screen.tsx';
+import { useEffect, useMemo } from 'preact/hooks';
+import { changeCount } from '../changes.ts';
+import { RequestFailedError } from '../session.ts';
+import { LoadingIndicator } from './loading.tsx';
+import { Problem } from './problem.tsx';
 
-/** Caches the last response of a request, so that a reopened tab renders immediately. */
+/** The pause of a query that is too costly to repeat, or whose answer cannot change. It loads once per visit. */
+export const ONCE = Infinity;
+
+const REFRESH_MS = 10_000;
+/** A series of changes, as in a bulk action, causes one refresh. */
+const SETTLE_MS = 100;
+/** A query pauses at least this many times as long as its last request took, which bounds the load of a large list. */
+const PAUSE_FACTOR = 10;
+const [FORBIDDEN, NOT_FOUND] = [403, 404];
+
+/**
+ * The answer to one question, such as the list of users or one folder of one machine. The question never changes: for
+ * another folder, `useQuery` makes another query, so a late answer cannot appear under the wrong name.
+ */
 export class Query<Value> {
   readonly value: Signal<Value | undefined> = signal(undefined);
-  /** The error of the last request or change. Empty if it succeeded. */
-  readonly problem = signal('');
+  /** Why the latest request failed. Undefined if it succeeded. */
+  readonly error = signal<unknown>(undefined);
   readonly #fetch: () => Promise<Value>;
+  readonly #pauseMs: number;
+  #requested = 0;
+  #shown = 0;
+  #watchers = 0;
+  #timer = 0;
+  #stop: (() => void) | undefined;
 
-  constructor(fetchValue: () => Promise<Value>) {
+  constructor(fetchValue: () => Promise<Value>, pauseMs = REFRESH_MS) {
     this.#fetch = fetchValue;
+    this.#pauseMs = pauseMs;
   }
 
-  /** Reloads the value. A failure is recorded in `problem` instead of being thrown. */
+  /** Loads the value, and discards it if a later request has been answered meanwhile. Never rejects. */
   async refresh(): Promise<void> {
-    await this.reportErrors(async () => (this.value.value = await this.#fetch()));
+    clearTimeout(this.#timer);
+    const [request, startedAt] = [++this.#requested, performance.now()];
+    const [outcome] = await Promise.allSettled([this.#fetch()]);
+    if (request < this.#shown) return;
+    this.#shown = request;
+    const error: unknown = outcome.status === 'rejected' ? outcome.reason : undefined;
+    const status = error instanceof RequestFailedError ? error.status : 0;
+    batch(() => {
+      this.error.value = error;
+      if (outcome.status === 'fulfilled') this.value.value = outcome.value;
+      else if (status === FORBIDDEN || status === NOT_FOUND) this.value.value = undefined;
+    });
+    // Repeating a refused request would ask again for a second factor that the user has just declined to give.
+    if (request === this.#requested && status !== FORBIDDEN)
+      this.#refreshAfter(Math.max(this.#pauseMs, PAUSE_FACTOR * (performance.now() - startedAt)));
   }
 
-  /** Applies a change and refreshes the value. If the change fails, records the error and rethrows it. */
-  async change(change: () => Promise<unknown>): Promise<void> {
-    await this.reportErrors(change, true);
-    await this.refresh();
-  }
-
-  async reportErrors(action: () => Promise<unknown>, rethrow = false): Promise<void> {
-    try {
-      await action();
-      this.problem.value = '';
-    } catch (error) {
-      this.problem.value = errorMessage(error);
-      if (rethrow) throw error;
+  /**
+   * Loads the value now, after each change from this page, and periodically while the tab is visible. Returns a function
+   * that stops this.
+   */
+  watch(): () => void {
+    if (this.#watchers++ === 0) {
+      const refreshSoon = (): void => this.#refreshAfter(SETTLE_MS);
+      const unsubscribe = changeCount.subscribe(refreshSoon);
+      document.addEventListener('visibilitychange', refreshSoon);
+      this.#stop = () => {
+        unsubscribe();
+        document.removeEventListener('visibilitychange', refreshSoon);
+        clearTimeout(this.#timer);
+      };
+      void this.refresh();
     }
+    return () => {
+      if (--this.#watchers === 0) this.#stop?.();
+    };
   }
+
+  #refreshAfter(delayMs: number): void {
+    clearTimeout(this.#timer);
+    if (this.#watchers > 0 && this.#pauseMs !== ONCE)
+      this.#timer = window.setTimeout(() => void (document.hidden || this.refresh()), delayMs);
+  }
+}
+
+/** Keeps a query that several screens share current while the calling component is mounted, and returns its value. */
+export function useWatched<Value>(query: Query<Value>): Value | undefined {
+  useEffect(() => query.watch(), [query]);
+  return query.value.value;
+}
+
+/**
+ * Returns a query that belongs to the calling component, and keeps it current.
+ *
+ * @param key Everything that `fetchValue` depends on. A different key starts an empty query.
+ */
+export function useQuery<Value>(key: readonly unknown[], fetchValue: () => Promise<Value>, pauseMs?: number) {
+  const query = useMemo(() => new Query(fetchValue, pauseMs), key);
+  useWatched(query);
+  return query;
 }
 
 interface QueryResultProps<Value> {
@@ -45,35 +109,14 @@ interface QueryResultProps<Value> {
   readonly children: (value: Value) => ComponentChildren;
 }
 
-/** Refreshes the query on mount and renders its result or error. */
+/** Keeps the query current, and renders its result or error. */
 export function QueryResult<Value>({ query, what, children }: QueryResultProps<Value>) {
-  useEffect(() => void query.refresh(), [query]);
-  const { value, problem } = query;
+  const value = useWatched(query);
   return (
     <>
-      {problem.value !== '' && (
-        <p class="remark bad" role="alert">
-          {reword(problem.value)}
-        </p>
-      )}
-      {value.value !== undefined && children(value.value)}
-      {value.value === undefined && problem.value === '' && <LoadingIndicator what={what} />}
+      <Problem of={query.error.value} />
+      {value !== undefined && children(value)}
+      {value === undefined && query.error.value === undefined && <LoadingIndicator what={what} />}
     </>
   );
-}
-
-/** Refreshes a query while the calling component and its browser tab are visible. Requests never overlap. */
-export function useRefreshing(query: Pick<Query<unknown>, 'refresh'>, pauseMs: number): void {
-  useEffect(() => {
-    let isStopped = false;
-    const repeat = async (): Promise<void> => {
-      if (!document.hidden) await query.refresh();
-      if (!isStopped) timer = window.setTimeout(() => void repeat(), pauseMs);
-    };
-    let timer = window.setTimeout(() => void repeat(), pauseMs);
-    return () => {
-      isStopped = true;
-      clearTimeout(timer);
-    };
-  }, [query, pauseMs]);
 }

@@ -4,6 +4,8 @@ import { findMenuItem } from '../menu.ts';
 import { Views } from '../navigation.tsx';
 import { path } from '../route.ts';
 
+export { LoadingIndicator } from './loading.tsx';
+
 interface ScreenProps {
   /** The screen's title. If the title equals the name of the current view, the heading shows the menu item's name. */
   readonly title: string;
@@ -39,15 +41,5 @@ export function Empty({ title, children }: { readonly title: string; readonly ch
       <h2>{title}</h2>
       {children}
     </section>
-  );
-}
-
-export function LoadingIndicator({ what }: { readonly what: string }) {
-  return (
-    <div class="waiting" role="status" aria-label={`Loading ${what}`}>
-      <i />
-      <i />
-      <i />
-    </div>
   );
 }

@@ -1,24 +1,20 @@
-import { render } from 'preact';
 import type { ComponentChildren } from 'preact';
 import { Dialog } from './dialog.tsx';
+import { openModal } from './modal.ts';
 import './show-dialog.css';
 
-/** Resolves with the value that the content passes to `done`, or with undefined if the user closes the dialog. */
+/** Resolves with the value that the content passes to `done`, or with undefined if the dialog is closed. */
 export function showDialog<Value>(
   title: string,
   content: (done: (value: Value) => void) => ComponentChildren,
+  options?: { readonly outlivesPage: boolean },
 ): Promise<Value | undefined> {
-  const host = document.body.appendChild(document.createElement('div'));
-  const { promise, resolve } = Promise.withResolvers<Value | undefined>();
-  render(
-    <Dialog title={title} onClose={() => resolve(undefined)}>
-      <div class="prompt">{content(resolve)}</div>
-    </Dialog>,
-    host,
+  return openModal<Value>(
+    (done) => (
+      <Dialog title={title} onClose={() => done()}>
+        <div class="fields prompt">{content(done)}</div>
+      </Dialog>
+    ),
+    options,
   );
-  return promise.finally(() => {
-    host.querySelector('dialog')?.close();
-    render(null, host);
-    host.remove();
-  });
 }

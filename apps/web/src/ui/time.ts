@@ -10,3 +10,8 @@ export function formatRelativeTime(timeMs: bigint | number, nowMs = Date.now()):
 export function formatDateTime(time: number | string): string {
   return new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
 }
+
+/** Shows the UTC times in a server's message, which is written for logs too, in the browser's time zone. */
+export function localizeTimes(text: string): string {
+  return text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => formatDateTime(time));
+}

@@ -8,14 +8,14 @@ import { machineList, sites } from '../live.ts';
 import { formatCount, formatMachineName, linkToMachine } from '../sites/sites.ts';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult, useRefreshing } from '../ui/query.tsx';
+import { Explanation } from '../ui/problem.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Search } from '../ui/search.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';
 import { describeUpgrades, findServerVersion } from '@xylem/status/upgrades';
 import type { MachineUpgrade, UpgradeProgress } from '@xylem/status/upgrades';
-import { reword } from '../ui/reword.ts';
 import './upgrades.css';
 
 const REFRESH_MS = 3_000;
@@ -38,16 +38,12 @@ async function fetchUpgradeProgress(): Promise<UpgradeProgress> {
   );
 }
 
-const progress = new Query(fetchUpgradeProgress);
-
 /** Shows which versions the machines run, and follows an upgrade that the CLI has started. */
 export function UpgradesTab() {
-  useRefreshing(progress, REFRESH_MS);
+  const progress = useQuery([], fetchUpgradeProgress, REFRESH_MS);
   const search = useSignal('');
   const offline = sites.value?.flatMap(({ machines }) => machines).filter((machine) => machine.offline).length ?? 0;
-  const start = !isAuditor() && (
-    <CommandButton label="Upgrade machines" recipe={UPGRADE_MACHINES} onClose={() => void progress.refresh()} />
-  );
+  const start = !isAuditor() && <CommandButton label="Upgrade machines" recipe={UPGRADE_MACHINES} />;
   const description = offline === 0 ? 'Of all machines.' : `Without ${formatCount(offline, 'offline machine')}.`;
   return (
     <QueryResult query={progress} what="versions">
@@ -102,7 +98,7 @@ function Machines({ machines, text }: { readonly machines: readonly MachineUpgra
             <td>{version}</td>
             <td class="wrap">
               <State mood={severity}>{label || phase.charAt(0).toUpperCase() + phase.slice(1).replace('-', ' ')}</State>
-              <small>{state === 'failed' ? reword(detail) : detail}</small>
+              <small>{state === 'failed' ? <Explanation of={detail} /> : detail}</small>
             </td>
           </tr>
         );

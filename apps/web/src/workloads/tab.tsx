@@ -10,19 +10,14 @@ import * as recipes from '../commands/recipes.ts';
 import { GroupTags, UserLink } from '../people/links.tsx';
 import { isAuditor } from '../ui/managed.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
-import { Query, QueryResult } from '../ui/query.tsx';
+import { QueryResult, useQuery } from '../ui/query.tsx';
 import { Placeholder, Section } from '../ui/section.tsx';
 import { State } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { EXPIRY_WARNING_MS } from '@xylem/status/problems';
 
-const accounts = new Query(fetchServiceAccounts);
-const keys = new Query(fetchApiKeys);
-const rules = new Query(fetchWorkloadRules);
-
-function Change(props: Omit<ComponentProps<typeof CommandButton>, 'onClose'>) {
-  const refresh = (): void => void Promise.all([accounts.refresh(), keys.refresh(), rules.refresh()]);
-  return isAuditor() ? null : <CommandButton {...props} onClose={refresh} />;
+function Change(props: ComponentProps<typeof CommandButton>) {
+  return isAuditor() ? null : <CommandButton {...props} />;
 }
 
 export function WorkloadsTab() {
@@ -33,7 +28,7 @@ export function WorkloadsTab() {
         description="Users for CI jobs and scripts. The policy applies to them as it does to people."
         tools={<Change label="Add a service account" recipe={recipes.ADD_SERVICE_ACCOUNT} />}
       >
-        <QueryResult query={accounts} what="service accounts">
+        <QueryResult query={useQuery([], fetchServiceAccounts)} what="service accounts">
           {(all) => <Accounts all={all} />}
         </QueryResult>
       </Section>
@@ -42,7 +37,7 @@ export function WorkloadsTab() {
         description="Secrets with which a program logs in as a service account."
         tools={<Change label="Create an API key" recipe={recipes.ADD_API_KEY} />}
       >
-        <QueryResult query={keys} what="API keys">
+        <QueryResult query={useQuery([], fetchApiKeys)} what="API keys">
           {(all) => <Keys all={all} />}
         </QueryResult>
       </Section>
@@ -51,7 +46,7 @@ export function WorkloadsTab() {
         description="Admit CI jobs and pods by their OIDC ID tokens, without a stored secret."
         tools={<Change label="Add a workload rule" recipe={recipes.ADD_WORKLOAD_RULE} />}
       >
-        <QueryResult query={rules} what="workload rules">
+        <QueryResult query={useQuery([], fetchWorkloadRules)} what="workload rules">
           {(all) => <Rules all={all} />}
         </QueryResult>
       </Section>
@@ -73,7 +68,7 @@ function Accounts({ all }: { readonly all: readonly workload.ServiceAccount[] })
             <GroupTags groups={groups} />
           </td>
           <td class="extra">
-            <State mood={disabled ? 'bad' : 'good'}>{disabled ? 'Locked out' : 'Active'}</State>
+            <State mood={disabled ? 'bad' : 'good'}>{disabled ? 'Disabled' : 'Active'}</State>
           </td>
           <td class="row-actions">
             <Change label="Remove" name={name} recipe={recipes.removeServiceAccount(name)} />

@@ -1,71 +1,50 @@
 import { useSignal } from '@preact/signals';
 import { describeCheckedLogins } from '@xylem/audit/access-report';
-import { errorMessage, normalizeUserName, parseTarget } from '@xylem/base';
+import { normalizeUserName, parseTarget } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { useEffect } from 'preact/hooks';
 import { call } from '../../calls.ts';
 import { sites } from '../../live.ts';
 import { assertNoGroup } from '../../people/group-names.ts';
 import { Field } from '../../ui/field.tsx';
-import { reword } from '../../ui/reword.ts';
+import { Explanation, Problem } from '../../ui/problem.tsx';
+import { useQuery } from '../../ui/query.tsx';
 import { State } from '../../ui/state.tsx';
-import { fetchUsers } from '../lists.ts';
-import { users } from '../users.tsx';
+import type { LoadedPolicy } from './state.ts';
 
 const SSH_PORT = 22;
 
-/** Evaluates the active policy for one connection and explains the decision. */
-export function AccessCheck() {
-  const user = useSignal('');
-  const target = useSignal('');
-  const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);
-  useEffect(() => void users.refresh(), []);
+/** Evaluates the active policy for one connection and explains the decision. The verdict follows the policy. */
+export function AccessCheck({ policy: { active, context } }: { readonly policy: LoadedPolicy }) {
+  const form = useSignal({ user: '', target: '', isAsked: false });
+  const { user, target, isAsked } = form.value;
+  const verdict = useQuery([form.value, active.version], async () =>
+    isAsked ? check(user.trim(), target.trim(), context.users) : undefined,
+  );
   const nodes =
     sites.value?.flatMap((site) =>
       site.nodes.flatMap(({ name, networkPorts }) => (networkPorts ? [] : `${name}.${site.name}`)),
     ) ?? [];
-  const check = async (): Promise<void> => {
-    assertNoGroup(user.value.trim(), await fetchUsers());
-    const [, login, address = ''] = /^(?:(.+)@)?(.*)$/.exec(target.value.trim()) ?? [];
-    const parsed = parseTarget(/^https?:\/\/([^/:]+)/i.exec(address)?.[1] ?? address, 'optional');
-    if (!parsed.ok) {
-      verdict.value = parsed.problem;
-      return;
-    }
-    const { node, leaf, port } = parsed.target;
-    const name = normalizeUserName(user.value) ?? user.value;
-    const request = {
-      user: name,
-      node,
-      leaf,
-      port: port === 0 ? SSH_PORT : port,
-      isDefaultPort: port === 0,
-      groups: [],
-      login,
-    };
-    verdict.value = await call(AdminService.checkPolicy, request).catch(errorMessage);
-  };
   return (
     <form
       class="card fields access-check"
       onSubmit={(event) => {
         event.preventDefault();
-        check().catch((error: unknown) => (verdict.value = errorMessage(error)));
+        form.value = { user, target, isAsked: true };
       }}
     >
       <h2>Test the active policy</h2>
       <Field
         label="User"
-        value={user.value}
-        onType={(typed) => (user.value = typed)}
-        suggestions={users.value.value?.map(({ name }) => name) ?? []}
+        value={user}
+        onType={(typed) => (form.value = { user: typed, target, isAsked: false })}
+        suggestions={context.users.map(({ name }) => name)}
         required
       />
       <Field
         label="Node or app"
-        value={target.value}
-        onType={(typed) => (target.value = typed)}
+        value={target}
+        onType={(typed) => (form.value = { user, target: typed, isAsked: false })}
         suggestions={nodes}
         placeholder="e.g. web.berlin:22"
         required
@@ -74,21 +53,32 @@ export function AccessCheck() {
         <button type="submit">Check access</button>
       </footer>
       <div role="status">
-        <Verdict verdict={verdict.value} />
+        <Problem of={verdict.error.value} />
+        {verdict.error.value === undefined && verdict.value.value && <Verdict verdict={verdict.value.value} />}
       </div>
     </form>
   );
 }
 
-function Verdict({ verdict }: { readonly verdict: admin.CheckPolicyResponse | string | undefined }) {
-  if (verdict === undefined) return null;
-  if (typeof verdict === 'string') return <p class="bad">{reword(verdict)}</p>;
+async function check(name: string, target: string, users: readonly admin.User[]): Promise<admin.CheckPolicyResponse> {
+  assertNoGroup(name, users);
+  const [, login, address = ''] = /^(?:(.+)@)?(.*)$/.exec(target) ?? [];
+  const parsed = parseTarget(/^https?:\/\/([^/:]+)/i.exec(address)?.[1] ?? address, 'optional');
+  if (!parsed.ok) throw new Error(parsed.problem);
+  const { node, leaf, port } = parsed.target;
+  const request = { node, leaf, port: port || SSH_PORT, isDefaultPort: port === 0, groups: [], login };
+  return call(AdminService.checkPolicy, { ...request, user: normalizeUserName(name) ?? name });
+}
+
+function Verdict({ verdict }: { readonly verdict: admin.CheckPolicyResponse }) {
   const { allowed, reason, logins, unknownTarget } = verdict;
   return (
     <>
       <State mood={allowed ? 'good' : 'bad'}>{allowed ? 'Allowed' : 'Denied'}</State>
       {unknownTarget !== undefined && <p class="bad">{`${allowed ? 'However' : 'Also'}, ${unknownTarget}.`}</p>}
-      <p class="dim">{reword(reason)}</p>
+      <p class="dim">
+        <Explanation of={reason} />
+      </p>
       {logins.length > 0 && <p class="dim">SSH logins: {describeCheckedLogins(verdict)}</p>}
     </>
   );

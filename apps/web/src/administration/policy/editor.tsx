@@ -1,48 +1,39 @@
 import { useSignal } from '@preact/signals';
-import type { Signal } from '@preact/signals';
 import type { PolicyReview, PolicyReviewContext } from '@xylem/policy/review';
-import { useEffect, useRef } from 'preact/hooks';
-import { reword } from '../../ui/reword.ts';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { Problem } from '../../ui/problem.tsx';
+import { ONCE, useQuery } from '../../ui/query.tsx';
+import { toPlainText } from '../../ui/remedies.ts';
 import { State } from '../../ui/state.tsx';
 import type { CodeEditor, EditorDiagnostic } from './code-editor.ts';
-import { policyQuery, reviewDraft } from './state.ts';
-
-export interface ReviewedText {
-  readonly text: string;
-  readonly review: PolicyReview;
-}
+import { reviewDraft } from './state.ts';
 
 interface PolicyEditorProps {
   readonly text: string;
   readonly context: PolicyReviewContext;
   /** If undefined when the editor is mounted, the editor is read-only. */
   readonly onChange: ((text: string) => void) | undefined;
-  readonly reviewed: Signal<ReviewedText | undefined>;
 }
 
 const VALIDATION_DELAY_MS = 500;
 
 /** The policy text with its errors and warnings, which are updated as the user types. */
-export function PolicyEditor({ text, context, onChange, reviewed }: PolicyEditorProps) {
+export function PolicyEditor({ text, context, onChange }: PolicyEditorProps) {
   const host = useRef<HTMLDivElement>(null);
   const editor = useSignal<CodeEditor | undefined>(undefined);
+  const reviewed = useSignal<{ text: string; review: PolicyReview } | undefined>(undefined);
+  const chunk = useQuery([], () => import('./code-editor.ts'), ONCE);
   const latest = useRef({ text, onChange });
   latest.current = { text, onChange };
   useEffect(() => {
-    const open = async (): Promise<void> => {
-      const loaded = await import('./code-editor.ts');
-      if (host.current === null) return;
-      editor.value = new loaded.CodeEditor(
-        host.current,
-        latest.current.text,
-        onChange && ((typed) => latest.current.onChange?.(typed)),
-      );
-    };
-    open().catch(() => (policyQuery.problem.value = 'The editor could not be loaded. Reload the page.'));
+    if (chunk.value.value === undefined || host.current === null) return undefined;
+    const report = onChange && ((typed: string) => typed === latest.current.text || latest.current.onChange?.(typed));
+    editor.value = new chunk.value.value.CodeEditor(host.current, latest.current.text, report);
     return () => editor.value?.destroy();
-  }, []);
+  }, [chunk.value.value]);
+  // A key press between a render and a later effect would count an edit of the old text as one of the new version.
+  useLayoutEffect(() => editor.value?.setText(text), [text]);
   useEffect(() => {
-    editor.value?.setText(latest.current.text);
     const validate = async (): Promise<void> => {
       const review = await reviewDraft(text, context);
       if (latest.current.text !== text) return;
@@ -59,6 +50,7 @@ export function PolicyEditor({ text, context, onChange, reviewed }: PolicyEditor
   }, [reviewed.value, editor.value]);
   return (
     <div class="card policy-editor">
+      {chunk.error.value !== undefined && <Problem of="The editor could not be loaded. Reload the page." />}
       <div ref={host} class="code-editor" />
       <div class="diagnostics" role="status" aria-label="Errors and warnings">
         {diagnostics.length === 0 && (
@@ -70,7 +62,7 @@ export function PolicyEditor({ text, context, onChange, reviewed }: PolicyEditor
               {diagnostic.severity === 'error' ? 'Error' : 'Warning'}
               {diagnostic.line > 0 && `, line ${diagnostic.line}`}
             </State>{' '}
-            {reword(diagnostic.message)}
+            {diagnostic.message}
           </button>
         ))}
       </div>
@@ -82,5 +74,7 @@ function listDiagnostics(review: PolicyReview | undefined): readonly EditorDiagn
   return [
     ...(review?.errors ?? []).map((error) => ({ ...error, severity: 'error' as const })),
     ...(review?.warnings ?? []).map((warning) => ({ ...warning, severity: 'warning' as const })),
-  ].sort((a, b) => a.line - b.line);
+  ]
+    .map((each) => ({ ...each, message: toPlainText(each.explanation ?? each.message) }))
+    .sort((a, b) => a.line - b.line);
 }

@@ -3,6 +3,7 @@ import { lineDiff } from '@xylem/base/line-diff';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import type { admin, resources } from '@xylem/wire/admin';
 import type { Confirmation } from '../../ui/confirm.tsx';
+import { localizeTimes } from '../../ui/time.ts';
 import { policyChangeConfirmation } from '../confirmations.ts';
 
 const MAX_DIFF_LINES = 2_000;
@@ -55,7 +56,7 @@ export function AccessChanges({ access }: { readonly access: AccessDiff }) {
               <b>{change.subject}</b> <small>{formatAffectedUsers(change)}</small>
             </span>
             <span>
-              {change.access} <small>{change.conditions}</small>
+              {change.access} <small>{localizeTimes(change.conditions)}</small>
             </span>
           </li>
         ))}
