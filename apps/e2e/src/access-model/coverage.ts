@@ -132,7 +132,7 @@ export const ADMIN_METHODS: Readonly<
   checkUserChange: READS,
   getPolicy: READS,
   setPolicy: ['setPolicy', 'expireRule'],
-  editPolicy: ['editPolicy'],
+  editPolicy: ['editPolicy', 'setApp'],
   listPolicies: READS,
   checkPolicy: READS,
   listApps: READS,

@@ -66,6 +66,7 @@ describe('accounts', () => {
     await admin.getByLabel('Groups').fill('team, tema');
     await admin.getByLabel('SSH logins').fill('deploy');
     await press(admin, 'Create link');
+    await admin.locator('.confirmation .danger[aria-disabled=false]').click();
     const link = await admin.getByText(/\/invite#/).innerText();
     await admin.getByRole('dialog').getByText('no policy rule names group tema').waitFor();
     await assertAccessible(admin, 'link');
@@ -110,7 +111,10 @@ describe('accounts', () => {
     await carol.getByLabel('Public key').fill(readFileSync(`${key}.pub`, 'utf8'));
     // Simulate the response that the registry sends once the login is 15 minutes old.
     const stale = { status: 403, json: { code: 'password-required', error: 'password required' } };
-    await carol.route('**/api/account', (route) => route.fulfill(stale), { times: 1 });
+    await carol.route('**/api/account', (route) => {
+      const { change, currentPassword } = route.request().postDataJSON();
+      return change !== undefined && currentPassword === undefined ? route.fulfill(stale) : route.continue();
+    });
     await press(carol, 'Add');
     await carol.getByLabel('Current password').fill('second password');
     await press(carol, 'Confirm');
@@ -120,9 +124,13 @@ describe('accounts', () => {
 
     await press(carol, 'Change password');
     await carol.getByLabel('Current password').fill('second password');
-    // Delay the new sign-in until a background request has been rejected because the old login is revoked.
+    // Delay the answer until a background request has been rejected because the old login is revoked.
     const rejected = carol.waitForResponse((response) => response.status() === 401);
-    await carol.route('**/api/sign-in', (route) => rejected.then(() => route.continue()), { times: 1 });
+    await carol.route('**/api/account', async (route) => {
+      if (!route.request().postData()?.includes('set-password')) return route.continue();
+      const [response] = await Promise.all([route.fetch(), rejected]);
+      return route.fulfill({ response });
+    });
     await typeNewPassword('third password');
     await carol.getByText('Your password has been changed').waitFor();
     assert.equal((await asCarol('', 'whoami')).status, 77);

@@ -220,6 +220,7 @@ describe('second factors', () => {
       isUserVerified: true,
     } as const;
     await devices.send('WebAuthn.addVirtualAuthenticator', { options });
+    await press('Create new codes: recovery codes');
     await press('Create new codes');
     const [code = ''] = (await page.getByText(/^[a-z2-7]{4}-[a-z2-7]{4}-/).innerText()).split(/\s+/);
     await press('I have saved them');

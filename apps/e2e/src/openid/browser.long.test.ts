@@ -75,7 +75,7 @@ test('with a client from the Apps page, one password opens Gitea and oauth2-prox
   await redirects.fill('/user/*');
   await press(admin, 'Turn on');
   await admin.getByText(/without a wildcard/).waitFor();
-  await redirects.fill(GITEA_CALLBACK);
+  await redirects.fill(`${GITEA_CALLBACK}, ${GITEA_CALLBACK}`);
   await press(admin, 'Turn on');
   await admin.getByText('Client secret').waitFor();
   await assertAccessible(admin, 'the OpenID dialog');
@@ -142,6 +142,7 @@ test('the Apps page reports a failed change of a client, and turns the client of
   await press(admin, 'Replace secret: git.localhost');
   await press(admin, 'Replace secret');
   await admin.getByRole('dialog').getByText('the outcome is unknown').waitFor();
+  await admin.keyboard.press('Escape');
   await press(admin, 'Turn off: git.localhost');
   await press(admin, 'Turn off');
   await admin.getByRole('button', { name: 'Set up OpenID: git.localhost' }).waitFor();
@@ -221,7 +222,7 @@ test('under an mfa rule, the authorization page asks for the second factor, once
   const page = await open(authorizationUrl('notes'));
   await signIn(page, 'erin');
   await press(page, 'Close');
-  await assertRefused(page, 'notes.localhost', /second factor is required/);
+  await assertRefused(page, 'notes.localhost', /authenticator app was not set up/);
   await page.reload();
   const secret = await page.getByText(/^[A-Z2-7]{32}$/).innerText();
   await page.getByLabel('Code from your authenticator app').fill(computeTotp(secret));

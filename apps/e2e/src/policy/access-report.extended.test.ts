@@ -25,7 +25,7 @@ test('an auditor finds out in the web UI who can reach production', async (t) =>
     await ask('Labels', 'env=prod');
     await page.waitForURL(/label=env%3Dprod/);
     assert.match(await read('Standing access'), /deployments.*ci service account.*echo\.berlin.*No expiry/s);
-    const grant = `tester.*Expiry: 20.*${request}, approved by alice.*restore <b>orders</b>`;
+    const grant = `tester.*Expiry: [A-Z].*${request}, approved by alice.*restore <b>orders</b>`;
     assert.match(await read('Temporary access'), new RegExp(grant, 's'));
     assert.match(await read('Requestable access'), /For up to 4h, if group:leads approves/);
     await assertAccessible(page, 'the access report');
@@ -44,7 +44,7 @@ test('an auditor finds out in the web UI who can reach production', async (t) =>
   await t.test("a machine's page says when a user's access ends", async () => {
     await page.goto(`${origin}/machines/berlin/a1`);
     const users = await read('Users who can reach this machine');
-    assert.match(users, new RegExp(String.raw`tester\s+20\S+Z request ${request}`));
+    assert.match(users, new RegExp(String.raw`tester\s+.*\d:\d\d.* request ${request}`));
     assert.deepEqual(problems, []);
   });
 

@@ -94,10 +94,10 @@ describe('configuration as code', () => {
     await expectNotice('user');
     assert.equal(await page.getByLabel('Groups').isEditable(), false);
     assert.equal(await page.getByRole('button', { name: 'Remove: alice' }).count(), 0);
-    await page.getByLabel('Locked out').check();
+    await page.getByLabel('Disabled').check();
     await page.getByRole('button', { name: 'Save' }).click();
     await page.getByRole('button', { name: 'Change', exact: true }).click();
-    await page.getByRole('row', { name: /alice ops .*locked out/ }).waitFor();
+    await page.getByRole('row', { name: /alice ops .*disabled/ }).waitFor();
     assert.deepEqual(problems, []);
     assert.equal((await sites.run('apply', directory, ...OWNER)).out, 'nothing to change\n');
   });

@@ -186,12 +186,17 @@ async function forge(
   return (signer === 'untrusted' ? await CertificateForger.withUntrustedCa(forger) : forger).sign(options);
 }
 
-/** Waits until at least as many rejections have been logged as there are ports. */
+/** Waits for a line for each port of the root proxy. The registry's audit log only counts a refusal that repeats. */
 async function waitForLoggedRejections(since: number): Promise<void> {
   const all = (): true | undefined => {
     const { recorder } = deployment;
-    const refusals = [EVENT.handshakeFailed, EVENT.audit].flatMap((event) => recorder.events(event, undefined, since));
-    return refusals.length >= PORTS.length || undefined;
+    const atProxy = [EVENT.handshakeFailed, EVENT.requestRejected].flatMap((event) =>
+      recorder.events(event, 'p1', since),
+    );
+    const isAtRegistry =
+      recorder.events(EVENT.handshakeFailed, 'r1', since).length > 0 ||
+      recorder.events(EVENT.audit, 'r1').some(({ fields }) => fields['kind'] === 'request.denied');
+    return (atProxy.length >= PORTS.length - 1 && isAtRegistry) || undefined;
   };
   await deployment.recorder.until('every refusal is logged', all, WAIT_MS);
 }

@@ -167,7 +167,7 @@ test('a closed port is shown as closed under its second name, and stays closed w
   const refused = await runPolicy('set', APP_POLICY + APPS.replace(/.*private.*\n/, ''));
   assert.match(refused.err, /the app photos.localhost no longer receives Xylem-User; give .* "exclusive: true"/);
   assert.notEqual(refused.status, 0);
-  assert.match(await site.xylem(`apps rm ${PRIVATE}`), /photos.localhost is now exclusive/);
+  assert.match(await site.xylem(`apps rm ${PRIVATE}`), /photos.localhost becomes exclusive/);
   assert.equal((await visit(bearer(carol))).HTTP_XYLEM_USER, 'carol');
   await assert.rejects(connect(), /403/);
   for (const line of [`apps rm ${PHOTOS}`, `apps set ${PHOTOS} app.berlin:81`])

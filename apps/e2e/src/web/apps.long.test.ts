@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { openBrowser } from '@xylem/e2e-kit/browser';
+import { openScreen } from '@xylem/e2e-kit/pages';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { freeAddress, guardChild, requirePackages, programPath } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
@@ -33,6 +34,31 @@ const curl = (...args) =>
   programOutput('curl', ['-sSk', '--compressed', '--path-as-is', '--noproxy', '*', '-w', ' %{http_code}', ...args]);
 const share = async (flags) =>
   `-HXylem-Key: ${JSON.parse(await site.xylem(`apps share ${HOST} --json ${flags}`)).key.secret}`;
+const click = (page, name) => page.getByRole('button', { name, exact: true }).click();
+const confirm = (page, name) => page.locator('.confirmation').getByRole('button', { name, disabled: false }).click();
+const review = (page, name) => click(page, 'Review').then(() => confirm(page, name));
+/** Refreshes the page's queries as a return to the tab does, without waiting for their timers. */
+const refresh = (page) => page.evaluate("document.dispatchEvent(new Event('visibilitychange'))");
+
+/** Holds back the answer to the next matching call. Resolves `held` with a function that delivers it. */
+async function delayAnswer(page, method, matches = (_body) => true) {
+  const { promise: held, resolve } = Promise.withResolvers();
+  let isTaken = false;
+  await page.route(`**/${method}`, async (route) => {
+    if (isTaken || !matches(route.request().postDataBuffer() ?? Buffer.of())) return route.fallback();
+    isTaken = true;
+    const response = page.waitForResponse((each) => each.request() === route.request());
+    return resolve(() => route.continue().then(async () => (await response).finished()));
+  });
+  return { held };
+}
+
+async function openAs(user, path) {
+  const page = await browser.newPage();
+  await page.goto(url(path, '127.0.0.1'));
+  await signIn(page, user);
+  return page;
+}
 
 before(async () => {
   await once(app.listen(0, '127.0.0.1'), 'listening');
@@ -88,7 +114,8 @@ test('A257: a key stays within its path, yields no identity, and ends with its u
   const jar = join(site.deployment.directory, 'cookies');
   await curl(key, '-XPOST', `-c${jar}`, url('/.xylem/key'));
   assert.match(await curl(`-b${jar}`, url()), / 403$/);
-  assert.match(await curl(`-b${jar}`, '-HSec-Fetch-Mode: navigate', '-HAccept: text/html', url()), / 302$/);
+  const outside = await curl(`-b${jar}`, '-HSec-Fetch-Mode: navigate', '-HAccept: text/html', url());
+  assert.match(outside, /Sign in with an account.* 403$/s);
   assert.equal(seen.length, requests);
   assert.match(await site.xylem('access report'), /key hook .* photos\.localhost\/hooks/);
   assert.match(await site.xylem(`apps set ${HOST} app.berlin:81`), /revoked its keys: hook/);
@@ -128,6 +155,7 @@ test('A258: only a named origin can post a form, and only in a browser that is a
   await page.getByLabel('Host name').fill('wiki.localhost');
   await page.getByLabel('Node and port').selectOption('app.berlin:80');
   await page.getByLabel('Host name').press('Enter');
+  await confirm(page, 'Add');
   assert.equal(
     await page.getByRole('link', { name: 'wiki.localhost' }).getAttribute('href'),
     url('', 'wiki.localhost'),
@@ -137,32 +165,32 @@ test('A258: only a named origin can post a form, and only in a browser that is a
 test('the Apps page shows users and health, edits one field, and shares an app', async () => {
   await site.xylem('users add dora --no-password --group family');
   await site.xylem('apps add notes.localhost app.berlin:80 --host-header notes.internal');
-  const page = await browser.newPage();
-  const press = (name) => page.getByRole('button', { name, exact: true }).click();
+  const page = await openAs('tester', '/apps');
+  const press = (name) => click(page, name);
   const row = page.getByRole('row', { name: /^notes\.localhost/ });
-  await page.goto(url('/apps', '127.0.0.1'));
-  await signIn(page, 'tester');
   await row.getByText('No known problem').waitFor();
   await press('Test: notes.localhost');
   await row.getByText('Answers', { exact: true }).waitFor();
   await press('Edit: notes.localhost');
   await page.getByLabel('Open to').selectOption('Not listed…');
   await page.getByLabel('Open to').fill('family');
-  await press('Save');
+  await press('Review');
   await page.getByText('Write group:family.').waitFor();
   await press('Close');
   await press('Edit: notes.localhost');
   for (const label of ['Everyone who can sign in', 'Group family'])
     await page.getByLabel('Open to').selectOption({ label });
   await press('Remove: Everyone who can sign in');
-  await press('Save');
+  await press('Review');
+  await page.getByRole('listitem').getByText('group:family').waitFor();
+  await confirm(page, 'Change');
   await row.getByText('dora').waitFor();
   await row.getByText('Its rule lists group:family', { exact: true }).waitFor();
   assert.match(await site.xylem('apps show notes.localhost'), /sign in: dora.*hostHeader: notes\.internal/s);
 
   await press('Share: notes.localhost');
   await page.getByLabel('Name of the key').fill('guest');
-  await press('Create link');
+  await review(page, 'Create link');
   const [link, key] = await Promise.all([0, 1].map((at) => page.locator('.copyable code').nth(at).innerText()));
   const guest = await browser.newPage();
   await guest.goto(link, { waitUntil: 'commit' });
@@ -179,11 +207,104 @@ test('the Apps page shows users and health, edits one field, and shares an app',
   await press('Edit: notes.localhost');
   await page.getByLabel('Node and port').selectOption('Not listed, or uses HTTPS…');
   await page.getByLabel('Address').fill('app.berlin:81');
-  // Save must stay within reach when the dialog is taller than the screen.
+  // The buttons must stay within reach when the dialog is taller than the screen.
   await page.setViewportSize({ width: 390, height: 500 });
-  await press('Save');
+  await review(page, 'Change');
   await row.getByText(/Check that the app is running/).waitFor();
   await site.xylem('apps rm notes.localhost');
+});
+
+test("an open form keeps another administrator's changes to an app, and fails once the app is gone", async () => {
+  const { xylem, deployment } = site;
+  await xylem(`users add ada --password-file ${join(deployment.directory, 'tester.password')}`);
+  await xylem('policy role ada admin');
+  await xylem('apps add two.localhost app.berlin:80 --open-to dora --public');
+  const [mine, theirs] = await Promise.all([openAs('tester', '/published'), openAs('ada', '/apps')]);
+  await mine
+    .getByRole('row', { name: /^two\.localhost/ })
+    .getByText('Anyone', { exact: true })
+    .waitFor();
+  await openScreen(mine, 'Apps');
+  const row = mine.getByRole('row', { name: /two\.localhost/ });
+  await row.getByText('Its rule lists dora').waitFor();
+  const { held } = await delayAnswer(mine, 'GetApp', (body) => body.includes(HOST));
+  await click(mine, `Edit: ${HOST}`);
+  const deliver = await held;
+  await click(mine, 'Close');
+  await click(mine, 'Edit: two.localhost');
+  await mine.getByLabel('Title').fill('Mine');
+  await deliver();
+  await mine.getByLabel('Close the port').waitFor();
+  await mine.getByText('More options').click();
+  await mine.getByLabel('Host header').fill('two.internal');
+
+  await click(theirs, 'Edit: two.localhost');
+  await theirs.getByLabel('Title').fill('Theirs');
+  await theirs.getByLabel('Public, for').uncheck();
+  await click(theirs, 'Remove: User dora');
+  await review(theirs, 'Make private');
+  await confirm(theirs, 'Change');
+  await theirs.getByRole('rowheader', { name: /^Theirs/ }).waitFor();
+
+  await click(mine, 'Review');
+  await mine.getByText('someone else has changed “Title”').waitFor();
+  assert.equal(await mine.getByLabel('Title').inputValue(), 'Theirs');
+  await review(mine, 'Change');
+  await mine.getByRole('dialog').waitFor({ state: 'detached' });
+  const { options, keys, users } = JSON.parse(await xylem('apps show two.localhost --json'));
+  assert.deepEqual(
+    [options.flatMap(({ values }) => values), keys, users],
+    [['Theirs', 'two.internal'], [], ['tester']],
+  );
+
+  await click(mine, 'Edit: two.localhost');
+  await mine.getByLabel('Title').fill('Too late');
+  await click(theirs, 'Remove: two.localhost');
+  await confirm(theirs, 'Remove');
+  await theirs.getByRole('rowheader', { name: /^Theirs/ }).waitFor({ state: 'detached' });
+  await refresh(mine);
+  await mine.locator('tr', { hasText: 'two.localhost' }).waitFor({ state: 'detached' });
+  await click(mine, 'Review');
+  await mine
+    .getByRole('dialog')
+    .getByText(/no app.*two\.localhost/i)
+    .waitFor();
+  await Promise.all([mine.close(), theirs.close()]);
+});
+
+test('the policy page shows the version that was chosen last, and keeps a draft while the policy changes', async () => {
+  const page = await openAs('tester', '/administration/policy');
+  const [editor, versions] = [page.getByRole('textbox', { name: 'Policy' }), page.getByLabel('Version')];
+  const active = await versions.inputValue();
+  const { held } = await delayAnswer(page, 'GetPolicy', (body) => body.at(-1) === 2);
+  await versions.selectOption('2');
+  const deliver = await held;
+  await versions.selectOption('1');
+  await editor.getByText('Who runs this place').waitFor();
+  await deliver();
+  assert.deepEqual([await versions.inputValue(), (await editor.innerText()).includes(HOST)], ['1', false]);
+  await page.reload();
+  await editor.getByText(HOST).first().waitFor();
+  assert.equal(await versions.inputValue(), active);
+
+  const type = (text) => editor.press('Control+End').then(() => page.keyboard.insertText(text));
+  await type('[');
+  await click(page, 'Review changes');
+  await page.getByText('The policy has errors').waitFor();
+  await editor.press('Backspace');
+  await type('# mine');
+  await page.getByText('The policy has errors').waitFor({ state: 'detached' });
+
+  await page.getByLabel('User').fill('dora');
+  await page.getByLabel('Node or app').fill('app.berlin:81');
+  await click(page, 'Check access');
+  await page.getByText('Denied', { exact: true }).waitFor();
+  await site.xylem('policy grant dora --site berlin --node app:81');
+  await refresh(page);
+  await page.getByText('Allowed', { exact: true }).waitFor();
+  await page.getByRole('region', { name: 'Their changes' }).getByText('app:81').waitFor();
+  assert.match(await editor.innerText(), /# mine$/);
+  await page.close();
 });
 
 test('A259: with passthrough, nginx has the certificate and checks the client, through two root proxies', async (t) => {

@@ -166,7 +166,7 @@ describe('the console', () => {
     await setText(POLICY + rules.slice(0, 3).join(''));
     await press('Review changes');
     const warning = await page.getByRole('dialog').getByRole('alert').innerText();
-    assert.match(warning, /9 rules and apps fewer.*truncated\. Check that its end is not missing/);
+    assert.match(warning, /9 rules and apps fewer.*truncated; check that its end is not missing/);
     assert.doesNotMatch(warning, /--|xylem |allowShorter/);
     const replace = page.getByRole('button', { name: 'Replace anyway' });
     const [button, dialog] = [await replace.boundingBox(), await page.getByRole('dialog').boundingBox()];

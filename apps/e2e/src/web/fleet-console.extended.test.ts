@@ -131,6 +131,8 @@ describe('the console of a fleet', () => {
     await press('Add a member');
     await page.getByRole('dialog').getByLabel('User').fill('dana');
     await press('Add');
+    await page.getByText('approving requests under rule production').waitFor();
+    await page.locator('dialog .danger[aria-disabled=false]').click();
     await press('Remove: bob');
     await page.locator('dialog .danger[aria-disabled=false]').click();
     await page.getByRole('rowheader', { name: 'bob' }).waitFor({ state: 'detached' });

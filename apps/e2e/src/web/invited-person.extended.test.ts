@@ -70,8 +70,34 @@ test('an invitation link, a password and one tap lead to the app', async () => {
   await look('3-app', 'hello carol');
   const [{ expires }] = await page.context().cookies(urlOf('photos'));
   assert.equal(Math.round((expires - Date.now() / 1_000) / 86_400), 14);
+  await page.goBack({ waitUntil: 'commit' });
+  await page.getByRole('heading', { name: 'Your apps' }).waitFor();
   await page.goto(`${home()}/account`);
   await look('4-account', 'This browser');
+});
+
+test('a guest keeps her link outside its path, and is told at every reload that it was revoked', async () => {
+  const shared = /https:\S+#\S+/.exec(await site.xylem('apps share photos.localhost --name aunt --path /album'))[0];
+  const guest = await openPhone();
+  await guest.goto(shared, { waitUntil: 'commit' });
+  await guest.getByText('hello').waitFor();
+  await guest.goto(`${urlOf('photos')}settings`);
+  await look('guest-outside', 'opens only /album', guest);
+  assert.equal((await guest.goto(`${urlOf('photos')}album/2`)).status(), 200);
+  await site.xylem('apps unshare photos.localhost aunt');
+  for (const load of [
+    () => guest.reload(),
+    () => guest.reload(),
+    () => guest.goto(shared),
+    () => guest.goto(urlOf('photos')),
+  ]) {
+    await load();
+    await look('guest-revoked', 'has expired or was revoked', guest);
+  }
+  await guest.getByRole('link', { name: 'Sign in with an account' }).tap();
+  await signIn(guest, 'carol');
+  await guest.getByText('hello carol').waitFor();
+  await guest.close();
 });
 
 test('errors are pages in the browser, and text for programs', async () => {
@@ -88,7 +114,6 @@ test('errors are pages in the browser, and text for programs', async () => {
   await stranger.goto(urlOf('private'));
   await stranger.getByRole('heading', { name: 'Sign in to private.localhost' }).waitFor();
   const shared = /https:\S+#\S+/.exec(await site.xylem('apps share private.localhost --name guest'))[0];
-  await site.xylem('apps share private.localhost --name other');
   await site.xylem('apps unshare private.localhost guest');
   await stranger.goto(shared);
   await look('9-revoked-link', 'has expired or was revoked', stranger);

@@ -88,6 +88,7 @@ describe('a new administrator', () => {
     await dialog().getByLabel('Name').fill('carol');
     await dialog().getByLabel('Groups').fill('team');
     await press('Create link');
+    await confirm(/Gains\s+user:carol.*env=prod/s);
     await carol.goto(await admin.getByText(/\/invite#/).innerText());
     await admin.keyboard.press('Escape');
     await carol.getByLabel('New password').fill(PASSWORD);
@@ -199,7 +200,7 @@ describe('a new administrator', () => {
     await carol.getByRole('link', { name: 'tester' }).first().waitFor();
   });
 
-  test('locks her out', async () => {
+  test('disables her', async () => {
     await press('Edit user');
     await dialog().getByRole('checkbox').check();
     await press('Save');
@@ -218,7 +219,10 @@ describe('a new administrator', () => {
     ])
       await line(text).first().waitFor();
     assert.equal(await line(/connected to|signed in/).count(), 0);
-    await line('tester set the policy').first().click();
+    await admin.getByLabel('User', { exact: true }).fill('carol');
+    for (const label of ['Since', 'Until']) await admin.getByLabel(label).fill('today');
+    await line('tester created join token').first().waitFor({ state: 'detached' });
+    await line(/tester set the policy.*user:carol gains administrator rights/).click();
     assert.match(await admin.getByRole('region', { name: /^Changes in version/ }).innerText(), /\+ admins: .*carol/);
     await assertAccessible(admin, 'the changes');
     const { out } = await deployment.xylem([

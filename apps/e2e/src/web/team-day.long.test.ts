@@ -104,6 +104,7 @@ describe("a colleague's day", () => {
     await dialog.getByLabel('Groups').fill('team');
     await dialog.getByLabel('SSH logins').fill(LOGIN);
     await press(admin, 'Create link');
+    await admin.locator('.confirmation .danger[aria-disabled=false]').click();
     link = await admin.getByText(/\/invite#/).innerText();
     await admin.keyboard.press('Escape');
   });

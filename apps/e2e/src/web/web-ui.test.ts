@@ -250,7 +250,7 @@ describe('the web UI', () => {
     await confirm('End');
     await row.waitFor({ state: 'detached' });
     await page.getByRole('link', { name: 'Terminals' }).click();
-    await page.getByText('The connection to the node was lost.').waitFor();
+    await page.getByText('The connection was closed: ended by tester.').waitFor();
   });
 
   test('asks for no key when the SSH server trusts the root cluster', async () => {
@@ -352,7 +352,7 @@ describe('the web UI', () => {
     writeFileSync(join(here, 'inner/0.txt'), 'newer');
     await page.getByRole('link', { name: 'album', exact: true }).waitFor();
     await drop();
-    await page.getByRole('heading', { name: 'Replace 50 files?' }).waitFor();
+    await page.getByRole('heading', { name: 'Replace album?' }).waitFor();
     await assertAccessible(page, 'a question');
     await confirm('Cancel');
     await drop();
@@ -400,7 +400,7 @@ describe('the web UI', () => {
     await page.getByLabel('Since').fill('1h');
     await page.getByText('“Since” must be earlier than “Until”.').waitFor();
     await page.getByLabel('Until').fill('');
-    await page.waitForURL(/recordings\?kind=SSH&since=1h$/);
+    await page.waitForURL(/recordings\?q=THE\+VAULT\+42&kind=SSH&since=1h$/);
     await page.getByRole('link', { name: `SSH to vault.berlin as ${ME}` }).click();
     await waitForTerminalText('opened the vault 42');
     await page.getByRole('button', { name: 'Play' }).waitFor();
@@ -462,6 +462,7 @@ describe('the web UI', () => {
     const refusal = { status: 401, json: { error: 'Sign in again to change this.' } };
     await page.route('**/*AdminService/PutUser', (route) => route.fulfill(refusal), { times: 2 });
     await press('Add');
+    await confirm('Add user');
     await page.getByLabel('Password of tester').fill('a long password');
     await page.keyboard.press('Enter');
     await page.getByText(/^xylem login --root \S+ --user carol --pin sha256:/).waitFor();
@@ -542,14 +543,14 @@ describe('the web UI', () => {
     assert.deepEqual(revocations, []);
   });
 
-  test('locking out and removing a user are confirmed first', async () => {
+  test('disabling and removing a user are confirmed first', async () => {
     await openScreen(page, 'Users');
     await page.getByRole('button', { name: 'Change carol' }).click();
-    await page.getByLabel('Locked out').check();
+    await page.getByLabel('Disabled').check();
     await page.getByRole('button', { name: 'Save' }).click();
-    await page.getByText('carol is locked out').waitFor();
+    await page.getByText('carol is disabled').waitFor();
     await confirm('Change');
-    await page.getByRole('row', { name: /carol .* locked out/ }).waitFor();
+    await page.getByRole('row', { name: /carol .* disabled/ }).waitFor();
     await page.getByRole('button', { name: 'Change carol' }).click();
     await page.getByRole('button', { name: 'Remove: carol' }).click();
     await page.getByText('This cannot be undone.').waitFor();
@@ -655,7 +656,6 @@ describe('the web UI', () => {
     await assertAccessible(other, 'a pending passkey');
     const approved = await deployment.xylem([...command.split(' ').slice(1), '--identity-dir', deployment.userDir]);
     assert.match(approved.out, /^passkey "Chrome on .*" can now sign in as tester/, approved.err);
-    await other.getByRole('button', { name: 'I have approved it' }).click();
     await other.getByRole('button', { name: /^Remove: Chrome on/ }).waitFor();
     await assertAccessible(other, 'the account');
     // This is the browser from the first test.

@@ -166,12 +166,18 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     // Nothing is stored if files manage the policy, or if a rule of another name already has the effect.
     if (version === 0n) await deployment.setPolicy(applyForm(policy, edit) ?? policy);
   },
-  async setApp(deployment, { isPresent }, { policy: { apps: _apps, plainHeaders: _plainHeaders, ...others } }) {
+  async setApp(deployment, { isPresent, isReviewed }, { policy }) {
+    const { apps: _apps, plainHeaders: _plainHeaders, ...others } = policy;
     const { registry, nodes } = deployment;
     const request = admin.PutAppRequest.fromPartial({ host: APP_HOSTS.first, upstream: nodes.locate('web:http').text });
-    const { change } = await (isPresent
-      ? registry.call(AdminService.putApp, request)
-      : registry.call(AdminService.removeApp, request));
+    const change =
+      isPresent && isReviewed === true
+        ? await registry.call(AdminService.editPolicy, admin.EditPolicyRequest.fromPartial({ app: request }))
+        : (
+            await (isPresent
+              ? registry.call(AdminService.putApp, request)
+              : registry.call(AdminService.removeApp, request))
+          ).change;
     // After a run of `xylem apply`, files manage the policy, and their owner must make the change.
     if (change?.managedBy !== '') await deployment.setPolicy(isPresent ? { ...others, apps: true } : others);
   },

@@ -22,6 +22,8 @@ const TIMES = { later: '2099-01-01', passed: '2020-01-01T00:00:00Z' } as const;
 const SIGN_IN_TTLS = { lasting: '30d', shortened: '1m' } as const;
 const MFA_AGES = { long: '30d', short: '1s' } as const;
 
+const REQUEST_TERMS = { approvers: [KEEPER], maxDuration: '24h' };
+
 export interface PolicyContext {
   readonly nodes: Nodes;
   readonly recordings: { readonly recipient: string };
@@ -77,7 +79,7 @@ export function formatEdit(edit: Actions['editPolicy'], { nodes }: PolicyContext
     until: until && TIMES[until],
     mfa: mfa && MFA_AGES[mfa],
   };
-  return { grant };
+  return edit.grant.requestable ? { grantOnRequest: { grant, ...REQUEST_TERMS } } : { grant };
 }
 
 function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {
@@ -93,7 +95,7 @@ function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {
     publish: publish && Object.values(places),
     until: until && TIMES[until],
     mfa: mfa && MFA_AGES[mfa],
-    requestable: requestable && { approvers: [KEEPER], maxDuration: '24h' },
+    requestable: requestable && REQUEST_TERMS,
   };
 }
 

@@ -300,24 +300,18 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
   return { isAllowed, ...(detail !== undefined && { detail }), ...(recording && { recording }) };
 }
 
-/** Records an allowed attempt. Returns the open connections that it may have replaced. */
-export function applyAttempt(state: State, attempt: Attempt): readonly string[] {
+/** Records an allowed attempt. */
+export function applyAttempt(state: State, attempt: Attempt): void {
   const user = attempt.isPrompt ? state.users.get(userNameOf(attempt.as ?? '')) : authenticate(state, attempt);
-  if (typeof user !== 'object') return [];
+  if (typeof user !== 'object') return;
   const connection = describe(state, user, attempt);
   if (connection.channel === 'terminal' && expectRecording(state, user, attempt) === 'a plain recording')
     state.recorded.set(user.name, user.id);
   if (attempt.open !== 'openid') noteSession(state, connection);
   if (attempt.open === 'files') state.logins.get(attempt.as ?? '')?.usedFiles.push(attempt.target);
-  // A login has one file session on each node.
-  const replaced = [...state.connections].flatMap(([name, { path, login, target }]) =>
-    path === 'files' && attempt.open === 'files' && login === attempt.as && target === attempt.target ? [name] : [],
-  );
-  for (const name of replaced) state.connections.delete(name);
   const name = attempt.open === 'terminal-reattach' ? attempt.terminal : attempt.keep;
   if (name !== undefined) state.connections.set(name, connection);
   noteTemporaryAccess(state, connection);
-  return replaced;
 }
 
 function noteTemporaryAccess(state: State, connection: Connection): void {

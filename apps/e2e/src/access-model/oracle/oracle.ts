@@ -20,7 +20,10 @@ export function applyStep(state: State, step: Step): ReadonlyMap<string, Fate> {
   // A root proxy that is killed may lose its last events.
   if ('check' in step ? step.check === 'sessions' : 'do' in step && step.do === 'restartProxy') state.sessions = [];
   if ('check' in step || expectStep(state, step).isAllowed !== true) return new Map();
-  if ('open' in step) return new Map(applyAttempt(state, step).map((name) => [name, 'unknown']));
+  if ('open' in step) {
+    applyAttempt(state, step);
+    return new Map();
+  }
   const before = structuredClone(state);
   applyAction(state, step);
   reviewUnixAccounts(state, step);

@@ -158,8 +158,8 @@ export interface Actions {
     };
   /** With `key`, revokes only that key. */
   unpublish: OfLogin & KeyChange & { readonly place: Place; readonly key?: string };
-  /** Adds or removes the web app with `xylem apps`. */
-  setApp: { readonly isPresent: boolean };
+  /** Adds or removes the web app with `xylem apps`. With `isReviewed`, adds it as the web UI's form does. */
+  setApp: { readonly isPresent: boolean; readonly isReviewed?: boolean };
   /** These change the first app's OpenID client. The app is given each new secret. */
   addClient: { readonly redirects: readonly Redirect[] };
   setClient: { readonly redirects: readonly Redirect[] } | { readonly hasNewSecret: true };

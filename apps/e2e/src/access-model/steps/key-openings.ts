@@ -102,7 +102,7 @@ export const KEY_OPENINGS = {
     policy([EVERYTHING], AS_ADMIN),
     visitApp('hook', 'of-app'),
     { do: 'setApp', isPresent: false },
-    { do: 'setApp', isPresent: true },
+    { do: 'setApp', isPresent: true, isReviewed: true },
     visitApp('hook'),
     open('web-app', ALICE, 'web:http'),
   ],

@@ -423,6 +423,10 @@ const IDENTITY_OPENINGS = {
     { do: 'editPolicy', role: 'admin', subject: 'alice' },
     { do: 'editPolicy', revoke: 'form', subject: 'group:dev' },
     echo(ALICE),
+    { do: 'editPolicy', grant: rule('ask', 'allow', 'alice', { nodes: ['web'], requestable: true }), isRecorded: true },
+    echo(ALICE),
+    { do: 'editPolicy', revoke: 'ask', subject: 'alice' },
+    { do: 'editPolicy', revoke: 'ask-recorded', subject: 'alice' },
   ],
   'applied-files': [
     apply({ do: 'setPolicy', policy: { rules: [EVERYTHING], apps: true } }),

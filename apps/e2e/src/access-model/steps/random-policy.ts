@@ -183,5 +183,5 @@ export function proposeForm(random: Random, { rules }: Policy, name: string): Ac
     ...(random.chance(0.2) && { mfa: 'long' }),
     ...(random.chance(0.2) && { until: random.pick(['later', 'passed']) }),
   };
-  return { grant, isRecorded: random.chance(0.2) };
+  return { grant: random.chance(0.2) ? { ...grant, requestable: true } : grant, isRecorded: random.chance(0.2) };
 }

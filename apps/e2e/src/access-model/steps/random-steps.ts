@@ -88,7 +88,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     },
   ],
   editPolicy: [6, ({ random, state, index }) => proposeForm(random, state.policy, `form-${index}`)],
-  setApp: [1, ({ state }) => ({ isPresent: state.policy.apps === undefined })],
+  setApp: [1, ({ state, index }) => ({ isPresent: state.policy.apps === undefined, isReviewed: index % 2 === 0 })],
   addClient: [10, () => ({ redirects: REDIRECTS })],
   setClient: [1, ({ random }) => (random.chance(0.5) ? { hasNewSecret: true } : { redirects: random.some(REDIRECTS) })],
   removeClient: [0.5, none],
