@@ -8,7 +8,7 @@ if ((major || minor || patch) < 0) {
   const needed = 'xylem: Node ' + wants.join('.') + ' or newer is required (found ' + has.join('.') + ')';
   console.error(needed + '; upgrade Node or use the standalone xylem executable');
   // npm may install on any Node.js. The agent may be the only way to reach this machine, so it tries to run anyway, with
-  // the commands that manage it. npm-install.long.test.ts runs an agent on the Node.js of the latest release.
+  // the commands that manage it. npm-upgrade.extended.test.ts runs it on the Node.js of the latest release.
   if (!/^(?:leaf-agent|supervise-service|create-account|join|site)$/.test(process.argv[2] || '')) process.exit(1);
 }
 require(`${__dirname}/program/start.cjs`);
