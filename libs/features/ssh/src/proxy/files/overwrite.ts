@@ -11,6 +11,7 @@ interface Replacement {
 }
 
 const [OWNER, GROUP, OTHERS] = [0o700, 0o070, 0o007];
+export const PERMISSIONS = OWNER | GROUP | OTHERS;
 const OWNER_READS = 0o400;
 
 /**
@@ -18,25 +19,26 @@ const OWNER_READS = 0o400;
  * while the old inode is written under a hidden name. A repeated upload finds that name, and continues with it.
  *
  * @param handle The destination, open for writing.
+ * @returns False, with the old file unchanged, if only a write that an interruption would leave unfinished is possible.
  */
-export async function overwrite(files: RemoteFiles, handle: Buffer, replacement: Replacement): Promise<void> {
+export async function overwrite(files: RemoteFiles, handle: Buffer, replacement: Replacement): Promise<boolean> {
   const { part, bytes } = replacement;
-  if (await files.copyOnNode(handle, part, bytes)) return;
+  if (await files.copyOnNode(handle, part, bytes)) return true;
   const destination = await files.realpath(replacement.destination);
   const original = posix.join(posix.dirname(destination), `${posix.basename(part)}.old`);
   const isRepeated = (await unlessMissing(files.lstat(original)))?.isFile() === true;
-  if (isRepeated || (await succeeds(files.hardLink(destination, original)))) {
-    const { uid, gid, mode } = await files.stat(original);
-    await succeeds(files.setAttributes(part, { uid, gid }));
-    await succeeds(files.setAttributes(part, { mode: toStandInMode(mode) }));
-    if (await succeeds(files.renameOver(part, destination))) {
-      await copyThroughProxy(files, destination, original, bytes);
-      return files.renameOver(original, destination);
-    }
-    await files.unlink(original);
-  }
-  // The account may write the file, but not replace it in its folder.
-  await copyThroughProxy(files, part, destination, bytes);
+  const isLinked = isRepeated || (await succeeds(files.hardLink(destination, original)));
+  const { uid, gid, mode } = await files.stat(isLinked ? original : destination);
+  const hasOwner = await succeeds(files.setAttributes(part, { uid, gid }));
+  // On a file system without hard links, such as FAT, the new file stays for good.
+  await succeeds(files.setAttributes(part, { mode: isLinked ? toStandInMode(mode) : mode & PERMISSIONS }));
+  const isInPlace = (isLinked || hasOwner) && (await succeeds(files.renameOver(part, destination)));
+  if (!isLinked) return isInPlace;
+  if (isInPlace) {
+    await copyThroughProxy(files, destination, original, bytes);
+    await files.renameOver(original, destination);
+  } else await files.unlink(original);
+  return isInPlace;
 }
 
 /** The group gets no more than others do, because the group's bits of a file with an ACL are only its mask. */

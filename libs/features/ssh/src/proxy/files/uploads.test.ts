@@ -32,6 +32,7 @@ for name in sorted(os.listdir()):
   more = stat.S_ISREG(s.st_mode) and (open(name).read(), [(a, os.getxattr(name, a)) for a in os.listxattr(name)])
   print(name, oct(s.st_mode), s.st_uid, s.st_gid, s.st_nlink, more)`;
 
+const CLOSED_FOLDER = 'chmod 555 .';
 /** Each script prepares the destination `f`. The flag tells whether scp succeeds. */
 const DESTINATIONS: readonly (readonly [name: string, script: string, isWritten: boolean])[] = [
   ['no file', 'true', true],
@@ -42,7 +43,7 @@ const DESTINATIONS: readonly (readonly [name: string, script: string, isWritten:
   ['a link to nothing', 'ln -s real f', true],
   ['a hard link', 'echo old >f; own f; ln f second', true],
   ['an ACL and an attribute', `echo old >f; own f; ${SET_ATTRIBUTES}`, true],
-  ['a folder that is not writable', 'echo old >f; own f; chmod 555 .', true],
+  ['a folder that is not writable', `echo old >f; own f; ${CLOSED_FOLDER}`, true],
   ['no file in such a folder', 'chmod 555 .', false],
   ['a read-only file', 'echo old >f; own f; chmod 444 f', false],
 ];
@@ -96,6 +97,7 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
       );
       const describeFolder = (cwd: string): string => execFileSync('python3', ['-c', DESCRIBE], { cwd }).toString();
       for (const [name, script, isWritten] of DESTINATIONS) {
+        if (flags !== '' && script.endsWith(CLOSED_FOLDER)) continue;
         const [theirs, ours] = [prepare(script), prepare(script)];
         const scp = spawnSync('scp', [...options, inside('source'), `${ACCOUNT}@127.0.0.1:${theirs}/f`]);
         const [{ status }] = await Promise.allSettled([uploads.write(uploadTo(ours), 0, source('new'))]);
@@ -110,7 +112,7 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
 
     test('an interrupted replacement leaves the old file whole, is private, and resumes on a new connection', async () => {
       const content = randomBytes(300_000);
-      for (const script of ['true', 'chmod 555 .']) {
+      for (const script of flags === '' ? ['true', CLOSED_FOLDER] : ['true']) {
         const folder = prepare(`echo old >f; own f; ${script}`);
         const [upload, first] = [uploadTo(folder, content.length), await connect()];
         await first.uploads.write(upload, 0, source(content.subarray(0, 100_000)));
@@ -144,6 +146,20 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
         await (await connect()).uploads.write(upload, 0, source('new'));
         assert.deepEqual([readFileSync(upload.path, 'utf8'), readdirSync(folder)], ['new', ['f']]);
         assert.partialDeepStrictEqual(statSync(upload.path), { ino, mode });
+      });
+
+      test('a file that could only be written in place is refused, and one without hard links keeps its mode', async (t) => {
+        const { files, uploads } = await connect();
+        const closed = prepare(`echo old >f; own f; ${CLOSED_FOLDER}`);
+        await assert.rejects(uploads.write(uploadTo(closed), 0, source('new')), /The file is unchanged/);
+        assert.deepEqual([readFileSync(`${closed}/f`, 'utf8'), readdirSync(closed)], ['old\n', ['f']]);
+
+        const folder = prepare('true');
+        await uploads.write(uploadTo(folder), 0, source('old'));
+        chmodSync(`${folder}/f`, 0o640);
+        t.mock.method(files, 'hardLink', () => Promise.reject(new Error('not supported')));
+        await uploads.write(uploadTo(folder), 0, source('new'));
+        assert.deepEqual([readFileSync(`${folder}/f`, 'utf8'), statSync(`${folder}/f`).mode & 0o777], ['new', 0o640]);
       });
       return;
     }

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import type { UploadState } from './messages.ts';
-import { overwrite } from './overwrite.ts';
+import { overwrite, PERMISSIONS } from './overwrite.ts';
 import { ConnectionLostError, CREATE, EXCLUSIVE, unlessMissing, WRITE } from './remote-files.ts';
 import type { RemoteFiles } from './remote-files.ts';
 
@@ -28,8 +28,9 @@ interface PartialFile {
 }
 
 const PRIVATE = 0o600;
-const PERMISSIONS = 0o777;
 const MAX_REMEMBERED = 256;
+const NOT_REPLACEABLE =
+  'The file is unchanged. This account cannot replace it in its folder, and an interrupted write to this SSH server would damage it. Use another account, scp, or OpenSSH 9.0 or later.';
 
 /** The uploads of one SFTP session. Another session can resume them. Methods reject with an HttpStatusError. */
 export class Uploads {
@@ -164,6 +165,7 @@ export class Uploads {
   async #finish(part: PartialFile, upload: Upload): Promise<void> {
     const files = this.#files;
     let handle: Buffer;
+    let isWritten: boolean;
     try {
       if (!(await this.#checkDestination(upload)) && !part.isReplacement)
         return await files.rename(part.path, upload.path);
@@ -173,7 +175,7 @@ export class Uploads {
       throw error;
     }
     try {
-      await overwrite(files, handle, { destination: upload.path, part: part.path, bytes: upload.bytes });
+      isWritten = await overwrite(files, handle, { destination: upload.path, part: part.path, bytes: upload.bytes });
       await files.closeHandle(handle);
     } catch (error) {
       files.release(handle);
@@ -185,6 +187,7 @@ export class Uploads {
       throw new HttpStatusError(409, `${error.message} ${state}`);
     }
     await this.#remove(part.path);
+    if (!isWritten) throw new HttpStatusError(409, NOT_REPLACEABLE);
   }
 
   /** A disk that fills up during the overwrite would leave neither the old content nor the new. */
