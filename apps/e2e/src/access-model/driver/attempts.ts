@@ -90,14 +90,15 @@ async function atOwnHost(
 }
 
 function visit(place: Place): Opener {
-  return (deployment, { as, keep, isOutsidePrefix, isFromHome, isRespelled }) => {
+  return (deployment, { as, keep, outsidePrefix, isFromHome, isRespelled }) => {
     const name = deployment.places[place];
     const key = deployment.publicationKeys.get(`${place} ${as}`);
     const tls = key === undefined ? {} : { pfx: Buffer.from(key, 'base64'), passphrase: CERTIFICATE_KEY };
     return atOwnHost(deployment, name, (host) =>
       visitHost(deployment, {
         host: isRespelled ? `${name.toUpperCase()}.:1` : host,
-        url: isOutsidePrefix ? `/${PATH_KEY}s` : `/${PATH_KEY}/push`,
+        url: outsidePrefix === 'url' ? `/${PATH_KEY}s` : `/${PATH_KEY}/push`,
+        ...(outsidePrefix === 'destination' && { destination: `https://${host}/${PATH_KEY}s` }),
         ...(as === CERTIFICATE_KEY ? { tls } : as && { authorization: `Xylem-Key: ${key ?? 'unknown'}` }),
         ...(isFromHome ? { localAddress: HOME_ADDRESS } : { forwardedFor: HOME_ADDRESS }),
         isKept: keep !== undefined,

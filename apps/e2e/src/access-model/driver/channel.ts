@@ -120,6 +120,8 @@ export interface HttpVisit {
   /** If present, the client uses TLS with these options. */
   readonly tls?: ConnectionOptions | undefined;
   readonly forwardedFor?: string | undefined;
+  /** The second path of a WebDAV request. */
+  readonly destination?: string;
   readonly url?: string;
   readonly host: string;
   /** A whole header line. */
@@ -130,7 +132,7 @@ export interface HttpVisit {
 /** Sends an HTTP request to a node that greets in the response, and switches to echoing if `isKept`. */
 export function greetOverHttp(
   stream: Duplex,
-  { url = '/', host, authorization, forwardedFor, isKept }: HttpVisit,
+  { url = '/', host, authorization, forwardedFor, destination, isKept }: HttpVisit,
 ): Promise<Observation> {
   const transcript = Transcript.of(stream);
   const headers = [
@@ -138,6 +140,7 @@ export function greetOverHttp(
     `Host: ${host}`,
     ...(authorization === undefined ? [] : [authorization]),
     ...(forwardedFor === undefined ? [] : [`X-Forwarded-For: ${forwardedFor}`]),
+    ...(destination === undefined ? [] : [`Destination: ${destination}`]),
     ...(isKept ? ['Connection: Upgrade', 'Upgrade: echo'] : []),
   ];
   stream.write(`${headers.join('\r\n')}\r\n\r\n`);

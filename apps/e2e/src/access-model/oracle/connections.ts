@@ -79,7 +79,7 @@ function passesPins({ logins }: State, login: string | undefined, path: Path, ta
 
 /** Returns the user whose permissions an attempt uses, or else the verdict on an attempt that has none. */
 function authenticate(state: State, attempt: Attempt): User | Verdict {
-  const { open: path, as = '', target, isOutsidePrefix, isFromHome = false } = attempt;
+  const { open: path, as = '', target, outsidePrefix, isFromHome = false } = attempt;
   switch (PATHS[path].by) {
     case 'login':
       if (state.logins.get(as)?.isOrphaned) return undefined;
@@ -100,7 +100,7 @@ function authenticate(state: State, attempt: Attempt): User | Verdict {
     case 'anyone': {
       const publication = findPublication(state, path, findKeyName(state, attempt));
       const key = publication?.keys && findKeyName(state, attempt);
-      if (publication === undefined || (key === PATH_KEY && isOutsidePrefix)) return false;
+      if (publication === undefined || (key === PATH_KEY && outsidePrefix !== undefined)) return false;
       if (!isFromHome && (publication.isForHome === true || key === HOME_KEY || key === PUBLIC_KEY)) return false;
       return publication.target === target ? state.users.get(publication.user) : undefined;
     }

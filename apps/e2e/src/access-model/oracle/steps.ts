@@ -255,8 +255,8 @@ export type Check<Kind extends keyof Checks = keyof Checks> = {
 export interface Attempt {
   readonly open: Path;
   readonly target: Target;
-  /** Whether a client with a key asks for a path outside that of `PATH_KEY`. */
-  readonly isOutsidePrefix?: true;
+  /** Which part of a request with a key names a path outside that of `PATH_KEY`. */
+  readonly outsidePrefix?: 'url' | 'destination';
   /** Whether a visitor connects from the address that `--source` admits. Others claim it in `X-Forwarded-For`. */
   readonly isFromHome?: true;
   readonly isSecondApp?: true;

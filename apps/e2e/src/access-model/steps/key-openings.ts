@@ -82,7 +82,8 @@ export const KEY_OPENINGS = {
     ...['hook', 'link'].flatMap((key) => [
       share(key),
       visitApp(key, key),
-      open('published-app', key, 'web:http', { isOutsidePrefix: true }),
+      open('published-app', key, 'web:http', { outsidePrefix: 'url' }),
+      open('published-app', key, 'web:http', { outsidePrefix: 'destination' }),
     ]),
     { do: 'publish', ...PASSED, target: 'web:echo' },
     { open: PASSED.place, target: 'web:echo', keep: 'passed' },
@@ -92,7 +93,7 @@ export const KEY_OPENINGS = {
     { do: 'restore' },
     { open: PASSED.place, target: 'web:echo' },
     ...['', 'link'].map((key) => visitApp(key)),
-    open('published-app', 'hook', 'web:http', { isOutsidePrefix: true }),
+    open('published-app', 'hook', 'web:http', { outsidePrefix: 'url' }),
     visitApp('hook', 'of-admin'),
     policy([EVERYTHING]),
     ...(['seal', 'record'] as const).flatMap((effect) => [
@@ -138,7 +139,7 @@ export const KEY_OPENINGS = {
     ...KEYS.flatMap((key) => [add(key), visit(key), stay(key)]),
     visit(''),
     visit('wrong'),
-    open('published-host', 'hook', 'web:http', { isOutsidePrefix: true }),
+    open('published-host', 'hook', 'web:http', { outsidePrefix: 'url' }),
     { do: 'unpublish', ...HOST, key: 'hook' },
     ...MANY_KEYS.map(add),
     { do: 'backUp', isSnapshot: true },

@@ -47,7 +47,7 @@ function agreed<Value>([http2, http1]: readonly Value[]): Value | undefined {
 /** HTTP/2 has no upgrades, so a connection that is kept is a PUT request whose body the node echoes. */
 function greetOverHttp2(
   socket: Socket,
-  { url = '/', host, authorization, forwardedFor, isKept }: HttpVisit,
+  { url = '/', host, authorization, forwardedFor, destination, isKept }: HttpVisit,
 ): Promise<Observation> {
   const session = connect(`http://${host}`, { createConnection: () => socket }).on('error', () => undefined);
   const [name, value] = authorization?.split(': ') ?? [];
@@ -56,6 +56,7 @@ function greetOverHttp2(
     ':authority': host,
     ':path': url,
     ...(forwardedFor && { 'x-forwarded-for': forwardedFor }),
+    ...(destination && { destination }),
     ...(name && { [name]: value }),
   });
   const write = (text: string | Buffer): void => void stream.write(text);
