@@ -118,8 +118,11 @@ const ACTIONS: Readonly<Record<string, (context: FileRequest) => Promise<void>>>
       isDirectory ? new DirectoryDeletion(files).run(path) : files.unlink(path),
     );
   },
-  'GET upload': async ({ uploads, response, query }) =>
-    sendJsonResponse(response, await uploads.progress(uploadOf(query))),
+  'GET upload': async ({ uploads, response, query }) => {
+    const about = uploadOf(query);
+    // Without an ID, as from a page of release 0.8, a partial file may hold the start of another file of this size.
+    sendJsonResponse(response, about.id === '' ? { bytes: 0, isDone: false } : await uploads.progress(about));
+  },
   'POST upload': async ({ uploads, request, response, query, note }) => {
     const { at, ...about } = uploadOf(query);
     try {

@@ -91,6 +91,15 @@ describe('file transfers', () => {
     assert.ok(Buffer.from(await rest.arrayBuffer()).equals(content.subarray(MEBIBYTE)));
   });
 
+  test('an upload without an ID never resumes, because the partial file may be that of another', async () => {
+    const url = urlOf('upload', 'unnamed', { bytes: '6' });
+    const send = async (body: string) => (await fetch(url, { method: 'POST', headers: headers(), body })).json();
+    assert.deepEqual(await send('old'), { bytes: 3, isDone: false });
+    assert.deepEqual(await (await fetch(url, { headers: headers() })).json(), { bytes: 0, isDone: false });
+    assert.deepEqual(await send('newnew'), { bytes: 6, isDone: true });
+    assert.equal(readFileSync(join(folder, 'unnamed'), 'utf8'), 'newnew');
+  });
+
   test('audits a transfer before it starts, and rejects it if a required audit record cannot be written', async (t) => {
     writeFileSync(join(folder, 'seen'), 'seen');
     const line = (): Readonly<Record<string, unknown>> | undefined =>
