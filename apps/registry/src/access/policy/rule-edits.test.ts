@@ -105,6 +105,12 @@ for (const [what, edits, remaining] of [
     assert.equal(rules.map(({ name }) => name).join(' '), remaining);
   });
 
+test('a misspelt grant whose name looks like that of a record rule is not reported as revoked', () => {
+  const text = edit('rules: []', grantEve({ name: 'prod-recorded', record: false }));
+  assert.throws(() => edit(text, revokeEve('prd-recorded')), /has no rule "prd-recorded"/);
+  assert.equal(edit(text, { revoke: { subject: 'bob', rule: 'bob-berlin-recorded' } }), text);
+});
+
 test('a record rule that no grant has added stays', () => {
   const text = edit('rules: [{ name: watch, record: [eve], sites: [berlin], nodes: [web] }]', grantEve({}));
   assert.match(edit(text, revokeEve('eve-berlin')), /record: \[eve\]/);

@@ -79,7 +79,7 @@ export function revokeAccess(
 ): YamlText {
   const rule = rules.find((each) => each.name === name);
   // The record rule has gone with its grant. A failure would stop a script before its next revocation.
-  if (rule === undefined && RECORDED_NAME.test(name)) return text;
+  if (rule === undefined && isRevokedRecordRule(rules, name, subject)) return text;
   if (rule === undefined || findRule(text, name) === -1)
     throw notFoundError('invalid', `the policy has no rule ${JSON.stringify(name)}`, suggest('see-policy'));
   if (!isSimpleRule(rule))
@@ -92,6 +92,16 @@ export function revokeAccess(
   return ended.reduce((edited, each) => removeSubject(edited, each, subject), text);
 }
 
+/** Whether an unknown name stands for a record rule. It could also misspell another of the subject's rules. */
+function isRevokedRecordRule(rules: readonly Rule[], name: string, subject: string): boolean {
+  const lookalikes = rules.filter((rule) => rule.effect !== 'record' && RECORDED_NAME.test(rule.name));
+  return RECORDED_NAME.test(name) && !lookalikes.some((rule) => listsSubject(rule, subject));
+}
+
+function listsSubject({ subjects }: Rule, subject: string): boolean {
+  return subjects.some((each) => formatSubject(each) === normalizeSubject(subject));
+}
+
 /** Returns the record rules that came with a grant. Grants for the same nodes share one, which goes with the last of them. */
 function findOwnRecordRules(rules: readonly Rule[], grant: Rule, subject: string): readonly Rule[] {
   const scopeOf = ({ leaves, targets, labels, untilMs }: Rule) => [
@@ -101,10 +111,7 @@ function findOwnRecordRules(rules: readonly Rule[], grant: Rule, subject: string
     untilMs,
   ];
   const alike = rules.filter(
-    (rule) =>
-      rule !== grant &&
-      isDeepStrictEqual(scopeOf(rule), scopeOf(grant)) &&
-      rule.subjects.some((each) => formatSubject(each) === normalizeSubject(subject)),
+    (rule) => rule !== grant && isDeepStrictEqual(scopeOf(rule), scopeOf(grant)) && listsSubject(rule, subject),
   );
   if (grant.effect !== 'allow' || alike.some(({ effect }) => effect === 'allow')) return [];
   return alike.filter((rule) => rule.effect === 'record' && RECORDED_NAME.test(rule.name) && isSimpleRule(rule));
