@@ -118,6 +118,9 @@ test('no key of an app is named public, and a stored key of that name does not k
   assert.equal(nameAppKey(HOST, entry, ['guest']), 'public');
   assert.equal(nameAppKey(HOST, entry, ['public', 'public-2']), 'public-3');
   assert.equal(nameAppKey(HOST, { name: 'guest' }, ['public']), 'guest');
-  assert.throws(() => nameAppKey(HOST, { name: 'public' }, []), /cannot be named public/);
+  assert.throws(() => nameAppKey(HOST, { name: 'public' }, []), {
+    message: /cannot be named public/,
+    remedy: /--name/,
+  });
   assert.throws(() => nameAppKey(HOST, { name: 'guest' }, ['guest']), /already has the key guest/);
 });

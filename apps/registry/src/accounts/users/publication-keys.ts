@@ -86,7 +86,7 @@ export function nameAppKey(
     throw new RegistryRequestError(
       'invalid',
       `a key cannot be named ${name}, because that name stands for an app that is open to anyone`,
-      'choose another name',
+      'choose another name (--name on the command line)',
     );
   let free = name;
   for (let number = 2; taken.includes(free); number += 1) free = `${name}-${number}`;
