@@ -196,12 +196,13 @@ export class RemoteFiles {
     this.closeHandle(handle).catch(() => undefined);
   }
 
-  /** Returns the free space of a file's disk, or Infinity if the server does not tell. */
-  async measureFreeBytes(path: string): Promise<number> {
-    const disk = await this.#request<Record<'f_frsize' | 'f_blocks' | 'f_bfree', number>>((done) =>
+  /** Returns the free space of a file's disk, or Infinity if the server does not tell. Some of it is reserved for root. */
+  async measureFreeBytes(path: string, isRoot: boolean): Promise<number> {
+    const disk = await this.#request<Record<'f_frsize' | 'f_blocks' | 'f_bfree' | 'f_bavail', number>>((done) =>
       this.#sftp.ext_openssh_statvfs(path, done),
     ).catch(() => undefined);
-    return disk === undefined || Number(disk.f_blocks) === 0 ? Infinity : Number(disk.f_bfree) * Number(disk.f_frsize);
+    if (disk === undefined || Number(disk.f_blocks) === 0) return Infinity;
+    return Number(isRoot ? disk.f_bfree : disk.f_bavail) * Number(disk.f_frsize);
   }
 
   /**

@@ -3,7 +3,16 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync, copyFileSync, mkdtempSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  statfsSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -205,8 +214,14 @@ for (const [server, flags] of Object.entries({ 'copies on the node': '', 'cannot
 
     test('a replacement for which the disk has no room leaves the old file whole', async (t) => {
       const [folder, { files, uploads }] = [prepare('printf o >f; own f'), await connect()];
-      assert.ok(Number.isFinite(await files.measureFreeBytes(folder)));
-      t.mock.method(files, 'measureFreeBytes', () => Promise.resolve(1));
+      const { bavail, bfree, bsize } = statfsSync(folder);
+      // Other programs write to this disk meanwhile.
+      for (const [isRoot, blocks] of [
+        [false, bavail],
+        [true, bfree],
+      ] as const)
+        assert.ok(Math.abs((await files.measureFreeBytes(folder, isRoot)) - blocks * bsize) < 2 ** 28);
+      t.mock.method(files, 'measureFreeBytes', (_path: string, isRoot: boolean) => Promise.resolve(isRoot ? 9 : 1));
       await assert.rejects(uploads.write(uploadTo(folder), 0, source('new')), /no room/);
       assert.deepEqual([readFileSync(`${folder}/f`, 'utf8'), readdirSync(folder)], ['o', ['f']]);
     });

@@ -169,7 +169,7 @@ export class Uploads {
     try {
       if (!(await this.#checkDestination(upload)) && !part.isReplacement)
         return await files.rename(part.path, upload.path);
-      handle = await this.#openWithRoom(upload);
+      handle = await this.#openWithRoom(part, upload);
     } catch (error) {
       await this.#remove(part.path);
       throw error;
@@ -191,10 +191,12 @@ export class Uploads {
   }
 
   /** A disk that fills up during the overwrite would leave neither the old content nor the new. */
-  async #openWithRoom(upload: Upload): Promise<Buffer> {
+  async #openWithRoom(part: PartialFile, upload: Upload): Promise<Buffer> {
+    // The partial file belongs to the account that writes.
+    const { uid } = await this.#files.stat(part.path);
     const [old, free] = await Promise.all([
       unlessMissing(this.#files.stat(upload.path)),
-      this.#files.measureFreeBytes(upload.path),
+      this.#files.measureFreeBytes(upload.path, uid === 0),
     ]);
     if (upload.bytes - (old?.size ?? 0) > free)
       throw new HttpStatusError(409, 'The disk has no room for the file beside its temporary copy. Free some space.');
