@@ -2,7 +2,7 @@
 import { AccountForm } from '../account/form.tsx';
 import { ChangeReview } from '../access-forms/stated-changes.tsx';
 import { linkToRequest, navigate, page } from '../route.ts';
-import { RequestFailedError, session } from '../session.ts';
+import { session } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
 import { openModal } from '../ui/modal.ts';
 import { describeNodes } from './request.ts';
@@ -74,12 +74,7 @@ function ExtensionDialog({ request: { id, target, duration, reason }, onClose }:
 function DecisionDialog({ action, request, onClose }: DialogProps & { readonly action: Action }) {
   const { id, user, target, duration, grants, rule, reason, status, coverage } = request;
   const submit = async (valueOf: (name: string) => string): Promise<void> => {
-    try {
-      await postAccessCommand({ action, id, comment: valueOf('comment') });
-    } catch (error) {
-      if (!(error instanceof RequestFailedError && error.code === 'login-too-old')) throw error;
-      throw new Error('Approving requires a sign-in within the last 15 minutes. Sign in again.', { cause: error });
-    }
+    await postAccessCommand({ action, id, comment: valueOf('comment') });
     onClose();
   };
   const isOwn = user === session.value?.user;
