@@ -148,6 +148,44 @@ test('the Apps page reports a failed change of a client, and turns the client of
   await admin.getByRole('button', { name: 'Set up OpenID: git.localhost' }).waitFor();
 });
 
+test("the dialogs of an app follow another administrator's changes, and check a key's name before the review", async () => {
+  const admin = await open(`${apps.origin()}/apps`);
+  await signIn(admin, 'tester');
+  const [dialog, secret] = [admin.getByRole('dialog'), admin.getByText(/^xylem-openid\./)];
+  await press(admin, 'Set up OpenID: git.localhost');
+  await admin.getByLabel('Redirect addresses').fill('/mine');
+  await apps.addClient('git', '/theirs');
+  await press(admin, 'Turn on');
+  await dialog.getByText('already has an OpenID client. To change it, use “Save”').waitFor();
+  await press(admin, 'Replace secret: git.localhost');
+  await press(admin, 'Replace secret');
+  await secret.waitFor();
+  await press(admin, 'Save');
+  await dialog.getByText(/^Registered: .*\/mine$/).waitFor();
+  assert.equal(await secret.count(), 1);
+
+  await apps.site.xylem('apps openid set git.localhost --new-secret');
+  await admin.evaluate("document.dispatchEvent(new Event('visibilitychange'))");
+  await dialog.getByText('Someone else has replaced the client secret.').waitFor();
+  assert.equal(await secret.count(), 0);
+  await admin.getByLabel('Redirect addresses').fill('/late');
+  await apps.site.xylem('apps openid rm git.localhost');
+  await admin.keyboard.press('Enter');
+  await dialog.getByText('has no OpenID client. To create one, use “Turn on”').waitFor();
+  await press(admin, 'Close');
+
+  await press(admin, 'Share: git.localhost');
+  for (const [name, refusal] of [
+    ['public', 'is reserved'],
+    ['Grand Ma', 'a-z, 0-9 and -'],
+  ]) {
+    await admin.getByLabel('Name of the key').fill(name);
+    await press(admin, 'Review');
+    await dialog.getByText(refusal).waitFor();
+    assert.equal(await admin.locator('.confirmation').count(), 0);
+  }
+});
+
 test('a public app sends a signed-out browser to the sign-in page, which names the app', async () => {
   await apps.addUser('bob', 'family');
   const page = await open(start('public'));
@@ -171,6 +209,7 @@ test('prompt=login asks a signed-in user for the password each time', async () =
   const page = await openAs(start('strict'), 'carol');
   const dialog = page.getByRole('dialog', { name: 'Sign in again' });
   await dialog.getByLabel('Password of carol').fill('a long password');
+  assert.equal(await dialog.getByRole('button', { name: /^Continue with/ }).count(), 0);
   await press(page, 'Sign in');
   assert.deepEqual(await readOauth2Proxy(page), account('carol'));
   await page.goto(start('strict'));
@@ -197,6 +236,8 @@ test('single sign-on returns to the authorization request, and asks again if the
 
   // From here on the provider has a session, and would answer without a question.
   await page.goto(`${authorizationUrl('public')}&prompt=login`);
+  await page.locator('dialog button:focus', { hasText: /^Continue with/ }).waitFor();
+  assert.equal(await page.locator('[type=password]').count(), 0);
   const [popup] = await Promise.all([page.waitForEvent('popup'), leave()]);
   await Promise.all([page.waitForRequest(/\/oauth2\/callback\?code=/), enterPassword(popup)]);
 

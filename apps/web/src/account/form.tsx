@@ -37,10 +37,8 @@ export function AccountForm({ verb, onSubmit, children }: AccountFormProps) {
   );
 }
 
-export function CurrentPasswordField() {
-  return (
-    <Field label="Current password" name="current" type="password" autocomplete="current-password" required autofocus />
-  );
+export function CurrentPasswordField({ label = 'Current password' }) {
+  return <Field label={label} name="current" type="password" autocomplete="current-password" required autofocus />;
 }
 
 /** Inputs for a new password. A hidden user name field lets password managers save the password to the right entry. */

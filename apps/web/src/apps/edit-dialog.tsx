@@ -12,13 +12,11 @@ import { Tick } from '../ui/choice.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
-import { OPTION_FIELDS, rebase, toForm, toPublicChange, toRequest } from './edits.ts';
+import { OPTION_FIELDS, PUBLIC_ENTRY, rebase, toForm, toPublicChange, toRequest } from './edits.ts';
 import type { AppForm } from './edits.ts';
 import { SubjectsPicker, UpstreamPicker } from './pickers.tsx';
 
 const MAX_NAMED = 10;
-/** The name that `xylem apps set --public` gives the entry too. */
-const PUBLIC_ENTRY = 'public';
 const LABELS: Readonly<Record<string, string>> = {
   upstream: 'Node and port',
   title: 'Title',

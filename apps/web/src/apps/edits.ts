@@ -14,6 +14,9 @@ interface OptionField {
   readonly isList?: true;
 }
 
+/** The name that `xylem apps set --public` gives the entry too. No key may have it. */
+export const PUBLIC_ENTRY = 'public';
+
 export const OPTION_FIELDS: readonly OptionField[] = [
   { name: 'signInTtl', label: 'How long a sign-in lasts', example: '14d' },
   { name: 'hostHeader', label: 'Host header to send', example: 'localhost:8384' },

@@ -8,7 +8,7 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { ManagedNotice, fetchOwners } from '../ui/managed.tsx';
-import { Explanation } from '../ui/problem.tsx';
+import { Explanation, Problem } from '../ui/problem.tsx';
 import { ONCE, QueryResult, useQuery } from '../ui/query.tsx';
 import { State } from '../ui/state.tsx';
 import { splitAddresses } from './edits.ts';
@@ -43,10 +43,13 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
   const registered = client?.redirectUris.join(' ') ?? '';
   /** What the user has typed, and the addresses that were registered when the edit began. */
   const [typed, base] = [useSignal<string | undefined>(undefined), useSignal<string | undefined>(undefined)];
-  const secret = useSignal('');
+  /** `fingerprints` includes that of the previous secret, which the dialog has until it refreshes. */
+  const secret = useSignal({ text: '', fingerprints: [client?.secretFingerprint] });
+  const isCurrent = secret.value.fingerprints.includes(client?.secretFingerprint);
   const put = async (request: Omit<admin.PutOpenIdClientRequest, 'host'>): Promise<void> => {
+    const { secret: text, client: saved } = await call(AdminService.putOpenIdClient, { host, ...request });
     // A secret that may not have been copied yet stays on the screen.
-    secret.value = (await call(AdminService.putOpenIdClient, { host, ...request })).secret || secret.value;
+    if (text !== '') secret.value = { text, fingerprints: [client?.secretFingerprint, saved?.secretFingerprint] };
     await onSaved();
   };
   const submit = async (): Promise<void> => {
@@ -63,8 +66,9 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
       {client === undefined ? (
         <p class="dim">Whoever may open the app is then also signed in to the app itself, without a second password.</p>
       ) : (
-        <ClientSettings client={client} secret={secret.value} />
+        <ClientSettings client={client} secret={isCurrent ? secret.value.text : ''} />
       )}
+      {client && secret.value.text && !isCurrent && <Problem of="Someone else has replaced the client secret." />}
       <AccountForm verb={client === undefined ? 'Turn on' : 'Save'} onSubmit={submit}>
         <Field
           label="Redirect addresses, separated by spaces"
@@ -118,10 +122,10 @@ function ClientSettings({ client, secret }: { readonly client: admin.OpenIdClien
           <Copyable label="the client secret" text={secret} />
         </div>
       )}
-      {client.warnings.map((warning) => (
+      {client.warnings.map((warning, index) => (
         <p key={warning}>
           <State mood="partly">
-            <Explanation of={warning} />
+            <Explanation of={client.explainedWarnings?.explanations[index] ?? warning} />
           </State>
         </p>
       ))}

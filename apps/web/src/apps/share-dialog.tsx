@@ -1,5 +1,5 @@
 import { useSignal } from '@preact/signals';
-import { parseDuration } from '@xylem/base';
+import { isName, parseDuration } from '@xylem/base';
 import { AdminService, UserService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { confirmChange } from '../access-forms/stated-changes.tsx';
@@ -13,6 +13,7 @@ import { Field } from '../ui/field.tsx';
 import { Problem } from '../ui/problem.tsx';
 import { useQuery } from '../ui/query.tsx';
 import { formatDateTime } from '../ui/time.ts';
+import { PUBLIC_ENTRY } from './edits.ts';
 
 const MAX_UINT32 = 2 ** 32 - 1;
 
@@ -33,6 +34,9 @@ export function ShareDialog({ host, onClose }: { readonly host: string; readonly
       pathPrefix: valueOf('path').trim() || undefined,
       sources: [],
     };
+    if (request.name === PUBLIC_ENTRY || keys.some(({ name }) => name === request.name))
+      throw new Error(`The name “${request.name}” is reserved or in use. Choose another name.`);
+    if (!isName(request.name)) throw new Error('A name has up to 63 characters of a-z, 0-9 and -.');
     const conditions = `without a sign-in, until ${formatDateTime(Date.now() + request.ttlSeconds * 1_000)}`;
     const access = `app ${host}${request.pathPrefix ?? ''}`;
     const change = { kind: 'gains', subject: 'anyone with the link', access, conditions };

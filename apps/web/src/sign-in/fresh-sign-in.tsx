@@ -1,6 +1,8 @@
 /** Signs the user in again without leaving the page, so that an open dialog keeps its input. */
 import { useEffect } from 'preact/hooks';
-import { AccountForm } from '../account/form.tsx';
+import { fetchOwnAccount } from '../account/api.ts';
+import type { OwnAccount } from '../account/api.ts';
+import { AccountForm, CurrentPasswordField } from '../account/form.tsx';
 import { fetchSignInMethods, loadSession, session, signIn, startSingleSignOn } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
 import { useAction } from '../ui/action.ts';
@@ -30,11 +32,14 @@ export function askForFreshSignIn(
 }
 
 async function ask(user: string, reason: string): Promise<boolean> {
-  const methods = await fetchSignInMethods().catch((): SignInMethods => ({}));
+  const [methods, account] = await Promise.all([
+    fetchSignInMethods().catch((): SignInMethods => ({})),
+    fetchOwnAccount().catch(() => undefined),
+  ]);
   const isDone = await showDialog<true>('Sign in again', (done) => (
     <>
       <p class="dim">{reason}</p>
-      <FreshSignInForm user={user} methods={methods} onDone={() => done(true)} />
+      <FreshSignInForm user={user} methods={methods} account={account} onDone={() => done(true)} />
     </>
   ));
   // The passkey or the provider may have signed in a different user, in whose name the change must not be made.
@@ -44,33 +49,35 @@ async function ask(user: string, reason: string): Promise<boolean> {
 interface FormProps {
   readonly user: string;
   readonly methods: SignInMethods;
+  /** Undefined if it could not be loaded. Every method is then offered. */
+  readonly account: OwnAccount | undefined;
   readonly onDone: () => void;
 }
 
-function FreshSignInForm({ user, methods: { passkey, oidc }, onDone }: FormProps) {
+function FreshSignInForm({ user, methods: { passkey, oidc }, account, onDone }: FormProps) {
   const { error, run } = useAction();
   useEffect(() => {
     const channel = new BroadcastChannel(CHANNEL);
     channel.onmessage = () => run(() => loadSession().then(onDone));
     return () => channel.close();
   }, []);
+  const submit = (valueOf: (name: string) => string) => signIn({ user, password: valueOf('current') }).then(onDone);
   return (
     <>
-      <AccountForm verb="Sign in" onSubmit={(valueOf) => signIn({ user, password: valueOf('password') }).then(onDone)}>
-        <input autocomplete="username" value={user} readOnly hidden />
-        <label>
-          Password of {user}
-          <input name="password" type="password" autocomplete="current-password" required autofocus />
-        </label>
-      </AccountForm>
+      {account?.hasPassword !== false && (
+        <AccountForm verb="Sign in" onSubmit={submit}>
+          <input autocomplete="username" value={user} readOnly hidden />
+          <CurrentPasswordField label={`Password of ${user}`} />
+        </AccountForm>
+      )}
+      {oidc !== undefined && account?.issuer !== '' && (
+        <button type="button" class={account && 'main'} autofocus onClick={() => run(openProvider)}>
+          Continue with {new URL(oidc.issuer).host}
+        </button>
+      )}
       {passkey !== undefined && 'PublicKeyCredential' in window && (
         <button type="button" onClick={() => run(() => signInByPasskey().then(onDone))}>
           Use a passkey
-        </button>
-      )}
-      {oidc !== undefined && (
-        <button type="button" onClick={() => run(openProvider)}>
-          Continue with {new URL(oidc.issuer).host}
         </button>
       )}
       <Problem of={error} />

@@ -1,5 +1,6 @@
 import type { AuditLog } from '@xylem/audit';
 import { OPENID_PATHS } from '@xylem/api';
+import { explain, formatExplanation, suggest } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { admin } from '@xylem/wire/admin';
@@ -55,13 +56,25 @@ export class OpenIdClients {
   describe(host: string, users: readonly string[], client = this.#clients.peek(host)): admin.OpenIdClient | undefined {
     if (client === undefined) return undefined;
     const { activePolicy } = this.#deps;
-    const warnings = warnOfEmails(
+    const explanations = warnOfEmails(
       users.flatMap((name) => activePolicy.user(name) ?? []),
       activePolicy.users,
-    );
-    if (client.secretHash === '')
-      warnings.push(`the client has no secret yet; create one with: xylem apps openid set ${host} --new-secret`);
-    return { issuer: this.issuer, clientId: host, redirectUris: client.redirectUris, warnings };
+    ).map((warning) => explain(warning));
+    if (client.secretHash === '') {
+      const args = `${host} --new-secret`;
+      const text = `create one with: xylem apps openid set ${args}`;
+      explanations.push(
+        explain('the client has no secret yet', suggest('replace-openid-secret', args, 'to create one,', text)),
+      );
+    }
+    return {
+      issuer: this.issuer,
+      clientId: host,
+      redirectUris: client.redirectUris,
+      warnings: explanations.map((warning) => formatExplanation(warning)),
+      ...(explanations.length > 0 && { explainedWarnings: { explanations } }),
+      secretFingerprint: fingerprintSecret(client),
+    };
   }
 
   async put(request: admin.PutOpenIdClientRequest, actor: string): Promise<admin.PutOpenIdClientResponse> {
@@ -82,12 +95,14 @@ export class OpenIdClients {
         if (isUpdate && known === undefined)
           throw notFoundError(
             'invalid',
-            `${host} has no OpenID client; create one with: xylem apps openid add ${host}`,
+            `${host} has no OpenID client`,
+            suggest('add-openid-client', host, 'to create one,', `create one with: xylem apps openid add ${host}`),
           );
         if (!isUpdate && known !== undefined)
           throw new RegistryRequestError(
             'exists',
-            `${host} already has an OpenID client; to change it, run: xylem apps openid set ${host}`,
+            `${host} already has an OpenID client`,
+            suggest('edit-openid-client', host, 'to change it,'),
           );
         if (known !== undefined && expected !== undefined && expected !== known.redirectUris.join(' '))
           throw new RegistryRequestError(

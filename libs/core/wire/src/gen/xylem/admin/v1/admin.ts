@@ -940,6 +940,12 @@ export interface OpenIdClient {
   redirectUris: string[];
   /** What would keep sign-ins from working: a missing secret or, in GetApp and PutOpenIdClient, users without an email address. */
   warnings: string[];
+  /** The warnings as fields, in the same order. Absent if there are none. */
+  explainedWarnings?:
+    | Explanations
+    | undefined;
+  /** Changes with the secret. It is the `fingerprint` of the audit event that set the secret. */
+  secretFingerprint?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9564,7 +9570,15 @@ export const GetAppResponse: MessageFns<GetAppResponse> = {
 };
 
 function createBaseOpenIdClient(): OpenIdClient {
-  return { issuer: "", clientId: "", redirectUris: [], warnings: [], _unknownFields: {} };
+  return {
+    issuer: "",
+    clientId: "",
+    redirectUris: [],
+    warnings: [],
+    explainedWarnings: undefined,
+    secretFingerprint: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const OpenIdClient: MessageFns<OpenIdClient> = {
@@ -9580,6 +9594,12 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
     }
     for (const v of message.warnings) {
       writer.uint32(34).string(v!);
+    }
+    if (message.explainedWarnings !== undefined) {
+      Explanations.encode(message.explainedWarnings, writer.uint32(42).fork()).join();
+    }
+    if (message.secretFingerprint !== undefined) {
+      writer.uint32(50).string(message.secretFingerprint);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9637,6 +9657,22 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.explainedWarnings = Explanations.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.secretFingerprint = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9666,6 +9702,10 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
     message.clientId = object.clientId ?? "";
     message.redirectUris = object.redirectUris?.map((e) => e) || [];
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.explainedWarnings = (object.explainedWarnings !== undefined && object.explainedWarnings !== null)
+      ? Explanations.fromPartial(object.explainedWarnings)
+      : undefined;
+    message.secretFingerprint = object.secretFingerprint ?? undefined;
     return message;
   },
 };
