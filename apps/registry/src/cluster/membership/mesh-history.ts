@@ -10,6 +10,9 @@ const HANDOVER_MS = 5_000;
 const GROUP_MS = 10_000;
 /** For this long after a root proxy joins or leaves, its entry counts the claims that follow from that. */
 const AFTERMATH_MS = 60_000;
+/** A replica that sees a change this long after another one was paused or cut off. Clocks differ by less. */
+const LATE_MS = 15_000;
+const MAX_MOMENTS = 1_000;
 const CLAIM_KINDS = new Set(['claimed', 'released', 'taken-over']);
 
 /** When a change was seen. Unlike the time, the store's revision is the same at every replica. */
@@ -43,10 +46,20 @@ export class MeshHistory {
   readonly #groupsByKind = new Map<string, Group>();
   /** The claims that wait for their next holder, by leaf cluster and root proxy, oldest first. */
   readonly #released = new Map<string, Claim>();
+  /** When this replica reached each revision, oldest first. Revisions that arrive together share a moment. */
+  readonly #moments: { readonly timeMs: number; revision: number }[] = [];
   #firstRevision = Infinity;
+
+  /** The revision of the latest change, even of one that no entry shows. */
+  get revision(): number {
+    return this.#moments.at(-1)?.revision ?? 0;
+  }
 
   record(transitions: readonly ViewTransition[], moment: Moment): void {
     this.#firstRevision = Math.min(this.#firstRevision, moment.revision);
+    const last = this.#moments.at(-1);
+    if (last !== undefined && moment.timeMs < last.timeMs + HANDOVER_MS) last.revision = moment.revision;
+    else if (this.#moments.push({ ...moment }) > MAX_MOMENTS) this.#moments.shift();
     this.#settle(moment.timeMs);
     for (const transition of transitions) {
       const { kind, proxy } = transition;
@@ -74,6 +87,25 @@ export class MeshHistory {
     const all = [...own, ...stored.filter(({ revision }) => revision < this.#firstRevision)];
     const counts = { claims: 0, proxies: 0 };
     return all.filter(({ kind }) => ++counts[CLAIM_KINDS.has(kind) ? 'claims' : 'proxies'] <= MAX_ENTRIES);
+  }
+
+  /**
+   * Leaves the changes that this replica saw late, and all earlier ones, to the stored list. Changes that arrive all at
+   * once have wrong times, and an outage among them looks like a handover. Returns whether there were any.
+   */
+  forgetLateChanges(stored: readonly MeshEntry[]): boolean {
+    const late = stored.flatMap(({ revision, timeMs }) => {
+      const seen = this.#moments.find((moment) => moment.revision >= revision);
+      return revision >= this.#firstRevision && seen && seen.timeMs > Number(timeMs) + LATE_MS ? seen.revision : [];
+    });
+    if (late.length === 0) return false;
+    const first = (this.#firstRevision = Math.max(...late) + 1);
+    for (const entries of [this.#proxyEntries, this.#claimEntries])
+      entries.splice(0, Infinity, ...entries.filter(({ revision }) => revision >= first));
+    for (const groups of [this.#groupsByProxy, this.#groupsByKind])
+      for (const [key, { entry }] of groups) if (entry.revision < first) groups.delete(key);
+    for (const [key, { revision }] of this.#released) if (revision < first) this.#released.delete(key);
+    return true;
   }
 
   #proxyChanged(kind: string, proxy: string, moment: Moment): void {

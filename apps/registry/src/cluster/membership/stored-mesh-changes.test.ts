@@ -29,8 +29,10 @@ function openBench(t) {
       const history = new MeshHistory();
       const changes = new StoredMeshChanges(history, store, bench);
       t.after(changes.start());
-      const see = (...transitions) => history.record(transitions, { timeMs: Date.now(), revision: ++bench.revision });
-      return { see, list: () => changes.list().map(({ proxies }) => proxies.join()) };
+      const seeAt = (revision, ...transitions) => history.record(transitions, { timeMs: Date.now(), revision });
+      const see = (...transitions) => seeAt(++bench.revision, ...transitions);
+      const listTimes = () => changes.list().map(({ kind, timeMs }) => `${kind} at ${timeMs / 1_000n}`);
+      return { see, seeAt, listTimes, list: () => changes.list().map(({ proxies }) => proxies.join()) };
     },
     async pass(seconds) {
       for (let second = 0; second < seconds; second += 1) {
@@ -78,6 +80,27 @@ for (const failure of ['down', 'full', 'conflict']) {
     assert.deepEqual(next.list(), ['p2', 'p1']);
   });
 }
+
+test('a replica that was paused keeps the outage and the times that the others have stored', async (t) => {
+  const bench = openBench(t);
+  const [running, paused] = [bench.start(), bench.start()];
+  const claim = (kind) => ({ kind, proxy: 'p1', leaf: 'berlin', agent: 'a1' });
+  const changes = [joined('p2'), claim('released'), claim('claimed'), joined('p3')];
+  paused.seeAt(1, changes[0]);
+  for (const [index, change] of changes.slice(0, 3).entries()) {
+    running.seeAt(index + 1, change);
+    await bench.pass(30);
+  }
+  for (const revision of [2, 3]) paused.seeAt(revision, changes[revision - 1]);
+  await bench.pass(10);
+  const expected = ['claimed at 60', 'released at 30', 'joined at 0'];
+  assert.deepEqual(paused.listTimes(), expected);
+  paused.seeAt(4, changes[3]);
+  await bench.pass(30);
+  const next = bench.start();
+  await bench.pass(0);
+  for (const replica of [paused, next]) assert.deepEqual(replica.listTimes(), ['joined at 100', ...expected]);
+});
 
 test('a replica that starts learns of what the others store later, and lists nothing twice', async (t) => {
   const bench = openBench(t);

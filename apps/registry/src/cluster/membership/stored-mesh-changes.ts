@@ -43,6 +43,10 @@ export class StoredMeshChanges {
   #stored: readonly MeshEntry[] = [];
   /** A copy of the entries that this replica had seen itself when it last wrote. */
   #written: readonly MeshEntry[] = [];
+  /** The history's revision at the last read. */
+  #readRevision = 0;
+  /** After a start or a pause, the record is loaded a second time, when the other replicas have written what they saw. */
+  #hasMissedChanges = true;
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(history: MeshHistory, store: Store, replica: Replica) {
@@ -62,10 +66,10 @@ export class StoredMeshChanges {
     let timer: NodeJS.Timeout | undefined;
     const check = async (): Promise<void> => {
       const hasNews = this.#hasNews();
-      const isDue = hasNews || waitedMs >= loadAtMs;
+      const isDue = hasNews || waitedMs >= loadAtMs || this.#history.revision !== this.#readRevision;
       const isDone = !isDue || (await this.#exchange());
-      // Load the record a second time, when the other replicas have written the changes that preceded this start.
-      if (isDone && waitedMs >= loadAtMs) loadAtMs = loadAtMs === 0 ? waitedMs + 2 * WRITE_PAUSE_MS : Infinity;
+      if (isDone && this.#hasMissedChanges) [loadAtMs, this.#hasMissedChanges] = [waitedMs + 2 * WRITE_PAUSE_MS, false];
+      else if (isDone && waitedMs >= loadAtMs) loadAtMs = Infinity;
       const pauseMs = hasNews ? WRITE_PAUSE_MS : CHECK_MS;
       waitedMs += pauseMs;
       if (!isStopped) timer = setTimeout(() => void check(), pauseMs).unref();
@@ -92,6 +96,8 @@ export class StoredMeshChanges {
     const exchange = async (): Promise<boolean> => {
       const read = await this.#store.read(MESH_CHANGES_KEY, decodeEntries);
       this.#stored = read.record ?? [];
+      this.#readRevision = this.#history.revision;
+      if (this.#history.forgetLateChanges(this.#stored)) this.#hasMissedChanges = true;
       // A record in a store that was emptied would make `xylem restore` take it for a deployment.
       if (!this.#hasNews() || this.#replica.rollbackError !== '') return true;
       const own = structuredClone(this.#history.list(Date.now()));
