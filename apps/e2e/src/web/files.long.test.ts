@@ -262,6 +262,28 @@ describe('files and terminals', () => {
     },
   );
 
+  test("an upload and its folder outlive the session's root proxy", async () => {
+    const [{ service }, content] = [await deployment.startProxy('p2'), randomBytes(1_000_000)];
+    const tab = await openPage(browser, []);
+    await tab.route('**/api/sign-in', (route) => route.continue({ url: `http://${root}/at/p2/api/sign-in` }), {
+      times: 1,
+    });
+    await signInAs(tab, `http://${root}`, 'erin');
+    await tab.getByText('via p2').waitFor();
+    await tab.goto(`http://${root}/files/p2/web.berlin:22${home(web)}`);
+    await button('Upload', tab).waitFor();
+    const killProxy: Parameters<Page['route']>[1] = async (route) => {
+      service.kill('SIGKILL');
+      await service.exited;
+      await route.continue();
+    };
+    await tab.route(/\/upload\?.*&at=[1-9]/, killProxy, { times: 1 });
+    await choose('moved', content, tab);
+    await button('Delete moved', tab).waitFor();
+    assert.ok(fs.readFileSync(home(web, 'moved')).equals(content));
+    await tab.locator('a[href^="/at/p1/api/files/"]', { hasText: 'Download all' }).waitFor();
+  });
+
   test('no page has thrown an error', () => {
     assert.deepEqual(
       problems.filter((problem) => !/status of (?:409|503)/.test(problem)),

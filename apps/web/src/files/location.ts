@@ -4,8 +4,6 @@ import { session } from '../session.ts';
 
 /** A directory on a node, as encoded in a URL such as `/files/p1/web.berlin:22/var/log`. */
 export interface RemoteDirectory {
-  /** The root proxy that holds the SFTP connection. */
-  readonly proxy: string;
   /** Address of the SSH server, such as `web.berlin:22`. */
   readonly address: string;
   /** Absolute path. Empty for the user's home directory. */
@@ -15,24 +13,24 @@ export interface RemoteDirectory {
 }
 
 export const currentDirectory = computed<RemoteDirectory>(() => {
-  const [, , proxy = '', address = '', ...folder] = path.value.split('/');
-  return { proxy, address, folder: folder.map((name) => `/${decodeAddressPart(name)}`).join('') };
+  const [, , , address = '', ...folder] = path.value.split('/');
+  return { address, folder: folder.map((name) => `/${decodeAddressPart(name)}`).join('') };
 });
 
-export function linkTo({ proxy, address, folder }: RemoteDirectory): string {
-  return `/files/${proxy}/${address}${folder.split('/').map(encodeURIComponent).join('/')}`;
+export function linkTo({ address, folder }: RemoteDirectory): string {
+  return `/files/${session.value?.proxy ?? ''}/${address}${folder.split('/').map(encodeURIComponent).join('/')}`;
 }
 
 /** Returns the link to the user's home directory on a node. */
 export function linkToFiles(address: string): string {
-  return linkTo({ proxy: session.value?.proxy ?? '', address, folder: '' });
+  return linkTo({ address, folder: '' });
 }
 
-/** Returns the API URL for an operation on the entry `name`, or on the directory itself. */
+/** Returns the API URL for the entry `name`, or the directory. It names no root proxy, so that it follows the session. */
 export function fileApiUrl(at: RemoteDirectory, verb: string, name = '', parameters = {}): string {
   const file = name === '' ? at.folder : join(at.folder, name);
   const query = new URLSearchParams({ path: file, login: at.login ?? '', ...parameters });
-  return `/at/${at.proxy}/api/files/${at.address}/${verb}?${query.toString()}`;
+  return `/api/files/${at.address}/${verb}?${query.toString()}`;
 }
 
 export function join(folder: string, name: string): string {

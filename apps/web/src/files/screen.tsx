@@ -3,8 +3,7 @@ import { escapeUnprintable } from '@xylem/base';
 import type { Listing, RemoteEntry, FilesLogin } from '@xylem/ssh/proxy/files/messages';
 import { useEffect, useRef } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
-import { replaceAddress } from '../route.ts';
-import { sessionUrl, apiRequest, RequestFailedError, session } from '../session.ts';
+import { sessionUrl, apiRequest, session } from '../session.ts';
 import { AccountMenu } from '../terminals/account-menu.tsx';
 import { ChallengeForm } from '../terminals/challenge-form.tsx';
 import { LoginForm } from '../terminals/login-form.tsx';
@@ -25,7 +24,6 @@ import { readDroppedFiles } from './uploads.ts';
 import type { PendingUpload } from './uploads.ts';
 import './files.css';
 
-const GATEWAY_FAILED = 502;
 /** Login timeout. It allows for the two dials that a login may need. */
 const LOGIN_MS = 60_000;
 /** A listing refreshes after a change and when the tab is shown. A timer would keep the SSH connection open for ever. */
@@ -43,11 +41,7 @@ export function FilesScreen() {
   useEffect(() => {
     document.title = `${formatHost(address)} · Files · Xylem`;
     if (outcome?.kind === 'open') rememberLogin(address, outcome.login, sessionStorage);
-    const proxy = session.value?.proxy ?? at.proxy;
-    // The root proxy in the URL is unreachable, so fall back to the root proxy that holds the session.
-    if (error.value instanceof RequestFailedError && error.value.status === GATEWAY_FAILED)
-      replaceAddress(linkTo({ ...at, proxy }));
-  }, [outcome, error.value]);
+  }, [outcome]);
   if (outcome?.kind === 'open') return <Folder asked={at} account={outcome} onLogIn={openAs} />;
   return (
     <main id="main" tabIndex={-1}>
@@ -102,7 +96,8 @@ interface FolderProps {
 }
 
 function Folder({ asked, account: { login, logins }, onLogIn }: FolderProps) {
-  const query = useQuery([login], () => fetchListing({ ...asked, login }), LISTING_PAUSE_MS);
+  // Download links name the session's root proxy.
+  const query = useQuery([login, session.value?.proxy], () => fetchListing({ ...asked, login }), LISTING_PAUSE_MS);
   const listing = query.value.value;
   const at = { ...asked, login, folder: listing?.path ?? asked.folder };
   const isDragOver = useSignal(false);
