@@ -182,6 +182,26 @@ describe('files and terminals', () => {
     assert.equal(read(home(web, 'app.conf')), 'port=2');
   });
 
+  test('a listing that arrives just after a change does not cancel the refresh', async () => {
+    await open(home(web));
+    const late = await hold(/\/list\?/);
+    await page.evaluate(`document.dispatchEvent(new Event('visibilitychange'))`);
+    await late.held;
+    fs.writeFileSync(home(web, 'newer'), '');
+    await page.evaluate(`{
+      const { json } = Response.prototype;
+      Response.prototype.json = async function () {
+        const value = await json.call(this);
+        if (!this.url.includes('/list?')) return value;
+        Response.prototype.json = json;
+        document.dispatchEvent(new Event('visibilitychange'));
+        return value;
+      };
+    }`);
+    await late.release();
+    await button('Delete newer').waitFor();
+  });
+
   test('after Back and "Open again" the address names the shell that is shown, which says who ended it', async () => {
     const openShell = async (host: string): Promise<string> => {
       await page.getByRole('searchbox').fill(host.slice(0, 3));

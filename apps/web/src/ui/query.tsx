@@ -64,7 +64,11 @@ export class Query<Value> {
    */
   watch(): () => void {
     if (this.#watchers++ === 0) {
-      const refreshSoon = (): void => this.#refreshAfter(SETTLE_MS);
+      const refreshSoon = (): void => {
+        // An answer that is on its way must not postpone this refresh.
+        this.#requested += 1;
+        this.#refreshAfter(SETTLE_MS);
+      };
       const unsubscribe = changeCount.subscribe(refreshSoon);
       document.addEventListener('visibilitychange', refreshSoon);
       this.#stop = () => {
