@@ -26,11 +26,13 @@ const BROWSER_STUBS = join(SOURCE_DIRECTORY, 'not-in-browsers.ts');
 const FACTORY_METHODS = /^ {2}(?:create|fromPartial)<.*\n(?: {4}.*\n)* {2}\},\n/gm;
 /** Matches the code that encodes unknown fields, which is the same in every generated message. */
 const UNKNOWN_FIELDS = /^ {4}if \(message\._unknownFields !== undefined\) \{\n(?: {6}.*\n)* {4}\}\n/gm;
+/** Matches the encoder of a response, which a browser only decodes. */
+const RESPONSE_ENCODERS = /(?<=^export const \w+Response: .*\n) {2}encode\(.*\n(?: {4}.*\n)* {2}\},\n/gm;
 /** Matches a service's method that takes a stream of requests, which a browser cannot send. */
 const STREAMING_METHODS = /^ {2}\w+: \{\n {4}path: .*\n {4}requestStream: true.*\n(?: {4}.*\n)* {2}\},\n/gm;
 
 /**
- * Removes the factory methods and streaming methods, and moves the encoding of unknown fields into one function. Also marks the
+ * Removes the methods that a browser never calls, and moves the encoding of unknown fields into one function. Also marks the
  * generated gRPC stubs as pure, so that unused messages can be tree-shaken.
  */
 const WITHOUT_STUBS: Plugin = {
@@ -42,6 +44,7 @@ const WITHOUT_STUBS: Plugin = {
       const messages = contents
         .replace(FACTORY_METHODS, '')
         .replace(STREAMING_METHODS, '')
+        .replace(RESPONSE_ENCODERS, '')
         .replace(UNKNOWN_FIELDS, 'encodeUnknown(message, writer);');
       return { contents: messages + shared, loader: 'ts' };
     });
