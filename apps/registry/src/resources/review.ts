@@ -1,5 +1,5 @@
 /** Describes a plan to the person who reviews it: the changed fields, who gains and loses access, and likely mistakes. */
-import { parsePort } from '@xylem/base';
+import { parsePort, suggest } from '@xylem/base';
 import { lineDiff } from '@xylem/base/line-diff';
 import { isAdmin, mayPublish, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
@@ -174,7 +174,7 @@ function findWarnings({ action, before, after }: Change, { policy, users }: Acce
   }
   if (action === 'create' && after?.kind === 'OpenIdClient')
     return [
-      `files cannot give ${after.name} a secret; after applying them, run: xylem apps openid set ${after.name} --new-secret`,
+      `files cannot give ${after.name} a secret; ${suggest('replace-openid-secret', `${after.name} --new-secret`, 'after applying them,').text}`,
     ];
   if (after?.kind === 'WorkloadRule') return findPastedKeyWarnings(after);
   if (after?.kind !== 'Publication') return [];

@@ -62,9 +62,8 @@ export class OpenIdClients {
     ).map((warning) => explain(warning));
     if (client.secretHash === '') {
       const args = `${host} --new-secret`;
-      const text = `create one with: xylem apps openid set ${args}`;
       explanations.push(
-        explain('the client has no secret yet', suggest('replace-openid-secret', args, 'to create one,', text)),
+        explain('the client has no secret yet', suggest('replace-openid-secret', args, 'to create one,')),
       );
     }
     return {

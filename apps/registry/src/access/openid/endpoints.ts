@@ -1,5 +1,5 @@
 import { OPENID_PATHS } from '@xylem/api';
-import { RateQuota } from '@xylem/base';
+import { explain, formatExplanation, RateQuota, suggest } from '@xylem/base';
 import type { RateLimits } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -40,7 +40,12 @@ const APP_ROUTES = [
   `GET ${OPENID_PATHS.userinfo}`,
   `POST ${OPENID_PATHS.userinfo}`,
 ];
-const NO_CLIENTS = 'no app uses this server as its OpenID provider; an administrator can run: xylem apps openid add';
+const NO_CLIENTS = formatExplanation(
+  explain(
+    'no app uses this server as its OpenID provider',
+    suggest('add-openid-client', 'HOST --redirect PATH', 'an administrator can'),
+  ),
+);
 
 /** Answers the OpenID requests that root proxies forward. Methods reject with a RegistryRequestError or a StoreDownError. */
 export class OpenIdEndpoints {
