@@ -341,8 +341,9 @@ describe('two administrators', () => {
     await bea.getByLabel('Password').waitFor();
     await late.release();
     assert.equal(await bea.getByRole('dialog').count(), 0);
+    // The page repeats a sign-in that a busy registry has refused.
     assert.deepEqual(
-      problems.filter((problem) => !/status of 4\d\d/.test(problem)),
+      problems.filter((problem) => !/status of 4\d\d|status of 503 .*\/api\/sign-in$/.test(problem)),
       [],
     );
   });
