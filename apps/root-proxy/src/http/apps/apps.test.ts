@@ -141,7 +141,7 @@ describe('an app', () => {
   });
 
   test('redirects browsers to the sign-in page, and tells other clients how to authenticate', async () => {
-    const person = await send('/a?b=c', { accept: 'text/html' });
+    const person = await send('/a?b=c', { accept: 'text/html', 'upgrade-insecure-requests': '1' });
     assert.equal(person.statusCode, 302);
     assert.equal(person.headers.location, `${page()}/open/${HOST}#${encodeURIComponent('/a?b=c')}`);
     // The pass may be posted only to the web UI's port, because other ports may be untrusted.

@@ -107,14 +107,17 @@ test('a request for credentials mentions certificates only if the host accepts o
 
 test('a program without a valid key is refused in the way that makes it send one', async () => {
   const [JAVA, NODE] = [{ accept: 'text/html, image/gif, image/jpeg, */*; q=0.2' }, { 'sec-fetch-mode': 'cors' }];
+  const imitate = (webKit) => ({ ...JAVA, 'user-agent': `Mozilla/5.0 AppleWebKit/${webKit} (KHTML, like Gecko)` });
   const SCRIPT = { ...NODE, 'sec-fetch-site': 'same-origin' };
   for (const [missingKeyStatus, headers, certificate, expected] of [
     [undefined, {}, undefined, '401 Basic'],
     [undefined, NODE, undefined, '401 Basic'],
     [undefined, SCRIPT, undefined, '401 Bearer'],
-    [undefined, JAVA, undefined, '302'],
+    [undefined, JAVA, undefined, '401 Basic'],
+    [undefined, imitate('537.36'), undefined, '401 Basic'],
+    [undefined, imitate('605.1.15'), undefined, '302'],
     [undefined, {}, 'old', '401 Basic'],
-    ['401', JAVA, undefined, '401 Basic'],
+    ['401', imitate('605.1.15'), undefined, '401 Basic'],
     ['400', {}, undefined, '400'],
     ['400', JAVA, 'revoked', '400'],
     ['400', {}, 'old', '400'],

@@ -98,7 +98,7 @@ test("A91: no cache may store the root proxy's own answers for a protected app, 
   for (const send of [overHttp1, overHttp2]) {
     const host = HOSTS.protected;
     assert.deepEqual(await send('/report.pdf', { host }), [401, noStore]);
-    assert.deepEqual(await send('/report.pdf', { host, accept: 'text/html' }), [302, noStore]);
+    assert.deepEqual(await send('/report.pdf', { host, 'sec-fetch-mode': 'navigate' }), [302, noStore]);
     assert.deepEqual(await send('/report.pdf', { host, ...bob }), [403, noStore]);
     assert.deepEqual(await send('/.xylem/enter', { host }), [403, noStore]);
   }

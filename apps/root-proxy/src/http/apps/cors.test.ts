@@ -92,7 +92,12 @@ test("without a cookie, a page leads to the sign-in, and only the app's own form
   const deps = { browsers: { page: 'xylem.example' } };
   const show = ({ status, headers, page, message }) => `${status} ${headers.Location ?? page?.html ?? message}`;
   for (const [line, headers, expected] of [
-    ['GET', HTML, /^302 https:..xylem.example.open.app.example#%2Fa%252F%3Fb$/],
+    ['GET', HTML, /^401 Sign in at/],
+    [
+      'GET',
+      { ...HTML, 'upgrade-insecure-requests': '1' },
+      /^302 https:..xylem.example.open.app.example#%2Fa%252F%3Fb$/,
+    ],
     ['GET none navigate document', {}, /^401 <a href="https:..xylem.example.open.app.example#%2Fa%252F%3Fb" hidden/],
     ['GET same-origin same-origin empty', HTML, /^401 <a .* hidden/],
     ['GET same-origin same-origin empty', {}, /^401 Sign in at https:..app.example,/],

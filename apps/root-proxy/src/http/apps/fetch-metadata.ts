@@ -3,6 +3,10 @@ import type { HttpExchange } from '@xylem/http-proxy';
 
 type Request = Pick<HttpExchange, 'method' | 'headers'>;
 
+const NAVIGATION_HEADERS = ['sec-fetch-mode', 'sec-fetch-dest', 'upgrade-insecure-requests'];
+/** Before 16.4, Safari and the other browsers of iOS send none of those. Chromium and its imitators name version 537. */
+const WEBKIT = /\bAppleWebKit\/6/;
+
 /**
  * Returns where the browser will show the response, or undefined if the request loads no page. A service worker that
  * passes a request on hides the destination, and in Firefox it also changes the mode to `same-origin`.
@@ -24,8 +28,12 @@ export function mayLoadTab(request: Request): boolean {
   return target === 'tab' || target === 'unknown';
 }
 
+/** `Accept` alone proves nothing, because many programs list HTML in it. */
 export function isNavigation(request: Request): boolean {
-  return request.method === 'GET' && findPageTarget(request) !== undefined;
+  const { headers, method } = request;
+  const isFromBrowser =
+    NAVIGATION_HEADERS.some((name) => headers[name] !== undefined) || WEBKIT.test(headers['user-agent'] ?? '');
+  return method === 'GET' && isFromBrowser && findPageTarget(request) !== undefined;
 }
 
 /** Reports whether the request is a top-level form submission. A POST without `Sec-Fetch-Dest` is assumed to be one. */

@@ -192,9 +192,9 @@ function signInRequired(request: AppRequest, { browsers }: AppSignInDeps): HttpS
     return new SignInPromptError(
       createSignInPrompt(signInFor(APP_SIGN_IN_PATH), exchange.method === 'POST', listFrameAncestors(request)),
     );
-  // Some programs accept HTML, such as Java's HTTP client, and cannot be told from an old browser.
+  // A program may imitate an old browser.
   const isRefused = request.app.missingKeyStatus !== undefined && isFromProgram(exchange);
-  if (exchange.method !== 'GET' || !mayLoadTab(exchange) || isRefused) {
+  if (!isNavigation(exchange) || !mayLoadTab(exchange) || isRefused) {
     const remedy = `send an access token (xylem login --print-token) in the header ${TOKEN_HEADER}: Bearer <token>`;
     const isCrossSite = isForbiddenCrossOrigin(request) && path !== APP_SIGN_IN_PATH;
     // git sends a key only after a Basic challenge. Browsers must not get that challenge, or they would prompt for a
