@@ -21,6 +21,11 @@ test('an app that may reject the Host header gets the advice to set one', () => 
   }
 });
 
+test('the advice names the host that the app receives', () => {
+  assert.match(describeAnswer(APP, 403, 'Host check error').text, /allow sync\.test in .* --host-header localhost$/);
+  assert.match(describeAnswer(WITH_HEADER, 403, 'Host check error').text, /allow localhost in .* --host-header NAME$/);
+});
+
 test('an app that may reject X-Forwarded-For gets the advice to trust the agent', () => {
   for (const [status, body, expected] of [
     [400, '400: Bad Request', /^warn (?!.*--host-header).*use_x_forwarded_for.*trusted_proxies/],

@@ -18,7 +18,12 @@ export function explainAnswer(
 ): { readonly state: 'ok' | 'warn'; readonly explanation: Explanation } {
   const text = `${upstream} answers with status ${status}`;
   if (!HOST_REFUSALS.has(status)) return { state: status < 500 ? 'ok' : 'warn', explanation: explain(text) };
+  const sent = options.find(({ name }) => name === 'hostHeader')?.values[0];
   const allowHost = (condition = ''): Remedy => {
+    if (sent !== undefined) {
+      const other = `allow ${sent} in the app's settings, or, to send a name that the app allows,`;
+      return suggest('edit-app', `${host} --host-header NAME`, other);
+    }
     const [args, lead] = [`${host} --host-header localhost`, `${condition}allow ${host} in the app's settings, or`];
     return { ...suggest('edit-app', args, lead), lead: `${lead}, to send the Host header localhost,` };
   };
@@ -33,7 +38,7 @@ export function explainAnswer(
       ),
     };
   const hints = [
-    ...(options.some(({ name }) => name === 'hostHeader') ? [] : [allowHost('if it rejects the Host header, ')]),
+    ...(sent === undefined ? [allowHost('if it rejects the Host header, ')] : []),
     ...(status === 400 ? ["if it rejects X-Forwarded-For, add the agent's address to the app's trusted proxies"] : []),
   ];
   return { state: 'ok', explanation: explain(text, ...hints) };
