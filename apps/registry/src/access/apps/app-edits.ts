@@ -9,6 +9,7 @@ import type { admin } from '@xylem/wire/admin';
 import type * as z from 'zod';
 import { findRule, normalizeSubject, setList } from '../policy/rule-edits.ts';
 import { findAppKey } from '../policy/app-key.ts';
+import { describeOffering } from './upstream-problem.ts';
 
 /** Throws a RegistryRequestError if the request is invalid. */
 export function putApp(
@@ -74,7 +75,7 @@ function assertNotAddress(host: string, upstream: string): void {
   const node = host.replace(/\..*/, '');
   throw new RegistryRequestError(
     'invalid',
-    `upstream: ${address} names no node and site; on the machine that runs the app, run: sudo xylem nodes add ${node}=${address} (with Docker, add the container to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command); then use the upstream ${scheme}${node}.SITE:${port}`,
+    `upstream: ${address} names no node and site; ${describeOffering(node, address, Number(port))}; then use the upstream ${scheme}${node}.SITE:${port}`,
   );
 }
 

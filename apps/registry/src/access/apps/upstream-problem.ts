@@ -30,7 +30,9 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
       upstreamProblem: `the owner has locked ${node}.${leaf} to signed logins, which a browser cannot present; use xylem forward, or ask the owner to unlock the node`,
     };
   if (offer?.restriction !== undefined)
-    return { upstreamProblem: `the owner has closed ${node}.${leaf}; on its machine, run: xylem site open` };
+    return {
+      upstreamProblem: `the owner has closed ${node}.${leaf}; on its machine, run: sudo xylem site open ${node}`,
+    };
   for (const { agent, failedChecks } of online) {
     const failed = failedChecks.find((check) => check.node === node && check.port === port);
     const address = `${node}.${leaf}:${formatPort(port)}`;
@@ -48,15 +50,24 @@ export function findUpstreamProblem({ leaf, node, port }: Target, agents: readon
   // The inventory truncates long lists, so what they lack may still be offered.
   if (offers.some(({ ports }) => ports.length >= MAX_PORTS)) return NONE;
   if (offers.length === 0 && online.some(({ nodes }) => nodes.length >= MAX_NODES)) return NONE;
+  const offline = atSite.find(({ nodes }) => nodes.some((each) => each.name === node && each.ports.includes(port)));
+  if (offline !== undefined)
+    return down(`machine ${leaf}/${offline.agent}, which offers ${node}.${leaf}, is offline; start its agent`);
   const ports = [...new Set(offers.flatMap((each) => each.ports))].map(formatPort);
   if (ports.length > 0)
     return down(
       `${node}.${leaf} does not offer port ${formatPort(port)}, only ${ports.join(', ')}; correct the app's port`,
     );
-  const add = `on the machine that runs the app, run: sudo xylem nodes add ${node}=127.0.0.1:${port} (with Docker, add the app to the network that the agent offers, or add --node=${node}=SERVICE:${port} to the agent's command)`;
-  const remedy = suggest('see-nodes', '', `${add}, or, to check the name,`, `check the name with xylem ls, or ${add}`);
+  const add = `if the app's container is stopped, start it; otherwise, ${describeOffering(node, `127.0.0.1:${port}`, port)}`;
+  const remedy = suggest('see-nodes', '', `${add}, or, to check the name,`, `check the name with xylem ls; ${add}`);
   const cause = `no connected machine has reported ${node}.${leaf} with port ${formatPort(port)}`;
   return { ...explained(cause, remedy), isDown: true };
+}
+
+/** Says how to offer an address as a node. Without the label, a container's node takes the container's name. */
+export function describeOffering(node: string, address: string, port: number): string {
+  const withDocker = `add the container to the network that the agent offers and give it the label xylem.name=${node}, or add --node=${node}=SERVICE:${port} to the agent's command`;
+  return `on the machine that runs the app, run: sudo xylem nodes add ${node}=${address} (with Docker, ${withDocker})`;
 }
 
 function explained(cause: string, remedy: Remedy): UpstreamProblem {

@@ -108,10 +108,12 @@ test("uses a container's own address wherever the agent can reach it", async () 
 
 test('skips a container that cannot be reached, with the remedy', async () => {
   const Labels = { 'xylem.expose': 'true', 'xylem.ports': '443' };
-  assert.match(await discover(DESKTOP, { Ports: WIKI.Ports.slice(3) }), /publishes no port.*--publish 127.0.0.1::443/);
+  assert.match(await discover(DESKTOP, { Ports: WIKI.Ports.slice(3) }), /publishes no port.*--publish 127.0.0.1::443$/);
   assert.match(await discover(DESKTOP, { Labels }), /port 443 is not published/);
   const onHost = { Labels, Ports: [], NetworkSettings: { Networks: { host: {} } } };
-  assert.match(await discover(ROOTLESS, onHost), /port 443 is not published/);
+  assert.match(await discover(ROOTLESS, onHost), /port 443 is not published.*outside the host network/);
+  assert.match(await discover({}, { NetworkSettings: { Networks: { none: {} } } }), /no IP address; .*--network/);
+  assert.match(await discover({}, { NetworkSettings: { Networks: {} } }), /another container's, move its labels/);
   assert.equal(await discover({ ...ROOTLESS, ServerVersion: '29.5.0' }, onHost), '443=localhost:443');
   assert.equal(await discover(DESKTOP, onHost), '443=localhost:443');
   assert.match(await discover(DESKTOP, { Ports: [{ ...WIKI.Ports[1], PublicPort: 9_102 }] }), /metrics address/);
