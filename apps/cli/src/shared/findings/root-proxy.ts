@@ -9,9 +9,24 @@ const LOG_HINT = "see the root proxy's log";
 
 /** Returns findings for the root proxy's process, registry session, certificate and audit disk. */
 export function diagnoseRootProxy(status: LocalRootProxyStatus, now: number): readonly Finding[] {
-  const hints = { log: LOG_HINT, rejoin: 'give it a new join token: xylem tokens add --role proxy' };
-  const findings = [...checkProcess(status), checkServiceCertificate(status, now, hints), checkServiceAudit(status)];
+  const rejoin = `give it a new join token: xylem tokens add --role proxy${status.isSiteProxy ? ' --site SITE' : ''}`;
+  const hints = { log: LOG_HINT, rejoin };
+  const findings = [
+    ...checkProcess(status),
+    ...checkSiteProxy(status),
+    checkServiceCertificate(status, now, hints),
+    checkServiceAudit(status),
+  ];
   return findings.map((finding) => ({ ...finding, text: escapeUnprintable(finding.text) }));
+}
+
+function checkSiteProxy({ isSiteProxy, process }: LocalRootProxyStatus): readonly Finding[] {
+  if (!isSiteProxy || process === null) return [];
+  const what = 'site proxy';
+  if (process.hasAgent) return [{ state: 'ok', what, text: 'an agent of its site uses it' }];
+  const remedy =
+    "check that the site's agents are running release 0.8 or later, and can reach the address that xylem status shows to an administrator (siteProxy.advertise)";
+  return [{ state: 'warn', what, text: `no agent uses it, so it passes all traffic to the server; ${remedy}` }];
 }
 
 function checkProcess({ file, name, registries, process }: LocalRootProxyStatus): readonly Finding[] {

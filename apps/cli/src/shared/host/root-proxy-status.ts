@@ -8,7 +8,10 @@ export interface LocalRootProxyStatus extends LocalServiceStatus {
   readonly file: string;
   readonly name: string;
   readonly registries: readonly string[];
-  readonly process: (ServiceProcessStatus & { readonly isRegistryConnected: boolean }) | null;
+  readonly isSiteProxy: boolean;
+  readonly process:
+    | (ServiceProcessStatus & { readonly isRegistryConnected: boolean; readonly hasAgent: boolean })
+    | null;
 }
 
 /** Rejects with a CommandError that lists every problem if the configuration is invalid. */
@@ -16,9 +19,18 @@ export async function readRootProxyStatus(file: string): Promise<LocalRootProxyS
   const { listRegistries, readConfig } = await import('@xylem/root-proxy/config');
   const outcome = readConfig(findServiceInput('root-proxy', file));
   if (outcome.kind !== 'loaded') throw new CommandError(STATUS.usage, outcome.text.trimEnd());
-  const { id: name, ops } = outcome.config;
+  const { id: name, ops, siteProxy } = outcome.config;
   const process = await readServiceProcess(ops.listen, name, (metric) => ({
     isRegistryConnected: metric('xylem_registry_connected') === 1,
+    hasAgent: metric('xylem_claims') > 0,
   }));
-  return { file, name, registries: listRegistries(outcome.config), process, ...readServiceFiles(outcome.config) };
+  const isSiteProxy = siteProxy !== undefined;
+  return {
+    file,
+    name,
+    registries: listRegistries(outcome.config),
+    isSiteProxy,
+    process,
+    ...readServiceFiles(outcome.config),
+  };
 }

@@ -40,7 +40,8 @@ export function readServiceFiles({ tls, identity, audit }: ServiceFileConfig): O
 /**
  * Returns the status of the service's process, or null if no service with this instance ID responds at `listen`.
  *
- * @param readDetails Reads the metrics that are specific to the kind of service.
+ * @param readDetails Reads the metrics that are specific to the kind of service. A name without labels gives the
+ *   sum of its series.
  */
 export async function readServiceProcess<Details extends object>(
   listen: string,
@@ -56,7 +57,9 @@ export async function readServiceProcess<Details extends object>(
   if (!metrics.includes(`service_instance_id="${instance}"`)) return null;
   const lines = metrics.split('\n');
   const metric = (series: string): number =>
-    Number(lines.find((line) => line.startsWith(`${series} `))?.split(' ')[1] ?? 0);
+    lines
+      .filter((line) => line.startsWith(`${series} `) || line.startsWith(`${series}{`))
+      .reduce((sum, line) => sum + Number(line.split(' ')[1]), 0);
   return {
     problem: (await awaitReady(address, 0)) ?? null,
     ...readDetails(metric),
