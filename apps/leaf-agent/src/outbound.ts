@@ -8,6 +8,7 @@ import { CredentialError, connectVerified } from '@xylem/api';
 import { readSecret } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
 import { HttpProxy, openTls, readHostPort, RootAddresses, TransportSelector } from '@xylem/net';
+import { ServerLocator } from '@xylem/net/server-locator';
 import { isVolatile } from '@xylem/platform';
 import { httpProxyFor, EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
@@ -37,14 +38,16 @@ export async function openOutbound(config: AgentConfig, log: Log): Promise<Outbo
   // Choose the HTTP proxy for each address, because NO_PROXY may match only some of them.
   const proxyTo = (address: string): HttpProxy | undefined =>
     address === root || config.proxyFile !== undefined ? proxy : httpProxyFor(address);
+  const locator = new ServerLocator({ directory: identity.dir });
   const probe = async (address: string): Promise<void> =>
-    probeAddress(config, address, { via: proxyTo(address), transport: new TransportSelector({ mode }) });
+    probeAddress(config, address, { via: proxyTo(address), transport: new TransportSelector({ mode, locator }) });
   const addresses = new RootAddresses(identity.dir, root);
   const finder = config.learnAddresses
     ? new AddressFinder({ addresses, probe, log, isVolatile: isVolatile(identity.dir) })
     : undefined;
   const transport = new TransportSelector({
     mode,
+    locator,
     directory: identity.dir,
     toleratesOverload: true,
     onChange: (address, choice) => log.info(EVENT.transportChanged, { root: address, ...choice }),

@@ -8,7 +8,7 @@ import type { AuditDirectoryOwner } from '@xylem/audit';
 import { CloserStack, errorMessage, isProxyId } from '@xylem/base';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
-import { OperatingError, EVENT, reachableHost, serveOps } from '@xylem/service';
+import { OperatingError, EVENT, serveOps } from '@xylem/service';
 import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { setMemoryLimit } from '@xylem/connection';
 import { SOFTWARE } from './config.ts';
@@ -26,6 +26,7 @@ import { buildListeners } from './components/listeners.ts';
 import type { Listeners } from './components/listeners.ts';
 import { drainAndStop } from './drain.ts';
 import { ProxyReadiness } from './components/readiness.ts';
+import { AdvertisedAddress, findOwnAddress } from './site-proxy/advertised-address.ts';
 import { closeWhenCutOff } from './site-proxy/cut-off.ts';
 
 /** Dependencies and limits that tests and `xylem server` can override. */
@@ -86,7 +87,15 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
     await closers.close();
     throw error;
   });
-  components.runner.register(buildIntroduction(config, ports), components.registryUpdates);
+  const advertised =
+    config.siteProxy && new AdvertisedAddress(() => findOwnAddress(config, ports.public), components.link);
+  closers.push(() => advertised?.close());
+  const instanceNonce = randomBytes(16).toString('hex');
+  const self = { proxy: id, instanceNonce, software: SOFTWARE };
+  components.runner.register(
+    () => ({ ...self, ...describeAddresses(config, ports, advertised) }),
+    components.registryUpdates,
+  );
   telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports, tunnel: ports.public });
   return {
     ports,
@@ -209,17 +218,19 @@ function pushComponentClosers(components: ProxyComponents, closers: CloserStack)
   closers.push(() => components.ports.public.close());
 }
 
-/** Builds the registration message, with addresses as seen by other root proxies. Peers dial only the peer port. */
-function buildIntroduction(config: ProxyConfig, ports: RunningProxy['ports']): ProxyRegistrationInfo {
-  const { id: proxy, peer, zone, siteProxy, listen } = config;
-  const self = { proxy, instanceNonce: randomBytes(16).toString('hex'), software: SOFTWARE };
-  if (siteProxy !== undefined) {
-    const address = siteProxy.advertise ?? formatHostPort({ host: reachableHost(listen), port: ports.public });
-    return { ...self, peerAddress: address, tunnelAddress: address, isSiteProxy: true };
+/** Returns the addresses for the registration, as seen by other root proxies. Peers dial only the peer port. */
+function describeAddresses(
+  { peer, zone }: ProxyConfig,
+  ports: RunningProxy['ports'],
+  advertised: AdvertisedAddress | undefined,
+): Omit<ProxyRegistrationInfo, 'proxy' | 'instanceNonce' | 'software'> {
+  if (advertised !== undefined) {
+    const address = advertised.announce();
+    return { peerAddress: address, tunnelAddress: address, isSiteProxy: true };
   }
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
   const tunnelAddress = withPort(peerAddress, ports.public);
-  return { ...self, peerAddress, tunnelAddress, zone, locatesSites: true, readsSiteLists: true };
+  return { peerAddress, tunnelAddress, zone, locatesSites: true, readsSiteLists: true };
 }
 
 function withPort(address: string, port: number): string {

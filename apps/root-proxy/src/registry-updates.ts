@@ -4,6 +4,7 @@ import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta }
 import type { AuditLog } from '@xylem/audit';
 import type { ServiceCredentials } from '@xylem/api';
 import type { StreamPeer } from '@xylem/connection';
+import type { TransportSelector } from '@xylem/net';
 import { isRootRevocationName } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -45,6 +46,7 @@ export interface RegistryUpdateHandlerDeps {
   readonly peers: PeerPool;
   readonly security: ProxyAuthState;
   readonly enrolment: EnrolmentAddresses;
+  readonly transport: TransportSelector | undefined;
   readonly calls: UserMethods;
   readonly peerMethods: PeerMethods;
   readonly recorder: ProxyRecorder;
@@ -77,10 +79,16 @@ export class RegistryUpdateHandler implements SessionHost {
   }
 
   openSession(number: number, registry: string, hello: RegistryHello): ProxySession {
-    const { domain, tls, link, recorder } = this.#deps;
+    const { domain, tls, link, recorder, transport } = this.#deps;
     // Root proxies relay connections for the enrolment name from their public port to a registry.
     const serverName = `${link.isSiteProxy ? 'enrol' : 'registry'}.${domain}`;
-    link.session = new RegistrySession({ addresses: link.nextAddresses(registry), serverName, tls, recorder });
+    link.session = new RegistrySession({
+      addresses: link.nextAddresses(registry),
+      transport,
+      serverName,
+      tls,
+      recorder,
+    });
     void this.#read(link.session, number, hello);
     return link.session;
   }

@@ -21,6 +21,7 @@ import { eventually } from '@xylem/testkit/eventually';
 import { findRelease, releaseCommand } from '@xylem/testkit/releases';
 import { findObstacle } from '../lifecycle-model/isolation.ts';
 import { signIn } from '../web/app-site.ts';
+import { IS_IN_NAMESPACE, runInNamespace } from './in-namespace.ts';
 
 const run = promisify(execFile);
 const ROOT = 'root.test:7200';
@@ -42,24 +43,11 @@ const APP = `http.createServer(({ url, headers }, response) => {
 }).listen(8080, '127.0.0.1');
 process.stdin.on('end', process.exit).resume()`;
 
-if (process.argv.includes('--inside')) testInside();
+if (IS_IN_NAMESPACE) testInside();
 else
   test('a site proxy keeps the apps of a home at home', { skip: findObstacle() }, async (t) => {
     await Promise.all([requirePackages('nftables', 'iproute2', 'curl'), releaseCommand(findRelease('0.7'))]);
-    const user = process.getuid?.() === 0 ? [] : ['--map-root-user'];
-    const command = [
-      ...user,
-      '--net',
-      '--mount',
-      process.execPath,
-      '--test-force-exit',
-      import.meta.filename,
-      '--inside',
-    ];
-    const env = { ...process.env, NODE_TEST_CONTEXT: undefined, HTTPS_PROXY: '', https_proxy: '' };
-    const { stdout, code = 0 } = await run('unshare', command, { env, signal: t.signal }).catch((error) => error);
-    assert.equal(code, 0, stdout);
-    t.diagnostic(stdout);
+    await runInNamespace(t, import.meta.filename);
   });
 
 function testInside() {
@@ -195,6 +183,23 @@ function testInside() {
       await page.goto(`https://${app}.root.test:7200/`, { waitUntil: 'commit' });
       await page.getByText('tester from 127.0.0.1').waitFor();
     }
+  });
+
+  test("a download stays at home although the browser already has a connection for another site's app", async (t) => {
+    const profile = await browser.newContext();
+    t.after(() => profile.close());
+    profile.setDefaultTimeout(WAIT_MS);
+    const tab = await profile.newPage();
+    await tab.goto('https://wiki.root.test:7200/', { waitUntil: 'commit' });
+    await signIn(tab, 'tester');
+    await tab.getByText('tester from 127.0.0.1').waitFor();
+    assert.equal(await tab.evaluate(`performance.getEntriesByType('navigation')[0].nextHopProtocol`), 'h2');
+    await tab.goto('https://photos.root.test:7200/', { waitUntil: 'commit' });
+    await tab.getByText('tester from').waitFor();
+    const earlier = home.countBytes();
+    assert.equal(await tab.evaluate(`fetch('/large').then((r) => r.blob()).then(({ size }) => size)`), DOWNLOAD_BYTES);
+    const bytes = home.countBytes() - earlier;
+    assert.ok(bytes < 100_000, `${bytes} bytes on the uplink`);
   });
 
   test('signing out at the server closes a WebSocket at home, and a share link works there', async (t) => {

@@ -460,6 +460,7 @@ export class DiscoveryAgent implements AgentHost {
       describeOffer: () => this.#describeOffer(),
       onClosed: () => this.#resolveIfDrained(),
     });
+    this.#deps.transport?.locator?.addSiteProxies(list.proxies.map(({ address }) => address));
     this.#site.listed(list);
   }
 

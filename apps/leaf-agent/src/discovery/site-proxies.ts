@@ -44,8 +44,8 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
   readonly #reached = new Map<string, string>();
   /** The site proxies whose last dial has failed. Only the first failure is a warning. */
   readonly #failing = new Set<string>();
-  /** By name and incarnation, so that the order in which lists arrive does not matter. */
-  readonly #addresses = new BoundedMap<string, string>(MAX_ADDRESSES);
+  /** By name and incarnation, with the list's revision, so that the order in which lists arrive does not matter. */
+  readonly #addresses = new BoundedMap<string, { readonly address: string; readonly revision: bigint }>(MAX_ADDRESSES);
   #isStopped = false;
 
   constructor({ leaf, agent }: LeafConfig, deps: SiteProxyTunnelsDeps) {
@@ -67,7 +67,11 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
 
   /** Applies a verified list. */
   listed(list: SiteList): void {
-    for (const { id, incarnation, address } of list.proxies) this.#addresses.set(`${id} ${incarnation}`, address);
+    const { revision } = list;
+    for (const { id, incarnation, address } of list.proxies) {
+      const key = `${id} ${incarnation}`;
+      if (revision >= (this.#addresses.get(key)?.revision ?? 0n)) this.#addresses.set(key, { address, revision });
+    }
     this.runner.feed({ type: 'listReceived', snapshot: list });
   }
 
@@ -90,7 +94,7 @@ export class SiteProxyTunnels implements AgentHost, TunnelOwner {
     const id = `s${dial}`;
     if (target === undefined || !isTunnelId(id)) throw new Error('assertion failed: invalid dial of a site proxy');
     const entry = this.runner.discovery.status().entries.find(({ proxy }) => proxy === target);
-    const root = this.#addresses.get(`${target} ${entry?.incarnation}`) ?? this.#reached.get(target) ?? '';
+    const root = this.#addresses.get(`${target} ${entry?.incarnation}`)?.address ?? this.#reached.get(target) ?? '';
     const abort = new AbortController();
     this.#dials.set(dial, abort);
     const hello = buildHello(id, target, replaces);

@@ -7,7 +7,8 @@ import type { AuditDirectoryOwner, AuditLog } from '@xylem/audit';
 import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import type { LivenessConfig } from '@xylem/discovery';
-import { parseHostPort } from '@xylem/net';
+import { parseHostPort, TransportSelector } from '@xylem/net';
+import { ServerLocator } from '@xylem/net/server-locator';
 import { findIdentity } from '@xylem/pki';
 import { OperatingError, auditHooks, startTelemetry, credentialHooks, observeFileCredentials } from '@xylem/service';
 import { openBucketStorage } from '@xylem/service/storage';
@@ -44,6 +45,8 @@ export interface BuildContext {
   readonly recorder: ProxyRecorder;
   readonly tls: ServiceCredentials;
   readonly enrolment: EnrolmentAddresses;
+  /** Set for a site proxy, whose local DNS may send the server's name back to it. */
+  readonly transport: TransportSelector | undefined;
 }
 
 /** The PING interval and timeout that agents receive in the welcome message. */
@@ -81,10 +84,17 @@ export async function openContext(
     config.registries,
     config.siteProxy ? [config.siteProxy.root] : config.identity.enrol,
   );
-  const tls = await openOwnCredentials(config, enrolment, telemetry);
+  const transport = createSiteTransport(config);
+  const tls = await openOwnCredentials(config, enrolment, transport, telemetry);
   closers.push(() => tls.close());
   const recorder = new ProxyRecorder(telemetry, audit);
-  return { ...given, tuning: { ...DEFAULT_TUNING, ...tuning }, audit, storage, recorder, tls, enrolment };
+  return { ...given, tuning: { ...DEFAULT_TUNING, ...tuning }, audit, storage, recorder, tls, enrolment, transport };
+}
+
+function createSiteTransport({ siteProxy, listen, identity }: ProxyConfig): TransportSelector | undefined {
+  if (siteProxy === undefined) return undefined;
+  const own = [listen, siteProxy.advertise ?? listen];
+  return new TransportSelector({ mode: 'direct', locator: new ServerLocator({ directory: identity.dir, own }) });
 }
 
 export function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
@@ -137,6 +147,7 @@ function rethrowForKey(key: string): (error: unknown) => never {
 async function openOwnCredentials(
   config: ProxyConfig,
   enrolment: EnrolmentAddresses,
+  transport: TransportSelector | undefined,
   telemetry: Telemetry,
 ): Promise<ServiceCredentials> {
   const { domain, id, identity } = config;
@@ -151,7 +162,11 @@ async function openOwnCredentials(
     folder: {
       directory: identity.dir,
       tokenFile: identity.tokenFile,
-      addresses: () => enrolment.list().flatMap((address) => parseHostPort(address) ?? []),
+      addresses: () =>
+        enrolment
+          .list()
+          .flatMap((address) => parseHostPort(address) ?? [])
+          .map((address) => ({ ...address, transport })),
       joinCommand: `xylem join --name ${id} --dir ${identity.dir}`,
     },
     onEvent: hooks.onEvent,

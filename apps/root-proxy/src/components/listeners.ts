@@ -63,7 +63,7 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
     lifetime,
     clientTimeoutMs,
   });
-  const frontDoor = makeHttpServer(context, dials, security, services);
+  const frontDoor = makeHttpServer(context, core, services);
   const handshakes = new HandshakeLimiter(config.limits.handshakesPerSecond);
   const acceptor = new MtlsAcceptor({
     domain: config.domain,
@@ -81,7 +81,7 @@ export function buildListeners(context: BuildContext, core: TunnelCore, services
   });
   const relays = new PeerRelays(peers, recorder);
   const enrolments = new EnrolmentRelay(recorder);
-  const uplink = config.siteProxy && new Uplink(config.siteProxy.root, recorder);
+  const uplink = config.siteProxy && new Uplink(config.siteProxy.root, recorder, context.transport?.locator);
   const [gateway] = uplink === undefined ? features.flatMap((feature) => feature.gateway ?? []) : [];
   const behindPorts = {
     acceptor,
@@ -168,10 +168,10 @@ function makePorts(
 
 function makeHttpServer(
   { config, tuning, recorder, tls, telemetry }: BuildContext,
-  dials: DialRouter,
-  { sessions, certificate }: ProxyAuthState,
+  { dials, runner, security }: TunnelCore,
   { site, apps }: ProxyServices,
 ): ProxyHttpServer {
+  const { sessions, certificate, authorizer } = security;
   const connectHandler = new ConnectHandler({ dials, sessions, recorder });
   const { graceMs } = tuning.lifetime;
   return new ProxyHttpServer({
@@ -184,6 +184,10 @@ function makeHttpServer(
     ),
     site,
     apps,
+    hasSiteProxy: (host) => {
+      const target = authorizer.served.apps.get(host) ?? authorizer.served.published.get(host);
+      return target !== undefined && (runner.siteLists.get(target.leaf)?.proxies.length ?? 0) > 0;
+    },
     certificate,
   });
 }

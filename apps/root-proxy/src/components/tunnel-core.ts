@@ -38,8 +38,8 @@ export interface TunnelCore {
 }
 
 export function buildTunnelCore(context: BuildContext): TunnelCore {
-  const { proxy, config, tuning, telemetry, audit, recorder, tls } = context;
-  const { domain } = config;
+  const { proxy, config, tuning, telemetry, audit, recorder, tls, transport } = context;
+  const { domain, registries: addresses } = config;
   const { liveness, maxTunnels, attachTimeoutMs } = tuning;
   const runner = makeRunner(context);
   const link = new RegistryChannel(runner, listRegistries(config), config.siteProxy !== undefined);
@@ -72,8 +72,9 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
   runner.serve(tunnelServer);
   const registryMonitor = new RegistryMonitor({
-    addresses: config.registries,
+    addresses,
     root: config.siteProxy?.root,
+    transport,
     domain,
     tls,
     link,
@@ -87,7 +88,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
     proxy,
     domain,
     tls,
-    addresses: config.registries,
+    addresses,
     hasBucket,
     link,
     peers: everyProxy,

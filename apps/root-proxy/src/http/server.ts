@@ -19,7 +19,8 @@ import { clientNetworkKey, extractHost, isLoopback } from '@xylem/proxy/net/clie
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import { findAcmeAnswer, sendAcmeAnswer } from './acme-challenge.ts';
 import type { WebAppProxy } from './apps/apps.ts';
-import { chooseMove } from './apps/browser-protocol.ts';
+import { normalizeHost } from './apps/authority.ts';
+import { chooseMove, chooseMoveToSiteProxy } from './apps/browser-protocol.ts';
 import { AppHttp2Sessions } from './apps/http2-sessions.ts';
 import { answerHealthCheck } from './health-checks.ts';
 import { isTransportRequest, UPGRADE_MISSING_REJECTION, upgradeTransport } from './transport-upgrade.ts';
@@ -62,6 +63,8 @@ interface ProxyHttpServerOptions {
     WebAppProxy,
     'isApp' | 'prefersHttp2' | 'asksForCertificate' | 'allowsUpgrade' | 'serve' | 'answered' | 'close'
   >;
+  /** Reports whether the site of an app has a running site proxy. */
+  readonly hasSiteProxy?: (host: string) => boolean;
   /** Reads client addresses from `X-Forwarded-For`. Without it, the header is ignored. */
   readonly forwardedFor?: ForwardedForResolver;
   /** Timeout for the TLS handshake and the request headers. Defaults to 10,000. */
@@ -317,7 +320,8 @@ export class ProxyHttpServer {
   #acceptHttp2(socket: Socket): void {
     const source = this.#browserAt(socket);
     if (source === undefined) return void socket.destroy();
-    const { apps } = this.#options;
+    const { apps, hasSiteProxy } = this.#options;
+    const openedAt = performance.now();
     const serverName = (socket instanceof TLSSocket && socket.servername) || '';
     // Otherwise the client has offered only HTTP/2.
     const wasPreferred = apps.prefersHttp2(serverName);
@@ -325,7 +329,9 @@ export class ProxyHttpServer {
     this.#http2.accept(socket, (exchange, session) => {
       // A site proxy may stop serving an app, which the client then reaches on a new connection.
       if (serverName !== '' && !apps.isApp(serverName)) session.close();
-      const move = wasPreferred ? chooseMove(exchange, connection, apps) : undefined;
+      let move = wasPreferred ? chooseMove(exchange, connection, apps) : undefined;
+      if (wasPreferred && hasSiteProxy?.(normalizeHost(exchange.headers.host ?? '')) === true)
+        move ??= chooseMoveToSiteProxy(exchange, serverName, performance.now() - openedAt);
       const text = 'This host needs a connection of its own.\n';
       if (move === 'misdirected') return exchange.fail({ status: 421, text, headers: [] });
       if (move !== undefined) session.close();

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { MemberMonitor } from '@xylem/net';
+import type { TransportSelector } from '@xylem/net';
 import { systemResolver } from '@xylem/net/resolve';
 import type { TlsSource } from '@xylem/pki';
 import { health } from '@xylem/wire';
@@ -14,6 +15,7 @@ interface RegistryMonitorOptions {
   readonly addresses: readonly string[];
   /** Set for a site proxy: the public address, at which a new connection reaches a root proxy's current registry. */
   readonly root?: string | undefined;
+  readonly transport?: TransportSelector | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
   readonly link: Pick<RegistryChannel, 'session'>;
@@ -112,10 +114,11 @@ export class RegistryMonitor {
 
   /** Reports whether a new connection reaches a ready registry, and reads that registry's clock. */
   async #probe(address: string): Promise<'ready' | 'not ready' | 'unreachable'> {
-    const { tls, domain, root } = this.#options;
+    const { tls, domain, root, transport } = this.#options;
     const channel = new GrpcChannel({
       address,
       resolve: systemResolver,
+      transport,
       tls,
       serverName: `${root === undefined ? 'registry' : 'enrol'}.${domain}`,
       timeoutMs: PROBE_TIMEOUT_MS,

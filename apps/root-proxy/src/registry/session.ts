@@ -6,6 +6,7 @@ import type { StreamPeer } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import { ConnectError, withDeadline } from '@xylem/net';
+import type { TransportSelector } from '@xylem/net';
 import { systemResolver } from '@xylem/net/resolve';
 import type { TlsSource } from '@xylem/pki';
 import { health } from '@xylem/wire';
@@ -31,6 +32,7 @@ const FRESH_MS = 100;
 interface RegistrySessionOptions {
   /** Addresses as host:port. The session is with the first registry that responds. */
   readonly addresses: readonly string[];
+  readonly transport: TransportSelector | undefined;
   readonly serverName: string;
   readonly tls: TlsSource & { trustChanged(generation: number): void };
   readonly recorder: ProxyRecorder;
@@ -52,13 +54,14 @@ export class RegistrySession implements ProxySession {
   #check: Promise<boolean> | undefined;
   #abortedWith: string | undefined;
 
-  constructor({ addresses, serverName, tls, recorder }: RegistrySessionOptions) {
+  constructor({ addresses, transport, serverName, tls, recorder }: RegistrySessionOptions) {
     this.#addresses = addresses;
     this.#recorder = recorder;
     this.#tls = tls;
     this.#channel = new GrpcChannel({
       address: addresses,
       resolve: systemResolver,
+      transport,
       onConnected: (address) => void this.#reached.push(address),
       tls,
       serverName,

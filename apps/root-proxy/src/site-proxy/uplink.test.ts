@@ -33,13 +33,21 @@ test('a connection reaches the server unchanged, with its half-close', async (t)
   assert.equal(await pass(t, () => `127.0.0.1:${server}`), 'hello');
 });
 
+test('a connection goes where the locator finds the server', async (t) => {
+  const server = await listen(t, (socket) => socket.pipe(socket));
+  const locator = { wrap: () => async () => ['127.0.0.1'] };
+  const uplink = new Uplink(`root.invalid:${server}`, { connectionRejected: () => undefined }, locator);
+  const port = await listen(t, (socket) => void uplink.pass({ socket, source: '', leave: () => undefined }));
+  assert.equal(await text(connect(port, '127.0.0.1').end('hello')), 'hello');
+});
+
 test('a server that is down is named', async (t) => {
   const root = await freeAddress();
   assert.match(await pass(t, () => root), /^,cannot pass a connection to 127\.0\.0\.1:\d+: .*ECONNREFUSED/);
 });
 
 test("a server's name that resolves to the site proxy is refused, with the remedy", async (t) => {
-  assert.match(await pass(t, (own) => `127.0.0.1:${own}`), /resolves to this site proxy; in local DNS, point only/);
+  assert.match(await pass(t, (own) => `127.0.0.1:${own}`), /resolves to this site proxy; set siteProxy\.root/);
 });
 
 const skip = await withoutAddress('127.0.0.3');

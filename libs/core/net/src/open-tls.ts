@@ -121,8 +121,7 @@ export async function openTls<Started extends Socket>(
   const redirect = options.transport?.redirect(given);
   const { proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = { ...options, ...redirect };
   const addresses = (redirect?.address ?? given).map(readHostPort);
-  const { resolve: lookUp = addresses.length > 1 ? systemResolver : getaddrinfo } = options;
-  const resolve = options.usesKnownAddress === true ? knownAddresses.wrap(lookUp) : lookUp;
+  const locator = proxy === undefined ? options.transport?.locator : undefined;
   let answered: string | undefined;
   const done = new AbortController();
   const deadline = setTimeout(() => done.abort(), timeoutMs);
@@ -136,6 +135,9 @@ export async function openTls<Started extends Socket>(
   const { graceMs } = dialProgress;
   try {
     const dialAddress = async (named: HostPort): Promise<Started> => {
+      const { resolve: lookUp = addresses.length > 1 ? systemResolver : getaddrinfo } = options;
+      const locate = locator?.wrap(lookUp, named.port) ?? lookUp;
+      const resolve = options.usesKnownAddress === true ? knownAddresses.wrap(locate) : locate;
       const hosts = await resolveHost(proxy ?? named, resolve, signal);
       const routes = (proxy?.endpoints ?? [undefined]).flatMap((endpoint) =>
         (preconnected?.order(hosts) ?? hosts).map((host): Route => {
@@ -156,6 +158,7 @@ export async function openTls<Started extends Socket>(
           const started = await hedge(options.hedge, (until) => dialRoute(route, handshake, until), signal);
           pathProbes.markWorking(formatHostPort(route.at));
           knownAddresses.remember((proxy ?? named).host, route.at.host);
+          locator?.remember(named, route.at.host);
           preconnector?.remember({ at: route.at, connect: connectTcp.bind(undefined, route.at) });
           return started;
         };

@@ -6,6 +6,7 @@ import { formatHostPort, readHostPort } from './host-port.ts';
 import { raceConnections } from './race-connections.ts';
 import { TransportMemory } from './transport-memory.ts';
 import type { HttpProxy } from './http-proxy.ts';
+import type { ServerLocator } from './server-locator.ts';
 
 export const TRANSPORT_MODES = ['auto', 'direct', 'websocket'] as const;
 export type TransportMode = (typeof TRANSPORT_MODES)[number];
@@ -38,6 +39,8 @@ export interface TransportSelectorOptions {
   readonly delegate?: (address: string) => TransportSelector | undefined;
   /** Returns a redirect for the given addresses (host:port), or undefined to dial them unchanged. */
   readonly redirect?: ((addresses: readonly string[]) => DialRedirect | undefined) | undefined;
+  /** Finds the server's IP addresses in a site that may have a site proxy. */
+  readonly locator?: ServerLocator | undefined;
   /** Called when the automatic choice for an address changes. */
   readonly onChange?: (address: string, choice: TransportChoice) => void;
 }
@@ -69,6 +72,7 @@ export type TransportDial<Opened> = (transport: Transport, onUpgraded: () => voi
 
 export class TransportSelector {
   readonly mode: TransportMode;
+  readonly locator: ServerLocator | undefined;
   readonly #options: TransportSelectorOptions;
   readonly #memory: TransportMemory;
   /** Maps each address whose latest dial succeeded with direct TLS to the sequence number of that dial. */
@@ -82,6 +86,7 @@ export class TransportSelector {
 
   constructor(options: TransportSelectorOptions) {
     this.mode = options.mode;
+    this.locator = options.locator;
     this.#options = options;
     this.#memory = new TransportMemory(options.directory);
   }

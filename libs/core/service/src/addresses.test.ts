@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addressLimitKey } from './addresses.ts';
+import { addressLimitKey, findDefaultInterface } from './addresses.ts';
 
 test('an IPv4 client has its own rate limit key in every IPv6 form, and an IPv6 client shares its /56', () => {
   for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '0:0:0:0:0:ffff:c000:201', '64:ff9b::c000:201'])
@@ -8,4 +8,15 @@ test('an IPv4 client has its own rate limit key in every IPv6 form, and an IPv6 
   for (const address of ['2001:db8:0:1ff::1', '2001:0DB8:0000:0100:1:2:3:4', '2001:db8::100:1:2:3:4'])
     assert.equal(addressLimitKey(address), '2001:db8:0:100::/56', address);
   assert.equal(addressLimitKey('2001:db8:0:200::1'), '2001:db8:0:200::/56');
+});
+
+test("the default route is neither that of Docker's bridge nor a VPN's route for half of all addresses", () => {
+  const others = [
+    'Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT',
+    'tun0\t00000000\t0100080A\t0003\t0\t0\t0\t00000080\t0\t0\t0',
+    'docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0',
+  ];
+  const route = 'wlan0\t00000000\t0101A8C0\t0003\t0\t0\t600\t00000000\t0\t0\t0';
+  const found = [others, [...others, route]].map((rows) => findDefaultInterface(() => rows.join('\n')));
+  assert.deepEqual(found, [undefined, 'wlan0']);
 });

@@ -32,16 +32,34 @@ export function addressLimitKey(address: string): string {
   return `${ipFromBytes(bytes.fill(0, 7))}/56`;
 }
 
-/** Returns the host to advertise for `listen` (host:port). A wildcard becomes the first non-loopback local address. */
-export function reachableHost(listen: string): string {
+/**
+ * Returns the host to advertise for `listen` (host:port). A wildcard becomes the first non-loopback local address.
+ *
+ * @param preferred The interface whose addresses come first.
+ */
+export function reachableHost(listen: string, preferred?: string): string {
   const host = parseHostPort(listen)?.host ?? '0.0.0.0';
-  return isWildcardHost(host) ? ownAddress() : host;
+  return isWildcardHost(host) ? ownAddress(preferred) : host;
+}
+
+/**
+ * Returns the interface of the IPv4 default route. Only Linux reports it. The tables that VPNs add for policy routing
+ * do not count.
+ */
+export function findDefaultInterface(readRoutes = () => readFileSync('/proc/net/route', 'utf8')): string | undefined {
+  try {
+    // The columns are the interface, the destination, five others and the mask. The lowest metric comes first.
+    return /^(\S+)\s+0{8}\s+(?:\S+\s+){5}0{8}\s/m.exec(readRoutes())?.[1];
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns a local address, preferring IPv4 and falling back to loopback. */
-function ownAddress(): string {
+function ownAddress(preferred: string | undefined): string {
   // Skip `xylem0`, the interface of `xylem names`, which accepts no traffic from other machines.
   const all = (listInterfaceAddresses() ?? []).filter(({ name }) => name !== 'xylem0');
+  all.sort((a, b) => Number(b.name === preferred) - Number(a.name === preferred));
   const outside = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
   const transient = transientIpv6Addresses();
   const found =

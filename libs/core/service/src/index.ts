@@ -3,7 +3,14 @@
  * variables and flags (`config/`); logs, metrics, traces and health endpoints (`telemetry/`); and the process
  * lifecycle, from startup to graceful shutdown (`run.ts`).
  */
-export { addressLimitKey, httpProxyFor, httpProxyUrlFor, unmapIpv4Address, reachableHost } from './addresses.ts';
+export {
+  addressLimitKey,
+  findDefaultInterface,
+  httpProxyFor,
+  httpProxyUrlFor,
+  unmapIpv4Address,
+  reachableHost,
+} from './addresses.ts';
 export {
   DRILL_CONFLICT,
   commonKeys,

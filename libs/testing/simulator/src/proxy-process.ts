@@ -121,7 +121,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const addresses = { peerAddress: `${host.name}:7201`, tunnelAddress: `${host.name}:7200` };
     const features = { locatesSites: true, readsSiteLists: true, isSiteProxy: this.site !== undefined };
     this.#runner.register(
-      { proxy: id, instanceNonce: this.nonce, software: 'simulated', ...features, ...addresses },
+      () => ({ proxy: id, instanceNonce: this.nonce, software: 'simulated', ...features, ...addresses }),
       this,
     );
   }

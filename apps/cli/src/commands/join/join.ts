@@ -5,6 +5,7 @@ import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { errorMessage, isName, isProxyName } from '@xylem/base';
 import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
+import { ServerLocator } from '@xylem/net/server-locator';
 import { deriveHostLabel, isVolatile, listListeningPorts } from '@xylem/platform';
 import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { EnrolmentError, isFleetSecret, joinByToken } from '@xylem/api';
@@ -338,7 +339,13 @@ function keepDatabaseAccounts(before: EarlierConfig, leaf: string, { keepSetup }
  * Makes this process connect as the agent will, and returns the transport mode. A fallback to WebSocket is recorded in
  * the agent's directory, so that the agent uses that transport from the start. Root proxies always join directly.
  */
-function selectTransport({ line, directory }: JoinPlan, { transport }: JoinFlags): TransportMode | undefined {
+function selectTransport({ line, directory, address }: JoinPlan, { transport }: JoinFlags): TransportMode | undefined {
+  if (isSiteProxy(line) && !listListeningPorts().includes(address.port)) {
+    // Local DNS may already send the server's name to this machine, where nothing answers yet.
+    const locator = new ServerLocator({ own: [`[::]:${address.port}`] });
+    setClientTransport(new TransportSelector({ mode: 'direct', locator }));
+    return undefined;
+  }
   const agentFlags = {
     ...(transport && { transport }),
     config: join(directory, 'leaf-agent.yaml'),

@@ -3,12 +3,17 @@ import { test } from 'node:test';
 import {
   asksForConnectionLogin,
   chooseMove,
+  chooseMoveToSiteProxy,
   chooseProtocol,
   needsHttp1,
   readHttp2Setting,
 } from './browser-protocol.ts';
 
 const [OFF, ON] = [{ deployment: 'http1' }, { deployment: 'http2' }];
+const SAFARI = { 'user-agent': 'Mozilla/5.0 AppleWebKit/605.1.15 Version/14.1 Safari/605.1.15' };
+const CHROME = { 'user-agent': 'Mozilla/5.0 AppleWebKit/537.36 Chrome/140.0.0.0 Safari/537.36' };
+const PAGE = { ...CHROME, 'sec-fetch-site': 'none', 'sec-fetch-dest': 'document', cookie: '__Host-xylem=a' };
+const [OWN, OTHER] = ['same-origin', 'same-site'].map((site) => ({ ...CHROME, 'sec-fetch-site': site }));
 
 test('a host gets only its own setting, and no setting means HTTP/1.1', () => {
   for (const [setting, deployment, host] of [
@@ -38,10 +43,6 @@ test('a browser leaves a connection only for a host that it does not suit, in a 
     prefersHttp2: (host) => !host.startsWith('off'),
     asksForCertificate: (host) => host.startsWith('keyed'),
   };
-  const SAFARI = { 'user-agent': 'Mozilla/5.0 AppleWebKit/605.1.15 Version/14.1 Safari/605.1.15' };
-  const CHROME = { 'user-agent': 'Mozilla/5.0 AppleWebKit/537.36 Chrome/140.0.0.0 Safari/537.36' };
-  const PAGE = { ...CHROME, 'sec-fetch-site': 'none', 'sec-fetch-dest': 'document', cookie: '__Host-xylem=a' };
-  const [OWN, OTHER] = ['same-origin', 'same-site'].map((site) => ({ ...CHROME, 'sec-fetch-site': site }));
   for (const [serverName, host, others, expected, wasAsked = false] of [
     ['on', 'on', PAGE, undefined],
     ['on', 'other', { ...PAGE, ...SAFARI }, undefined],
@@ -71,6 +72,25 @@ test('a browser leaves a connection only for a host that it does not suit, in a 
       expected,
       JSON.stringify([serverName, headers]),
     );
+  }
+});
+
+test('the server sends a browser to look for the site proxy, but only with requests that it is sure to repeat', () => {
+  for (const [serverName, others, ageMs, expected] of [
+    ['photos', PAGE, 60_000, undefined],
+    ['photos', PAGE, 60_001, 'goaway'],
+    ['wiki', PAGE, 0, 'misdirected'],
+    ['wiki', OTHER, 0, 'misdirected'],
+    ['wiki', CHROME, 0, undefined],
+    ['wiki', { ...PAGE, ...SAFARI }, 0, 'redirect'],
+    ['wiki', { ...OWN, ...SAFARI }, 0, 'redirect'],
+    ['wiki', { ...OTHER, ...SAFARI }, 0, undefined],
+    ['wiki', { ...PAGE, 'x-forwarded-for': '192.0.2.1' }, 0, undefined],
+    ['photos', { 'user-agent': 'grpc-go/1' }, 60_001, undefined],
+  ]) {
+    const headers = { host: 'photos:8443', ...others };
+    const exchange = { headers, isMultiplexingBrowser: headers['user-agent'].startsWith('Mozilla/') };
+    assert.equal(chooseMoveToSiteProxy(exchange, serverName, ageMs), expected, JSON.stringify([serverName, headers]));
   }
 });
 

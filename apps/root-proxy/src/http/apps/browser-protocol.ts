@@ -7,6 +7,11 @@ import { normalizeHost } from './authority.ts';
 import { findPageTarget } from './fetch-metadata.ts';
 
 type Protocol = 'http1' | 'http2';
+type Move = 'misdirected' | 'redirect' | 'goaway';
+type BrowserRequest = Pick<HttpExchange, 'method' | 'headers' | 'isMultiplexingBrowser'>;
+
+/** How long a browser may stay at the server while the app's site has a site proxy. */
+const SITE_PROXY_RETRY_MS = 60_000;
 
 export interface ProtocolSettings {
   readonly deployment: Protocol;
@@ -54,13 +59,13 @@ export interface HostSettings {
  * - `goaway`: the request is served, and later ones need a new connection.
  */
 export function chooseMove(
-  exchange: Pick<HttpExchange, 'method' | 'headers' | 'isMultiplexingBrowser'>,
+  exchange: BrowserRequest,
   { serverName, wasAsked }: SharedConnection,
   hosts: HostSettings,
-): 'misdirected' | 'redirect' | 'goaway' | undefined {
+): Move | undefined {
   const { headers } = exchange;
   if (!exchange.isMultiplexingBrowser || 'x-forwarded-for' in headers) return undefined;
-  const { host = '', 'user-agent': agent = '', 'sec-fetch-site': site } = headers;
+  const { host = '', 'sec-fetch-site': site } = headers;
   const isOwn = normalizeHost(host) === normalizeHost(serverName);
   const isPage = findPageTarget(exchange) !== undefined;
   const isFirstParty = isPage || site === 'same-origin';
@@ -70,9 +75,29 @@ export function chooseMove(
   if (!mustBeAsked && hosts.prefersHttp2(host)) return undefined;
   if (isOwn) return mustBeAsked && isPage ? 'redirect' : 'goaway';
   // Repeating is optional (RFC 9110, 15.5.20), and Safari may not. A redirect would fail another origin's CORS check.
-  const isWebKit = agent.includes('AppleWebKit/') && !agent.includes('Chrome/');
-  if (isWebKit && (isFirstParty || site === undefined)) return 'redirect';
+  if (isWebKit(exchange) && (isFirstParty || site === undefined)) return 'redirect';
   return hosts.prefersHttp2(serverName) ? 'misdirected' : 'goaway';
+}
+
+/**
+ * Like `chooseMove`, at the server, for an app whose site has a site proxy. That proxy routes each connection once, by
+ * its server name, and the server cannot tell which connections it has passed on. A browser at home would otherwise stay
+ * on the uplink: on another site's connection (RFC 9113, 9.1.1), or on one that it opened before the agent had connected.
+ */
+export function chooseMoveToSiteProxy(exchange: BrowserRequest, serverName: string, ageMs: number): Move | undefined {
+  const { headers } = exchange;
+  if (!exchange.isMultiplexingBrowser || 'x-forwarded-for' in headers) return undefined;
+  const { host = '', 'sec-fetch-site': site } = headers;
+  if (normalizeHost(host) === normalizeHost(serverName)) return ageMs > SITE_PROXY_RETRY_MS ? 'goaway' : undefined;
+  // The server can serve the request, so it moves only those that are sure to be repeated. Chromium's WebSockets have no
+  // `Sec-Fetch-Site`, and follow their page.
+  if (site === undefined) return undefined;
+  if (!isWebKit(exchange)) return 'misdirected';
+  return site === 'same-origin' || findPageTarget(exchange) !== undefined ? 'redirect' : undefined;
+}
+
+function isWebKit({ headers: { 'user-agent': agent = '' } }: BrowserRequest): boolean {
+  return agent.includes('AppleWebKit/') && !agent.includes('Chrome/');
 }
 
 /** Reports whether the client must repeat an HTTP/2 request over HTTP/1.1, because its login is bound to a connection. */

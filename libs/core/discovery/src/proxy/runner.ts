@@ -70,9 +70,9 @@ export class ProxyRunner {
     this.#claimsDriver = new Driver(this.claims, this.#clock, (effect) => this.#performForClaims(effect, host));
   }
 
-  /** Starts maintaining a registry session. */
-  register(self: ProxyRegistrationInfo, host: SessionHost): void {
-    this.#linkDriver = new Driver(this.link, this.#clock, (effect) => this.#performForLink(effect, self, host));
+  /** Starts maintaining a registry session. `introduce` is called for each new session. */
+  register(introduce: () => ProxyRegistrationInfo, host: SessionHost): void {
+    this.#linkDriver = new Driver(this.link, this.#clock, (effect) => this.#performForLink(effect, introduce, host));
     this.#linkDriver.start();
   }
 
@@ -136,11 +136,11 @@ export class ProxyRunner {
     }
   }
 
-  #performForLink(effect: LinkEffect, self: ProxyRegistrationInfo, host: SessionHost): void {
+  #performForLink(effect: LinkEffect, introduce: () => ProxyRegistrationInfo, host: SessionHost): void {
     switch (effect.type) {
       case 'openSession': {
         const { session, registry, incarnation } = effect;
-        const hello = { ...VERSIONS, ...self, incarnation, newestRevision: this.link.view()?.revision ?? 0n };
+        const hello = { ...VERSIONS, ...introduce(), incarnation, newestRevision: this.link.view()?.revision ?? 0n };
         this.#session = { number: session, stream: host.openSession(session, registry, hello) };
         return;
       }

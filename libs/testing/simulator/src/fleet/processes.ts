@@ -132,7 +132,7 @@ export class FleetProxy implements TunnelHost {
     const addresses = { peerAddress: `${id}:7201`, tunnelAddress: `${id}:7200` };
     this.runner.serve(this);
     this.runner.register(
-      { proxy: id, instanceNonce: id, software: 'simulated', zone, locatesSites: true, ...addresses },
+      () => ({ proxy: id, instanceNonce: id, software: 'simulated', zone, locatesSites: true, ...addresses }),
       { openSession, registered: () => undefined, registryLost: () => undefined, left: () => this.kill() },
     );
   }
