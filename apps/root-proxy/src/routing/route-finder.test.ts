@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { now } from '@xylem/proxy/clock';
+import { WithdrawnNodes } from '../tunnels/withdrawn-nodes.ts';
 import { RouteFinder } from './route-finder.ts';
 
 const CONNECTED = { outcome: 'connected', detail: '' };
@@ -81,11 +82,14 @@ for (const [name, { kinds, holders, selected = [], resume, timeoutMs = 600_000 }
 
 const DEPARTED = { hello: { leaf: 'berlin', nodes: [{ name: 'web', ports: [80] }] } };
 
-for (const [name, { ageMs = 60_000, leftMs, node = 'web', absent, isKnown = true, answer, resume }, waits] of [
+for (const [name, { ageMs = 60_000, leftMs, goneMs, node = 'web', absent, isKnown = true, answer, resume }, waits] of [
   ['an agent that has just left', { leftMs: 4_999 }, true],
   ['an agent that left a while ago', { leftMs: 5_000 }, false],
   ['a node that the agent did not offer', { leftMs: 0, node: 'db' }, false],
   ['an agent that has just left, if it is a resume', { leftMs: 0, resume: { agent: 'a1' } }, false],
+  ['a node that was just withdrawn', { goneMs: 4_999 }, true],
+  ['a node that was withdrawn a while ago', { goneMs: 5_000 }, false],
+  ['a missing port of a node that has stayed', { goneMs: 0, node: 'db' }, false],
   ['an agent that has just left a peer', { answer: { isExpected: true } }, true],
   ['a site that no peer expects', { answer: {} }, false],
   ['an agent that was connected before the start', { ageMs: 0, isKnown: false, absent: { hasLeft: false } }, true],
@@ -111,6 +115,12 @@ for (const [name, { ageMs = 60_000, leftMs, node = 'web', absent, isKnown = true
     };
     const finder = new RouteFinder('self', deps, {});
     clockMs = ageMs;
+    if (goneMs !== undefined) {
+      const [withdrawn, nodes] = [new WithdrawnNodes(), [{ name: 'db', ports: [5432] }]];
+      withdrawn.note([...DEPARTED.hello.nodes, ...nodes], nodes);
+      deps.tunnels.set('berlin', [{ hello: { nodes }, withdrawn }]);
+      clockMs += goneMs;
+    }
     if (leftMs !== undefined) {
       t.mock.timers.enable({ apis: ['setTimeout'] });
       finder.expectBack(DEPARTED);
@@ -119,7 +129,10 @@ for (const [name, { ageMs = 60_000, leftMs, node = 'web', absent, isKnown = true
     }
     const alive = setInterval(() => undefined, 1_000);
     t.after(() => clearInterval(alive));
-    await finder.route({ request: { leaf: 'berlin', node, port: 80, hops: 0, user: 'ada', resume } }, 600_000);
+    await finder.route(
+      { request: { leaf: 'berlin', node, port: 80, hops: 0, user: 'ada', userRequest: {}, resume } },
+      600_000,
+    );
     assert.equal(searches, waits ? 2 : 1);
   });
 }

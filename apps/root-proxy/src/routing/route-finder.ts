@@ -5,6 +5,7 @@ import type { Denial } from '@xylem/policy';
 import type { peer } from '@xylem/wire/peer';
 import { now } from '@xylem/proxy/clock';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import { RETURN_MS } from '../tunnels/withdrawn-nodes.ts';
 import { findAgentRefusal } from './unsupported-agents.ts';
 import { selectRoute, noRoute, resolvePort } from './select-route.ts';
 import type { LaneRoute, RouteAttempts } from './select-route.ts';
@@ -20,7 +21,7 @@ const MAX_KNOWN_LEAVES = 10_000;
 const NO_ROUTE: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
 
 /** How long a new dial waits for an agent that is expected to reconnect, and the polling interval. */
-const MOVING = { waitMs: 5_000, intervalMs: 200 } as const;
+const MOVING = { waitMs: RETURN_MS, intervalMs: 200 } as const;
 /** A dial with less time left than this stops waiting for slow peers. */
 const MIN_ATTEMPT_MS = 1_000;
 
@@ -117,7 +118,7 @@ export class RouteFinder {
     return noRoute('no-such-node', `${detail}, or no longer offers it`);
   }
 
-  /** Whether a target without a route may be about to get one, because its agent or a root proxy is restarting. */
+  /** Whether a target without a route may be about to get one, because it, its agent or a root proxy is restarting. */
   async #isAgentExpected(request: PendingDial['request'], result: AttemptResult, searchedAt: number): Promise<boolean> {
     if (this.#hasJustLeft(request) || this.#locator.isExpected(request, searchedAt)) return true;
     if (this.#locator.areAgentsMoving && this.#mayBeOffline(request.leaf, result)) return true;
@@ -128,6 +129,7 @@ export class RouteFinder {
   }
 
   #hasJustLeft({ leaf, node, port }: Target): boolean {
+    if ([...(this.#deps.tunnels.get(leaf) ?? [])].some(({ withdrawn }) => withdrawn.has(node))) return true;
     return [...(this.#departed.get(leaf) ?? [])].some((tunnel) => resolvePort(tunnel, node, port) !== undefined);
   }
 

@@ -17,6 +17,7 @@ import { AgentClock } from './agent-clock.ts';
 import { parseOfferedNodes, sanitizeUpgradeStatus } from './hello.ts';
 import { IdleTraffic } from './idle-traffic.ts';
 import { parseOfferedNetworks } from './offered-networks.ts';
+import { WithdrawnNodes } from './withdrawn-nodes.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelSummary, TunnelEnd } from '../telemetry/events.ts';
 
@@ -72,6 +73,7 @@ interface TunnelOptions {
 
 /** An attached tunnel. It reads the control stream and exchanges PINGs with the agent. */
 export class Tunnel implements PingHost {
+  readonly withdrawn = new WithdrawnNodes();
   #hello: AcceptedHello;
   readonly connection: TunnelConnection;
   readonly openedAt = now();
@@ -278,6 +280,7 @@ export class Tunnel implements PingHost {
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);
         const { addresses, root } = message.value;
+        this.withdrawn.note(this.#hello.nodes, nodes);
         this.#hello = { ...this.#hello, nodes, networks, addresses, root, isOfferDeferred: false };
         return this.#observer.offered(this);
       }
