@@ -18,6 +18,8 @@ async function listen(t: TestContext, server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
+const editRetry = (sent, status) => (status === 418 ? [...sent, ['Attempt', 'second']] : undefined);
+
 /** Starts a server and a proxy in front of it, and returns the request options that reach the proxy. */
 async function startProxy(t: TestContext, serve: RequestListener, timeoutMs?: number): Promise<RequestOptions> {
   const upstreamPort = await listen(t, createServer({ keepAliveTimeout: 0 }, serve));
@@ -27,7 +29,7 @@ async function startProxy(t: TestContext, serve: RequestListener, timeoutMs?: nu
     const exchange = new Http1Exchange(incoming, response);
     const dial = () => Promise.resolve({ stream: connect(upstreamPort, '127.0.0.1') });
     forwarder
-      .forward(exchange, { poolKey: 'one', dial, target: exchange.target })
+      .forward(exchange, { poolKey: 'one', dial, target: exchange.target, editRetry })
       .catch(({ status, failure }: ForwardingError) => exchange.fail({ status, text: failure, headers: [] }));
   });
   return { host: '127.0.0.1', port: await listen(t, proxy), agent: false };
@@ -56,6 +58,13 @@ for (const [name, headers, isAwaited] of [
     await answered;
   });
 }
+
+test('a route may repeat a request once, unless the request has a body', async (t) => {
+  const proxy = await startProxy(t, ({ headers }, response) => response.writeHead(418).end(headers.attempt ?? 'first'));
+  const move = { ...proxy, method: 'MOVE', headers: { 'content-length': 0 } };
+  assert.equal(await send(move), '418 second');
+  assert.equal(await send({ ...move, headers: {} }, 'body'), '418 first');
+});
 
 test('a server that never responds gets a 504', async (t) => {
   assert.equal(await send(await startProxy(t, () => undefined, 50)), '504 response-timeout');

@@ -96,8 +96,13 @@ export class HttpForwarder {
       isConnectionBound: this.#exclusive.has(exchange.connection),
     };
     const useHttp2 = (exchange.isGrpc || route.http2 === true) && exchange.upgrade === undefined;
+    const client = useHttp2 ? this.#http2 : this.#http1;
     try {
-      return await (useHttp2 ? this.#http2 : this.#http1).send(route, request);
+      const response = await client.send(route, request);
+      const headers = request.body === undefined ? route.editRetry?.(request.headers, response.status) : undefined;
+      if (headers === undefined) return response;
+      await response.release();
+      return await client.send(route, { ...request, headers });
     } catch (error) {
       if (!cancel.signal.aborted) throw error;
       const message = `the server sent no response within ${this.#responseTimeoutMs / 1_000} s`;

@@ -106,6 +106,8 @@ export interface UpstreamRoute {
   readonly target: string;
   /** Edits the request's headers and trailers, after the hop-by-hop headers were removed. */
   readonly editRequest?: (fields: HeaderList, section: 'headers' | 'trailers') => HeaderList;
+  /** Returns the headers with which to send a request once more, in place of this response. Needs a request without a body. */
+  readonly editRetry?: (sent: HeaderList, status: number) => HeaderList | undefined;
   /** Returns a replacement for a final response that has a body, or undefined to forward that response as it is. */
   readonly editBody?: (head: ResponseHead, body: HttpBody) => readonly [ResponseHead, HttpBody] | undefined;
   /** Edits the headers and trailers of every response, after the hop-by-hop headers were removed. */

@@ -55,7 +55,7 @@ const APP_OPTIONS = {
   hostHeader: ['--host-header <host>', 'Host header to send to the app'],
   missingKeyStatus: [
     '--missing-key-status <400|401>',
-    "status for programs without a valid key: 400 for Nextcloud's clients, 401 to always ask for a password",
+    "status for programs without a valid key: 400 for Nextcloud's clients, 401 for those that imitate Safari",
   ],
   pin: ['--pin <sha256:...>', "fingerprint of an HTTPS upstream's certificate (repeatable)"],
   protocol: ['--protocol <http1|http2>', 'HTTP version of the requests that are sent to the app'],
@@ -133,7 +133,10 @@ function withAppOptions(command: Command): Command {
       '--plain-identity-headers',
       'send Xylem-User although the port is open, so that anyone who reaches the port can forge it',
     )
-    .option('--webdav', 'let clients copy and rename files on a WebDAV server that ignores X-Forwarded-Proto')
+    .option(
+      '--webdav',
+      'save a refused attempt in each copy or rename, on a WebDAV server that ignores X-Forwarded-Proto',
+    )
     .option('--public', 'let anyone open the app without a sign-in; for an app with a login of its own')
     .option(
       '--source <cidr>',

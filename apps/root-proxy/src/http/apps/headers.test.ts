@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { markPrivate } from './caching.ts';
-import { buildAppRequestHeaders, buildClientResponseFields, removeProxyFields } from './headers.ts';
+import { buildAppRequestHeaders, buildClientResponseFields, removeProxyFields, respellDestination } from './headers.ts';
 import { listIdentityHeaders } from './identity.ts';
 
 const options = { requestHeaders: { 'X-Role': 'guest', 'Remote-User': '' } };
@@ -38,6 +38,29 @@ test("the option webdav gives the upstream's scheme to the app's own URL in Dest
   ]) {
     const headers = buildAppRequestHeaders([[name, value]], { ...place, app: settings }, { user: '' });
     assert.equal(new Map(headers).get(name), expected);
+  }
+});
+
+test('a refused copy or rename is repeated with the other spelling of its own Destination', () => {
+  const [PUBLIC, PLAIN, OTHER] = ['https://dav.example/a', 'http://dav.example/a', 'https://other.example/a'];
+  for (const [method, status, destination, settings, expected] of [
+    ['MOVE', 502, PUBLIC, {}, PLAIN],
+    ['COPY', 400, PUBLIC, {}, PLAIN],
+    ['MOVE', 502, PUBLIC, { webdav: true }, PUBLIC],
+    ['MOVE', 502, PUBLIC, { options: { hostHeader: 'nas' } }, PUBLIC],
+    ['MOVE', 201, PUBLIC, {}],
+    ['MOVE', 500, PUBLIC, {}],
+    ['POST', 502, PUBLIC, {}],
+    ['MOVE', 502, OTHER, {}],
+    ['MOVE', 400, '/a', {}],
+    ['MOVE', 502, PUBLIC, { options: { trust: {} } }],
+    ['MOVE', 400, PUBLIC, { options: { requestHeaders: { Destination: '' } } }],
+  ]) {
+    const exchange = { method, headers: { destination } };
+    const request = { scheme: 'https', authority: 'dav.example', exchange, publications: [], app: settings };
+    const sent = buildAppRequestHeaders([['Destination', destination]], request, { user: '' });
+    const repeated = respellDestination(sent, status, request);
+    assert.equal(repeated && new Map(repeated).get('Destination'), expected, JSON.stringify([request, status]));
   }
 });
 

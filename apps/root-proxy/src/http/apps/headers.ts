@@ -1,4 +1,4 @@
-import { withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
+import { headerValues, withHeader, withoutHeaders, foldHeaderName } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import { isProxyCookie, parseCookies } from '../../auth/cookies.ts';
 import { markPrivate, removeCacheFields } from './caching.ts';
@@ -83,6 +83,21 @@ export function buildAppRequestHeaders(
     for (const [name, value] of listIdentityHeaders(user, assertion, request.app))
       added.push([name, toHeaderBytes(value)]);
   return applyConfigured([...headers, ...added], requestHeaders);
+}
+
+/**
+ * Returns the headers with which to repeat a refused COPY or MOVE. Some WebDAV servers expect the public URL in
+ * `Destination`, and others the URL that they see. They refuse the other with 502 (RFC 4918, 9.8.5), or with 400 as nginx
+ * does, before they change anything.
+ */
+export function respellDestination(sent: HeaderList, status: number, request: AppRequest): HeaderList | undefined {
+  const { method, headers } = request.exchange;
+  if ((method !== 'COPY' && method !== 'MOVE') || (status !== 400 && status !== 502)) return undefined;
+  const original = String(headers['destination'] ?? '');
+  const rewritten = toUpstreamUrl(original, request, request.app.options?.hostHeader ?? request.authority);
+  const [refused] = headerValues(sent, 'destination');
+  if (original === rewritten || (refused !== original && refused !== rewritten)) return undefined;
+  return withHeader(sent, 'Destination', refused === original ? rewritten : original);
 }
 
 /** Rewrites redirects, and keeps a response's headers or trailers from affecting other apps on the same domain. */
