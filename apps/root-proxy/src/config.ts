@@ -68,6 +68,8 @@ const MIN_BYTES_PER_SECOND = 65_536;
 
 /** Below the 5 s after which ssh-keyscan gives up, and the public port closes a silent connection. */
 const MAX_GREETING_DELAY_MS = 4_500;
+/** TCP doubles its pauses, so after an outage of 2.5 s it sends a ClientHello again only at 3 s or later. */
+const GREETING_DELAY_MS = 4_000;
 
 const MIN_RECORDINGS_BYTES = 1_048_576;
 
@@ -182,7 +184,7 @@ const keys = z.strictObject({
     })
     .prefault({}),
   sshGreetingDelayMs: durationMs({ min: 0, max: MAX_GREETING_DELAY_MS })
-    .default(3_000)
+    .default(GREETING_DELAY_MS)
     .describe(
       'how long a client of the public port may be silent before it is taken for ssh-keyscan, after which it cannot start TLS; 0 never greets first',
     ),
