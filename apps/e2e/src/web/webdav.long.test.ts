@@ -1,18 +1,24 @@
-/** The WebDAV conformance suite litmus, with a key as its password, against Apache's mod_dav. */
+/** Programs with a key as their password, such as the conformance suite litmus, against Apache's mod_dav. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { connect as connectTls } from 'node:tls';
 import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { freeAddress, guardChild, requirePackages } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { startAppSite } from './app-site.ts';
 
 const MODULES = ['mpm_event', 'authz_core', 'dav', 'dav_fs'];
+/** Linux retransmits about 0.2, 0.6, 1.4 and 3 s after its first attempt. */
+const RETRANSMISSION_MS = 3_200;
 
-test('litmus copies and moves files on Apache once the app has the option webdav', async (t) => {
+test('programs use a WebDAV server with no option', { concurrency: true }, async (t) => {
   await requirePackages('litmus', 'apache2-bin');
   const [directory, upstream] = [mkdtempSync(join(tmpdir(), 'webdav-')), await freeAddress()];
   // Started as root, Apache serves as another user.
@@ -42,9 +48,35 @@ DocumentRoot ${directory}\nDavLockDB ${path('locks')}\n<Location />\nDav On\n</L
     return (await runToCompletion('unshare', ['-rm', 'sh', '-c', run])).stdout;
   };
 
-  assert.match(await litmus('copymove'), /502 Bad Gateway/);
-  assert.match(await site.xylem('apps set dav.localhost --webdav'), /webdav.*true/);
-  const report = await litmus('basic copymove props locks http');
-  t.diagnostic(report.match(/summary.*/g).join('\n'));
-  assert.equal(report.match(/ passed, 0 failed/g)?.length, 5, report);
+  const statuses = async (host: string, ...flags: readonly string[]) => {
+    const url = `https://${host}:${site.port}/notes.txt`;
+    const { stdout } = await runToCompletion('curl', ['-ski', '--noproxy', '*', '--http1.1', ...flags, url]);
+    return stdout.match(/(?<=^HTTP\/1\.1 )\d+/gm)?.join(' ');
+  };
+  const password = ['--anyauth', '--user', `guest:${secret}`];
+  writeFileSync(path('notes.txt'), 'notes\n');
+
+  await Promise.all([
+    t.test('litmus passes', async () => {
+      const report = await litmus('basic copymove props locks http');
+      t.diagnostic(report.match(/summary.*/g).join('\n'));
+      assert.equal(report.match(/ passed, 0 failed/g)?.length, 5, report);
+    }),
+    t.test("a reader with Java's Accept gets a challenge", async () => {
+      const accept = '-HAccept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2';
+      assert.equal(await statuses('dav.localhost', accept, ...password), '401 200');
+    }),
+    t.test('a ClientHello that TCP sends again after an outage of 2.5 s gets TLS', async () => {
+      const socket = connect(site.port, '127.0.0.1');
+      t.after(() => socket.destroy());
+      await once(socket, 'connect');
+      await delay(RETRANSMISSION_MS);
+      await once(connectTls({ socket, servername: 'dav.localhost', rejectUnauthorized: false }), 'secureConnect');
+    }),
+    t.test('a sync client gets no 404 and no page from an app that is away or unknown', async () => {
+      await site.xylem('apps add away.localhost stopped.berlin:80 --public');
+      await eventually(() => statuses('away.localhost', '-XPROPFIND'), /^503$/);
+      for (const method of ['GET', 'PROPFIND']) assert.equal(await statuses('unknown.localhost', `-X${method}`), '421');
+    }),
+  ]);
 });

@@ -42,6 +42,7 @@ import {
   buildClientResponseHeaders,
   removeForeignCookies,
   removeProxyFields,
+  respellDestination,
 } from './headers.ts';
 import type { ForwardedIdentity } from './headers.ts';
 import { PoolGrants } from './pool-grants.ts';
@@ -88,6 +89,8 @@ export interface AccessibleApp {
   /** Target address, such as `grafana.berlin:3000`. */
   readonly address: string;
 }
+
+export type StrayHost = 'starting' | 'removed' | 'unknown';
 
 /** The client on whose behalf a request is made. */
 interface AppClient extends ForwardedIdentity {
@@ -143,14 +146,16 @@ export class WebAppProxy {
 
   /**
    * Tells why a request for the web UI was probably meant for an app. An `unknown` host name may also be another name of
-   * the web UI, so it must still serve the web UI.
+   * the web UI, so it must still serve the web UI. Until the first policy arrives, every host name is `starting`.
    */
-  classifyStrayHost(host: string | undefined): 'removed' | 'unknown' | undefined {
+  classifyStrayHost(host: string | undefined): StrayHost | undefined {
     const name = normalizeHost(host ?? '');
     const { browsers, authorizer } = this.#deps;
+    const isDomainName = name.includes('.') && isIP(name) === 0;
+    if (authorizer.version === undefined) return isDomainName ? 'starting' : undefined;
     if (browsers.page === '' || name === normalizeHost(browsers.page) || this.isApp(name)) return undefined;
     if (authorizer.served.hadApp(name)) return 'removed';
-    return authorizer.served.apps.size > 0 && name.includes('.') && isIP(name) === 0 ? 'unknown' : undefined;
+    return isDomainName ? 'unknown' : undefined;
   }
 
   /** Reports whether a client that offers both versions of HTTP gets HTTP/2. Only the apps served here can. */
@@ -428,6 +433,7 @@ export class WebAppProxy {
         if (section !== 'headers') return removeProxyFields(fields, request);
         return buildAppRequestHeaders(owners ? removeForeignCookies(fields, owners) : fields, request, client);
       },
+      editRetry: (sent, status) => respellDestination(sent, status, request),
       editResponse: (fields, section, status) => {
         if (section !== 'headers') return buildClientResponseFields(fields, request);
         if (asksForConnectionLogin(status, fields)) this.#connectionBound.set(host, true);

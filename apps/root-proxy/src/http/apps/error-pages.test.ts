@@ -10,7 +10,7 @@ test('a browser gets a page with the same status and headers, in which text stay
   for (const [status, cause, heading] of [
     [403, 'denied', 'You do not have access to &#60;b>Photos'],
     [401, 'unavailable', '&#60;b>Photos cannot be opened'],
-    [404, 'no-such-node', '&#60;b>Photos is offline'],
+    [503, 'no-such-node', '&#60;b>Photos is offline'],
     [404, 'removed', 'There is no such app'],
     [421, 'unavailable', 'There is no such app'],
     [429, 'unavailable', 'Too many attempts'],

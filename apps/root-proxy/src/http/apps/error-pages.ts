@@ -30,8 +30,7 @@ function describeFailure({ status, cause }: Failure, name: string): readonly [he
   if (cause === 'denied')
     return [`You do not have access to ${name}`, 'Ask the person who runs it to give you access.'];
   if (status === 429) return ['Too many attempts'];
-  // Status 404 means that the upstream's site or node is unknown.
-  if (status < 500 && status !== 404) return [`${name} cannot be opened`];
+  if (status < 500) return [`${name} cannot be opened`];
   return [status === 500 ? 'Something went wrong' : `${name} is offline`, TRY_LATER];
 }
 
@@ -43,9 +42,7 @@ export function explainToBrowser(request: Request, failure: Failure, context?: P
   const [title, advice] = describeFailure(failure, name);
   // A link would turn a form into a GET, and the web UI cannot be shown in a frame.
   const links = [
-    (status >= 500 || failure.cause.startsWith('no-such-')) && request.method === 'GET'
-      ? '<a href="">Try again</a>'
-      : '',
+    status >= 500 && request.method === 'GET' ? '<a href="">Try again</a>' : '',
     home === '' ? '' : `<a href="${escapeHtml(home)}/apps" target="_top">Your apps</a>`,
     signIn === undefined || status >= 500
       ? ''

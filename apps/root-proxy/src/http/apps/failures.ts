@@ -49,6 +49,13 @@ const DIAL_PROBLEMS: Partial<Record<NotConnectedError['outcome'], string>> = {
   'tunnel-lost': "the tunnel to the site's agent was lost",
 };
 
+/** In an app's name, the statuses of CONNECT would say that a file is deleted, or that the request is wrong. */
+const APP_STATUS: Partial<Record<NotConnectedError['outcome'], number>> = {
+  'no-such-leaf': 503,
+  'no-such-node': 503,
+  invalid: 502,
+};
+
 /** Returns the error for a request whose tunnel was lost after the dial had succeeded. */
 export function tunnelLostError(detail: string): ForwardingError {
   return new ForwardingError('tunnel-lost', `${DIAL_PROBLEMS['tunnel-lost']} (${detail})`);
@@ -68,7 +75,8 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   }
   if (error instanceof ForwardingError) return upstreamFailure(error.status, error.failure, error.message, request);
   if (!(error instanceof NotConnectedError)) return undefined;
-  const { status, reason } = rejectionForOutcome(error.outcome, error.message);
+  const { status: connectStatus, reason } = rejectionForOutcome(error.outcome, error.message);
+  const status = APP_STATUS[error.outcome] ?? connectStatus;
   const problem = DIAL_PROBLEMS[error.outcome];
   if (problem !== undefined) return upstreamFailure(status, error.outcome, `${problem} (${reason})`, request);
   const headers: HeaderList = [['Xylem-Outcome', error.outcome]];

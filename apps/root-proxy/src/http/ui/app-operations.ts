@@ -38,7 +38,7 @@ export const APP_OPERATIONS: readonly Operation<AppServices>[] = [
  */
 function nameApp({ request, response }: WebCall, { apps, authorizer }: AppServices): void {
   const host = URL.parse(request.url ?? '', 'http://localhost')?.searchParams.get('host') ?? '';
-  const isStray = apps.classifyStrayHost(request.headers.host) !== undefined;
+  const isStray = authorizer.served.apps.size > 0 && apps.classifyStrayHost(request.headers.host) !== undefined;
   const { origin = '', 'sec-fetch-site': site } = request.headers;
   const mayBeSignedIn = site !== 'same-site' || splitCookies(request.headers).own !== '';
   const cors = authorizer.served.apps.has(URL.parse(origin)?.hostname ?? '')

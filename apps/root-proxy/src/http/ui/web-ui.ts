@@ -1,3 +1,4 @@
+import { STATUS_CODES } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { WebSocketServer } from 'ws';
@@ -12,12 +13,15 @@ import { isSameOriginRequest, formatExpiredCookie } from '../../auth/cookies.ts'
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { describeEndedSession } from './ended-session.ts';
+import { findStrayRefusal } from './stray-requests.ts';
+import type { WebAppProxy } from '../apps/apps.ts';
 import { RootProxyJsonApi } from './json-api.ts';
 import { listJsonRoutes } from '@xylem/proxy/operations/operation';
 import type { Operation, SocketOperation, WebOperation } from '@xylem/proxy/operations/operation';
 
 export interface WebUiServerDeps {
   readonly proxy: string;
+  readonly apps: Pick<WebAppProxy, 'classifyStrayHost'>;
   readonly browsers: BrowserSessions;
   readonly sessions: Pick<TokenSessions, 'enter'>;
   readonly calls: BrowserRpcBridge;
@@ -66,6 +70,8 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
   async serve(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { path, elsewhere } = this.#aimOf(request);
     try {
+      const refusal = this.#refuseStray(request, this.#requests, request.method ?? '');
+      if (refusal !== undefined) throw refusal;
       if (elsewhere !== undefined) await this.#deps.elsewhere.serve(elsewhere, request, response, source);
       else if (request.url?.startsWith('/v1/'))
         await this.#jsonApi.serve(request, response, () => this.#enterByToken(request, source));
@@ -80,6 +86,8 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, source: string): Promise<void> {
     socket.on('error', () => socket.destroy());
     const { path, elsewhere } = this.#aimOf(request);
+    const refusal = this.#refuseStray(request, this.#upgrades, 'WEBSOCKET');
+    if (refusal !== undefined) return refuseUpgrade(socket, `${refusal.status} ${STATUS_CODES[refusal.status]}`);
     if (!isSameOriginRequest(request.headers, source)) return refuseUpgrade(socket, '403 Forbidden');
     if (elsewhere !== undefined) return this.#deps.elsewhere.upgrade(elsewhere, request, socket, head, source);
     const found = findRoute(this.#upgrades, 'WEBSOCKET', path);
@@ -110,6 +118,20 @@ export class WebUiServer<Services extends WebUiServerDeps = WebUiServerDeps> {
     if (proxy === undefined || TOO_MANY_HOPS.test(url)) return { path };
     if (proxy === this.#deps.proxy) return this.#aimOf({ url: next, headers });
     return { path, elsewhere: { proxy, url, token: this.#deps.browsers.readToken(headers) } };
+  }
+
+  #refuseStray(
+    request: IncomingMessage,
+    operations: readonly { readonly route: string }[],
+    method: string,
+  ): HttpStatusError | undefined {
+    const { headers } = request;
+    const host = this.#deps.apps.classifyStrayHost(headers.host);
+    if (host === undefined) return undefined;
+    const { path, elsewhere } = this.#aimOf(request);
+    const isRouted = findRoute(operations, method, path)?.operation.route.endsWith(' /*') === false;
+    const hasOperation = isRouted || elsewhere !== undefined || path.startsWith('/v1/');
+    return findStrayRefusal(host, { method, path, headers, hasOperation });
   }
 
   async #dispatch(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
