@@ -14,6 +14,9 @@ test('an app that may reject the Host header gets the advice to set one', () => 
     [APP, 403, 'Forbidden', 'ok', true],
     [WITH_HEADER, 403, 'Forbidden', 'ok', false],
     [WITH_HEADER, 403, 'Host check error', 'warn', true],
+    [APP, 400, '', 'warn', true],
+    [WITH_HEADER, 400, '', 'warn', false],
+    [APP, 421, '', 'warn', true],
     [APP, 502, '', 'warn', false],
   ] as const) {
     const result = describeAnswer(app, status, body);
@@ -29,7 +32,7 @@ test('the advice names the host that the app receives', () => {
 test('an app that may reject X-Forwarded-For gets the advice to trust the agent', () => {
   for (const [status, body, expected] of [
     [400, '400: Bad Request', /^warn (?!.*--host-header).*use_x_forwarded_for.*trusted_proxies/],
-    [400, 'Bad Request', /^ok .*X-Forwarded-For/],
+    [400, 'Bad Request', /^warn .*X-Forwarded-For/],
     [403, '403: Forbidden', /^ok (?!.*X-Forwarded-For)/],
   ] as const) {
     const { state, text } = describeAnswer(APP, status, body);

@@ -10,7 +10,7 @@ export const MAX_REFUSAL_BYTES = 4_096;
 /** The whole body with which Home Assistant rejects X-Forwarded-For. It is the default of its web framework, aiohttp. */
 const HOME_ASSISTANT_REFUSAL = '400: Bad Request';
 
-/** Judges the app's own response. A refusal is a warning only if it shows its cause, because it may ask for a login. */
+/** Judges the app's own response. Status 403 is a warning only if it shows its cause, because it may ask for a login. */
 export function explainAnswer(
   { host, upstream, options }: Pick<admin.App, 'host' | 'upstream' | 'options'>,
   status: number,
@@ -41,7 +41,7 @@ export function explainAnswer(
     ...(sent === undefined ? [allowHost('if it rejects the Host header, ')] : []),
     ...(status === 400 ? ["if it rejects X-Forwarded-For, add the agent's address to the app's trusted proxies"] : []),
   ];
-  return { state: 'ok', explanation: explain(text, ...hints) };
+  return { state: status === 403 ? 'ok' : 'warn', explanation: explain(text, ...hints) };
 }
 
 /** Like `explainAnswer`, with one line for a terminal. */
