@@ -65,7 +65,6 @@ test('an app that dies unvisited is a problem on its tile, on Overview, in docto
   );
   await site.xylem('apps add wiki.localhost app.berlin:80 --host-header wiki.internal --open-to sam --open-to tester');
   const countSessions = async () => (await site.xylem('audit --json')).match(/dial\.allowed/g).length;
-  await once(app, 'connection');
   assert.doesNotMatch(await site.xylem('doctor'), /wiki\.localhost/);
   await visit(samsPage, '/apps');
   const tile = samsPage.getByRole('list', { name: 'Apps' });

@@ -1,14 +1,19 @@
+import { isIP } from 'node:net';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect as connectTls } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import type { Target } from '@xylem/base';
+import { systemResolver } from '@xylem/net/resolve';
 import type { Resolver } from '@xylem/net/resolve';
 import type { Policy } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NetworkGate } from './networks/gate.ts';
 import type { OwnerGate } from './owner/gate.ts';
 import type { LeafPolicyCache } from './trust/leaf-policy.ts';
-import { connectNode } from './nodes/connect.ts';
-import type { NodeList } from './nodes/list.ts';
+import { connectNode, resolveChecked } from './nodes/connect.ts';
+import type { NodeAddress, NodeList } from './nodes/list.ts';
+import { hasTcpListener, hasUnixListener } from './nodes/local-listener.ts';
 
 export interface AppCheckDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest'>;
@@ -29,7 +34,7 @@ export async function watchApps(deps: AppCheckDeps, intervalMs: number, signal: 
 }
 
 /**
- * Opens and closes a TCP connection to each app upstream that the signed policy lists, and advertises those that fail.
+ * Checks that each app upstream that the signed policy lists accepts connections, and advertises those that do not.
  * Only a change is sent, so the checks cost a metered link nothing.
  */
 export async function checkApps(deps: AppCheckDeps, signal: AbortSignal): Promise<void> {
@@ -40,8 +45,9 @@ export async function checkApps(deps: AppCheckDeps, signal: AbortSignal): Promis
   const due = policy.checkedUpstreams?.filter(({ node }) => describeRestriction(node) === undefined) ?? [];
   const failed: tunnel.FailedAppCheck[] = [];
   for (let at = 0; at < due.length; at += BATCH) {
-    const batch = due.slice(at, at + BATCH).map(async (upstream) => {
-      const outcome = await connect(deps, policy, { leaf, ...upstream }, signal);
+    const batch = due.slice(at, at + BATCH).map(async ({ serverName, ...upstream }) => {
+      const address = await locate(deps, policy, { leaf, ...upstream }, signal);
+      const outcome = typeof address === 'string' ? address : await check(address, serverName, signal);
       return APP_FAULTS.has(outcome) ? [{ ...upstream, outcome }] : [];
     });
     failed.push(...(await Promise.all(batch)).flat());
@@ -51,8 +57,13 @@ export async function checkApps(deps: AppCheckDeps, signal: AbortSignal): Promis
   nodes.onChanged();
 }
 
-/** Returns the outcome of a connection to the target. It reaches only addresses that a user's dial could reach. */
-async function connect(deps: AppCheckDeps, policy: Policy, target: Target, signal: AbortSignal): Promise<string> {
+/** Returns the resolved address that a user's dial to the target would reach, or the outcome with which it would fail. */
+async function locate(
+  deps: AppCheckDeps,
+  policy: Policy,
+  target: Target,
+  signal: AbortSignal,
+): Promise<NodeAddress | string> {
   const found = deps.networks.find(target.node, target.port);
   if (found.kind !== 'listed') return found.kind;
   const { address, networks } = found;
@@ -65,8 +76,37 @@ async function connect(deps: AppCheckDeps, policy: Policy, target: Target, signa
     TIMEOUT_MS,
   );
   if (host.kind === 'failed') return host.outcome;
-  const result = await connectNode({ address: host.address, timeoutMs: TIMEOUT_MS, signal, resolve: deps.resolve });
+  if ('path' in host.address) return host.address;
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+  const resolved = await resolveChecked(host.address, deps.resolve ?? systemResolver, deadline);
+  return 'kind' in resolved ? resolved.outcome : { ...host.address, resolved };
+}
+
+/** Returns the outcome of a connection to the address. It connects only if it finds no listener on this machine. */
+async function check(address: NodeAddress, serverName: string | undefined, signal: AbortSignal): Promise<string> {
+  if (await ('path' in address ? hasUnixListener(address.path) : hasTcpListener(address.resolved ?? [], address.port)))
+    return 'connected';
+  const result = await connectNode({ address, timeoutMs: TIMEOUT_MS, signal });
   if (result.kind === 'failed') return result.outcome;
-  result.socket.destroySoon();
+  if (serverName === undefined) result.socket.destroySoon();
+  else await closeAfterHandshake(result.socket, serverName);
   return result.kind;
+}
+
+/** HTTPS servers log a connection that closes before its handshake as an error. A failed handshake is ignored. */
+function closeAfterHandshake(socket: Socket, serverName: string): Promise<void> {
+  // No data is sent, so the certificate need not be trusted.
+  const tls = connectTls({
+    socket,
+    rejectUnauthorized: false,
+    ...(isIP(serverName) === 0 && { servername: serverName }),
+  });
+  const timer = setTimeout(() => tls.destroy(), TIMEOUT_MS);
+  tls.on('error', () => tls.destroy()).once('secureConnect', () => tls.end().resume());
+  return new Promise((resolve) => {
+    tls.once('close', () => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
 }

@@ -89,7 +89,7 @@ const schema = z.strictObject({
     .max(86_400_000)
     .default(60_000)
     .describe(
-      "how often the agent opens a TCP connection to each of its site's web apps, to report those that are down; 0 turns the checks off, as an app that starts on demand may need",
+      "how often the agent checks that each of its site's web apps accepts connections, to report those that are down; 0 turns the checks off",
     ),
   nodes: nodesSchema
     .default([])

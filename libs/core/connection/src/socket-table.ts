@@ -10,6 +10,9 @@ export interface SocketRow {
   /** Local and remote addresses, in the format of `formatSocketTableAddress`. */
   readonly local: string;
   readonly remote: string;
+  readonly isListening: boolean;
+  /** The bytes that the peer has yet to acknowledge, sent or not. */
+  readonly queuedBytes: number;
   readonly uid: number;
   /** False once the owning process has closed the socket. */
   readonly hasProcess: boolean;
@@ -29,6 +32,7 @@ interface Search {
  * asynchronous reads would spend more time on thread pool round trips than on reading.
  */
 const SLICE_MS = 2;
+const TCP_LISTEN = '0A';
 const buffer = Buffer.allocUnsafeSlow(65_536);
 /** Searches that wait for the next pass over each table. A table has an entry while it is being read. */
 const queued = new Map<SocketTable, Search[]>();
@@ -94,10 +98,12 @@ export async function* readSocketTable(table: SocketTable): AsyncGenerator<strin
 
 export function parseSocketRows(lines: readonly string[]): SocketRow[] {
   return lines.flatMap((line) => {
-    const [slot = '', local = '', remote = '', , , , retransmits = '', uid, probes, inode] = line.trim().split(/\s+/);
+    const [slot = '', local = '', remote = '', state, queues = '', ...rest] = line.trim().split(/\s+/);
+    const [, retransmits = '', uid, probes, inode] = rest;
     if (!slot.endsWith(':')) return [];
     const unanswered = Number.parseInt(retransmits, 16) + Number(probes);
-    return [{ local, remote, uid: Number(uid), hasProcess: inode !== '0', unanswered }];
+    const [isListening, queuedBytes] = [state === TCP_LISTEN, Number.parseInt(queues, 16)];
+    return [{ local, remote, isListening, queuedBytes, uid: Number(uid), hasProcess: inode !== '0', unanswered }];
   });
 }
 

@@ -24,7 +24,14 @@ export type { RequestHeader } from './file/redaction.ts';
 export { POLICY_LIMITS, ruleSchema, toRecordedTarget } from './file/schema.ts';
 export { withoutPlainIdentityHeaders } from './file/stored-text.ts';
 export { applyTextEdits } from './file/text-edits.ts';
-export { MAX_CHECKED_UPSTREAMS, findDialledApp, listCheckedUpstreams, listRuleApps, toAppHost } from './rules/apps.ts';
+export {
+  MAX_CHECKED_UPSTREAMS,
+  findDialledApp,
+  listCheckedUpstreams,
+  listRuleApps,
+  selectServerName,
+  toAppHost,
+} from './rules/apps.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findApproverWarnings } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';

@@ -1,6 +1,7 @@
 import { errorMessage, formatTarget } from '@xylem/base';
 import { ForwardingError } from '@xylem/http-proxy';
 import type { UpstreamTls } from '@xylem/http-proxy';
+import { selectServerName } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
@@ -16,12 +17,9 @@ export interface UpstreamTlsDeps {
 
 /** Returns the TLS settings for an app's upstream, or undefined if it uses plain HTTP. */
 export function upstreamTlsFor({ app, host }: AppRequest, deps: UpstreamTlsDeps): UpstreamTls | undefined {
-  const { trust, hostHeader, serverName: configuredName } = app.options ?? {};
+  const { trust } = app.options ?? {};
   if (trust === undefined) return undefined;
-  const headerName = hostHeader?.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
-  // Prefer the Host header's name, because servers such as Apache reject a request whose Host differs from the SNI
-  // name. Without `serverName` or `hostHeader`, CA verification expects the certificate to name the node.
-  const serverName = configuredName ?? headerName ?? (trust.kind === 'ca' ? `${app.node}.${app.leaf}` : host);
+  const serverName = selectServerName(app, host);
   if (trust.kind === 'ca') return { serverName, trust };
   const verify = async (fingerprint: string): Promise<void> => {
     if (trust.kind === 'first-use') return verifyFirstUse({ host, target: formatTarget(app), fingerprint }, deps);

@@ -7,7 +7,7 @@ import { endianness } from 'node:os';
 import type { SocketRow } from '@xylem/connection';
 import { loadSystemFunctions } from '@xylem/platform';
 
-export type OwnedSocket = Omit<SocketRow, 'unanswered'>;
+export type OwnedSocket = Pick<SocketRow, 'local' | 'remote' | 'uid' | 'hasProcess'>;
 
 const [AF_INET, AF_INET6, AF_NETLINK] = [2, 10, 16];
 const [SOCK_DGRAM, SOCK_CLOEXEC] = [2, 0o2_000_000];

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { listCheckedUpstreams } from '../rules/apps.ts';
 import type { Policy } from '../rules/types.ts';
 import { decodeAppsWithOptions, encodeAppsWithOptions } from './apps.ts';
 import { distribute } from '../testing/rules.ts';
@@ -31,6 +32,15 @@ describe('apps in a policy', () => {
     assert.deepEqual([...apps], [['a.example', { node: 'wiki', leaf: 'berlin', port: 80 }]]);
     assert.deepEqual([...appExtras], [['a.example', { title: 'Fotos für alle', signInTtlMs: 1_209_600_000 }]]);
     assert.equal(encodeAppsWithOptions(policy.apps), '');
+  });
+
+  it('tell agents the name with which to check an HTTPS upstream', () => {
+    const checkedUpstreams = listCheckedUpstreams(parse(POLICY), 'berlin');
+    const received = decodeDistributedPolicy(encodeDistributedPolicy({ ...parse('rules: []'), checkedUpstreams }));
+    assert.deepEqual(
+      received.checkedUpstreams.map(({ port, serverName }) => `${port} ${serverName}`),
+      ['3000 undefined', '80 undefined', '8006 pve.example', '443 localhost'],
+    );
   });
 
   it('refuse a title or signInTtl that cannot be used', () => {

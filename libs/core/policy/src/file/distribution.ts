@@ -40,7 +40,9 @@ const distributedPolicy = z.object({
   auditors: texts.optional(),
   apps: z.array(z.tuple([z.string(), z.string()])).optional(),
   appExtras: z.array(z.tuple([z.string(), distributedExtras])).optional(),
-  checkedUpstreams: z.array(z.object({ node: z.string(), port: z.int() })).optional(),
+  checkedUpstreams: z
+    .array(z.object({ node: z.string(), port: z.int(), serverName: z.string().optional() }))
+    .optional(),
   cutOpenConnections: z.boolean(),
   groups: z.array(z.tuple([z.string(), texts])),
   userLogins: z.array(z.tuple([z.string(), texts])).optional(),

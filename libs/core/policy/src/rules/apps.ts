@@ -1,7 +1,7 @@
 /** Rules that grant or deny a web app instead of a port. */
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { NamedApp, Policy, PolicyQuery, Rule } from './types.ts';
+import type { CheckedUpstream, NamedApp, Policy, PolicyQuery, Rule, WebApp } from './types.ts';
 
 const NO_UPSTREAM: Target = { leaf: '', node: '', port: 0 };
 
@@ -62,12 +62,23 @@ export function projectOntoApp(source: Rule, app: NamedApp): Rule | undefined {
   return { ...rule, leaves: [app.leaf], targets: [{ node: app.node, ports: [app.port] }] };
 }
 
+/** Returns the name to send in the TLS handshake with an app's HTTPS upstream. */
+export function selectServerName({ node, leaf, options = {} }: WebApp, host: string): string {
+  const headerName = options.hostHeader?.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
+  // Prefer the Host header's name, because servers such as Apache reject a request whose Host differs from the SNI
+  // name. Without `serverName` or `hostHeader`, CA verification expects the certificate to name the node.
+  return options.serverName ?? headerName ?? (options.trust?.kind === 'ca' ? `${node}.${leaf}` : host);
+}
+
 export const MAX_CHECKED_UPSTREAMS = 256;
 
 /** Returns the distinct upstreams of a leaf cluster's apps, or undefined if it has no apps. */
 export function listCheckedUpstreams({ apps }: Policy, leaf: string): Policy['checkedUpstreams'] {
-  const upstreams = new Map<string, Pick<Target, 'node' | 'port'>>();
-  for (const app of apps?.values() ?? [])
-    if (app.leaf === leaf) upstreams.set(formatTarget(app), { node: app.node, port: app.port });
+  const upstreams = new Map<string, CheckedUpstream>();
+  for (const [host, app] of apps ?? []) {
+    if (app.leaf !== leaf) continue;
+    const tls = app.options?.trust && { serverName: selectServerName(app, host) };
+    upstreams.set(formatTarget(app), { node: app.node, port: app.port, ...tls });
+  }
   return upstreams.size === 0 ? undefined : [...upstreams.values()].slice(0, MAX_CHECKED_UPSTREAMS);
 }

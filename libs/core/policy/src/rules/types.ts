@@ -150,6 +150,11 @@ export interface WebApp extends Target, AppExtras {
   readonly isRestricted?: true;
 }
 
+export interface CheckedUpstream extends Pick<Target, 'node' | 'port'> {
+  /** The name for the TLS handshake. Set if the upstream uses HTTPS. */
+  readonly serverName?: string | undefined;
+}
+
 /** The access policy, which defines who may connect to what. Anything that no rule allows is denied. */
 export interface Policy {
   /** Members by group. Groups from the user's login are added to these. */
@@ -166,7 +171,7 @@ export interface Policy {
   /** Set only in a distributed policy, whose `apps` lack these settings. */
   readonly appExtras?: ReadonlyMap<string, AppExtras>;
   /** The upstreams of a leaf cluster's apps, which its agents check. Only leaf policies include them. */
-  readonly checkedUpstreams?: readonly Pick<Target, 'node' | 'port'>[] | undefined;
+  readonly checkedUpstreams?: readonly CheckedUpstream[] | undefined;
   /** The age public keys to which recordings are encrypted. */
   readonly recordingRecipients?: readonly string[] | undefined;
   /** Whether to terminate open connections that a new policy denies. Defaults to true. */
