@@ -39,6 +39,7 @@ import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { SiteObserver } from './telemetry/site-observer.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
 import { OpenConnections } from './tunnel/open-connections.ts';
+import { PooledConnectionWatch } from './tunnel/pooled-watch.ts';
 
 /**
  * Every dial can cost a TLS handshake, so a metered agent dials less often while root proxies or registries are down.
@@ -117,7 +118,8 @@ export function createAgent(
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
   const grants = new OpenGrants({ policy, networks, nodes, owner });
   const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
-  const connections = new OpenConnections(grants, resumable);
+  const pooled = new PooledConnectionWatch({ resolve: overrides.resolve, isMetered: config.metered });
+  const connections = new OpenConnections(grants, resumable, pooled);
   const current = { audit, grants, policy, own: () => tls.current(), tunnels: () => discovery.openTunnels };
   const retirement: Retirement = new Retirement(config.identity.dir, current);
   const processes = { retirement, predecessors: new Predecessors(config.identity.dir, current) };

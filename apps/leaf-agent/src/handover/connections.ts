@@ -132,6 +132,9 @@ export function restoreConnection(
   const holder = connections.start(parts, principalOf(requester));
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;
+  if (request.app !== undefined) connections.watchPooled(holder, open.grant);
+  // The grant does not tell a published host from a published port. Only the pool of a host acts on this.
+  else if (holder.carried.isVisitor) holder.carried.retire();
   for (const piece of unwritten) node.write([piece], piece.length);
   user.repeatEnds();
   return true;

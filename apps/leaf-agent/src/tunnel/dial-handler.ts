@@ -380,7 +380,7 @@ export class TunnelDialHandler {
 
   #carry(
     lane: Lane,
-    { userRequest }: carry.Open,
+    { userRequest, publishedClient }: carry.Open,
     connected: Extract<DialSuccess, { kind: 'connected' }>,
     observer: DialObserver,
   ): void {
@@ -399,7 +399,11 @@ export class TunnelDialHandler {
     this.#occupy(lane);
     const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
     const parts = { id, owner, user, node, isKnownSsh, endsInAgent, observer };
-    grants.hold(id, issued, connections.start(parts, principalOf(issued.requester), share));
+    const principal = principalOf(issued.requester);
+    const started = connections.start(parts, principal, share);
+    grants.hold(id, issued, started);
+    const isPublishedHost = principal.isAnonymous && publishedClient === undefined;
+    if (issued.request.app !== undefined || isPublishedHost) connections.watchPooled(started, issued);
     if (node instanceof NodeEndpoint) connections.deliverEarlyData(id, lane, node);
   }
 

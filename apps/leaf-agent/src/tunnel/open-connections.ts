@@ -1,9 +1,10 @@
-import type { GrantHolder, OpenGrants } from '@xylem/agent/grants/open-grants';
+import type { GrantHolder, HeldGrant, OpenGrants } from '@xylem/agent/grants/open-grants';
 import { InterruptibleEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import { Connection, FairShares, SSH_EARLY_DATA_TOKEN, isSshIdentification } from '@xylem/connection';
 import type { Endpoint, Lane, Principal, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
 import type { ConnectionObserver } from '../telemetry/dial-telemetry.ts';
 import { EarlyDataLedger } from './early-data.ts';
+import { PooledConnectionWatch } from './pooled-watch.ts';
 
 /** Time allowed for a client to receive the reason why its session was interrupted. */
 const INTERRUPTION_MS = 3_000;
@@ -31,8 +32,10 @@ export class OpenConnections implements Iterable<OpenConnection> {
   readonly #open = new Set<OpenConnection>();
   readonly #grants: OpenGrants;
   readonly #resumable: ResumableConnections;
+  readonly #pooled: PooledConnectionWatch;
 
-  constructor(grants: OpenGrants, resumable: ResumableConnections) {
+  constructor(grants: OpenGrants, resumable: ResumableConnections, pooled = new PooledConnectionWatch()) {
+    this.#pooled = pooled;
     this.#grants = grants;
     this.#resumable = resumable;
   }
@@ -92,6 +95,11 @@ export class OpenConnections implements Iterable<OpenConnection> {
       );
     });
     return open;
+  }
+
+  /** Watches a connection that a root proxy uses for one HTTP request after another. */
+  watchPooled({ carried, node }: OpenConnection, { host }: HeldGrant): void {
+    if (node instanceof NodeEndpoint) this.#pooled.add(carried, node.socket, host.address);
   }
 
   /** Passes a new connection's early data to its node. Call it once the connection holds its grant. */

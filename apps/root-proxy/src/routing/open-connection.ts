@@ -111,6 +111,11 @@ export class OpenConnection {
     return this.route.kind === 'tunnel' ? this.route.tunnel : undefined;
   }
 
+  /** Whether the agent has asked that this connection get no new requests. */
+  get isRetired(): boolean {
+    return this.#carried?.isRetired === true;
+  }
+
   /**
    * Returns the resumable endpoint that faces the node, for a connection that terminates on this root proxy. Call it at
    * most once.

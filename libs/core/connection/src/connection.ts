@@ -50,6 +50,7 @@ export class Connection {
   #flushing: NodeJS.Timeout | undefined;
   #finished = false;
   #awaitsAnswer = false;
+  #isRetired = false;
 
   /** @param createThrottle Throttles reads in both directions. By default, only backpressure limits them. */
   constructor(user: Endpoint, node: Endpoint, createThrottle?: ReadThrottleFactory) {
@@ -62,7 +63,7 @@ export class Connection {
     this.#user = new Direction(this, user, node, createThrottle);
     this.#node = new Direction(this, node, user, createThrottle);
     user.start(createListener(this.#user, this.#node));
-    if (!this.#finished) node.start(createListener(this.#node, this.#user));
+    if (!this.#finished) node.start({ ...createListener(this.#node, this.#user), retired: () => this.retire() });
     this.#user.started();
     this.#node.started();
   }
@@ -83,6 +84,18 @@ export class Connection {
   /** Whether data waits for a slow reader or a throttle. */
   get isBlocked(): boolean {
     return this.#user.isBlocked || this.#node.isBlocked;
+  }
+
+  /** Whether the agent has asked that this connection get no new requests. */
+  get isRetired(): boolean {
+    return this.#isRetired;
+  }
+
+  /** Asks the user's end to send no new requests. Forwarding continues. */
+  retire(): void {
+    if (this.#isRetired || this.#finished || this.#node.ended) return;
+    this.#isRetired = true;
+    this.#user.endpoint.retire?.();
   }
 
   get isVisitor(): boolean {

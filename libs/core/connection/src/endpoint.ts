@@ -26,6 +26,8 @@ export interface Endpoint {
   resume(): void;
   /** Forwards an acknowledgement received from the opposite endpoint. Only lanes carry acknowledgements. */
   confirm?(bytes: number, hasEnd: boolean): void;
+  /** Asks the peer to send no new requests on this connection. Only lanes carry this message. */
+  retire?(): void;
 }
 
 export interface EndpointListener {
@@ -44,6 +46,8 @@ export interface EndpointListener {
    * method, such a message is a protocol error.
    */
   sealedControl?(message: carry.SealedControl): void;
+  /** Called on lanes when the remote end asks that the connection get no new requests. */
+  retired?(): void;
   /** Called when the endpoint fails or is reset. No further events follow. */
   lost(reason: ResetReason, detail: string): void;
 }

@@ -11,6 +11,7 @@ import { IdleLanePool } from './idle-lanes.ts';
 import { Lane } from './lane.ts';
 import type { LaneMessage } from './lane.ts';
 import type { EndpointListener } from './endpoint.ts';
+import { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 
 const OPEN: LaneMessage = { $case: 'outcome', value: { code: 1, detail: '', via: [] } };
 /** An `end` message for an empty payload. */
@@ -127,4 +128,36 @@ test('a response that arrived in time is read even if the event loop stalls past
   answering.send(OPEN);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
   assert.equal((await answer)?.$case, 'outcome');
+});
+
+test('a relay passes `retire` on once, only towards the user, and only before the end', async () => {
+  for (const [from, hasEnded, expected] of [
+    ['node', false, 1],
+    ['node', true, 0],
+    ['user', false, 0],
+  ] as const) {
+    const [[atUser, accepted], [atNode, towardsNode]] = [duplexPair(), duplexPair()];
+    const ends = { user: new Lane(atUser), node: new Lane(atNode) };
+    const connection = new Connection(new Lane(accepted), new Lane(towardsNode));
+    let received = 0;
+    for (const lane of Object.values(ends)) lane.start(listener({ retired: () => (received += 1) }));
+    if (hasEnded) ends[from].end();
+    for (let sent = 0; sent < 3; sent += 1) ends[from].send({ $case: 'retire', value: {} });
+    await setImmediate();
+    assert.deepEqual([received, connection.isRetired, ends[from].isOpen], [expected, expected === 1, true]);
+    connection.abort('cancelled', '');
+  }
+});
+
+test('a resumed connection repeats `retire` on its new lane', async () => {
+  const agent = new ResumableEndpoint(undefined);
+  agent.start(listener({}));
+  agent.retire();
+  const [near, far] = duplexPair();
+  let received = 0;
+  new Lane(far).start(listener({ retired: () => (received += 1) }));
+  agent.attach(new Lane(near), 0);
+  await setImmediate();
+  assert.equal(received, 1);
+  agent.abort('cancelled', '');
 });

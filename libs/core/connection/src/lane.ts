@@ -345,6 +345,11 @@ export class Lane implements DialTransport {
     this.#freeAfterBothEnds();
   }
 
+  retire(): void {
+    // After `end`, the message could reach a lane that the peer has already freed.
+    if (!this.#progress.sentEnd) this.send({ $case: 'retire', value: {} });
+  }
+
   #flushFinalAck(): void {
     if (this.#finalAckTimer === undefined) return;
     clearTimeout(this.#finalAckTimer);
@@ -529,6 +534,8 @@ export class Lane implements DialTransport {
         return this.#receiveEnd(Number(message.value.totalBytes));
       case 'confirmed':
         return this.#receiveConfirmation(Number(message.value.bytes), message.value.end);
+      case 'retire':
+        return this.#progress.receivedEnd ? undefined : this.#listener?.retired?.();
       case 'reset': {
         const { reason, detail } = message.value;
         this.#notifyLost(reasonFromWire(reason), toPrintableAscii(detail));

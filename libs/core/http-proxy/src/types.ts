@@ -83,6 +83,8 @@ export interface UpstreamTransport {
   readonly stream: Duplex;
   /** Reports whether the connection may stay idle for more than a few seconds. By default it may not. */
   readonly mayStayIdle?: () => boolean;
+  /** Reports whether the connection must get no new requests, for example because the server's name has moved. */
+  readonly isRetired?: () => boolean;
   /** Tells the owner whether the connection is idle. The owner may destroy an idle connection to make room. */
   readonly setIdle?: (isIdle: boolean) => void;
 }

@@ -29,6 +29,7 @@ export function dialUpstream(
   const transport: UpstreamTransport = {
     stream,
     mayStayIdle: () => open?.lane.isOpen === true && open.tunnel?.allowsIdle === true,
+    isRetired: () => open?.isRetired === true,
     setIdle: (isIdle) => {
       onEvicted = isIdle ? () => stream.destroy() : undefined;
       if (open !== undefined) dials.setPooled(open, onEvicted);

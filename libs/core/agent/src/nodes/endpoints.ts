@@ -34,6 +34,11 @@ export class NodeEndpoint extends SocketEndpoint {
     this.#hasGreeted = hasGreeted;
   }
 
+  /** For inspection only. Data must pass through this endpoint. */
+  get socket(): Socket {
+    return this.#socket;
+  }
+
   /** Whether both directions have ended cleanly. */
   get isFinished(): boolean {
     return this.#socket.readableEnded && this.#socket.writableFinished && !this.hasFailed;

@@ -73,6 +73,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   #listener: EndpointListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
+  /** `retire` is not acknowledged, so it is repeated on each new lane. */
+  #isRetired = false;
   /** Keeps new dials from taking the memory that this connection needs in order to resume. */
   #reserved: MemoryCharge | undefined = new MemoryCharge();
   /** Whether `write` has returned false, so that the listener is waiting for `drained`. */
@@ -180,6 +182,11 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     this.#lane = undefined;
   }
 
+  retire(): void {
+    this.#isRetired = true;
+    this.#lane?.retire?.();
+  }
+
   pause(): void {
     this.#isPaused = true;
     this.#lane?.pause();
@@ -219,6 +226,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     this.#missing = missing;
     this.#readFrom(lane);
     if (this.#isPaused) lane.pause();
+    if (this.#isRetired) lane.retire?.();
     this.#sendMissing(lane);
     this.#notifyIfDrained();
   }
@@ -264,6 +272,10 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     this.#isLaneFull = false;
     if (this.#missing.length > 0 && this.#lane !== undefined) this.#sendMissing(this.#lane);
     this.#notifyIfDrained();
+  }
+
+  retired(): void {
+    this.#listener?.retired?.();
   }
 
   flushed(): void {

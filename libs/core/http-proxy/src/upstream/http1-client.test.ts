@@ -42,6 +42,7 @@ function simulate(
     excess: 0,
     requests: 0,
     mayStayIdle: true,
+    retiredDials: 0,
     expected: [],
   };
   let freeAt = 0;
@@ -75,7 +76,9 @@ function simulate(
       },
     }).once('close', () => seen.open.delete(stream) && (seen.resets += 1));
     seen.peak = Math.max(seen.peak, seen.open.add(stream).size);
-    return { stream, mayStayIdle: () => seen.mayStayIdle, setIdle: (isIdle) => (seen.isIdle = isIdle) };
+    const number = seen.dials;
+    const isRetired = () => number <= seen.retiredDials;
+    return { stream, isRetired, mayStayIdle: () => seen.mayStayIdle, setIdle: (isIdle) => (seen.isIdle = isIdle) };
   };
   const client = new Http1UpstreamClient();
   const send = async ({ user = 'alice', method = 'GET', ...changes } = {}) => {
@@ -456,3 +459,16 @@ test('closing the client closes idle connections at once, and the others after t
   await pass(400);
   assert.deepEqual([results, seen.open.size], [{ 200: 1 }, 0]);
 });
+
+for (const request of [GET, POST])
+  test(`a retired connection finishes its response, and gets no further ${request.method ?? 'GET'}`, async (t) => {
+    const { seen, run, pass } = simulate(t);
+    const first = await run(1, 50, request);
+    seen.retiredDials = 1;
+    await pass(100);
+    assert.deepEqual([first, await run(1, 150, request)], [{ 200: 1 }, { 200: 1 }]);
+    assert.deepEqual([seen.dials, seen.open.size], [2, 1]);
+    seen.retiredDials = 2;
+    await pass(250);
+    assert.deepEqual([seen.open.size, seen.resets], [0, 0]);
+  });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer } from 'node:http2';
+import { constants, createServer } from 'node:http2';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -93,4 +93,86 @@ test('a connection is reused until it has been idle for 30 s', async (t) => {
     await release();
     assert.equal(sockets.client.length, connections);
   }
+});
+
+/** Starts a server that answers with the number of the connection, unless `intercept` returns true for the stream. */
+async function startNumbered(t, intercept, settings = {}) {
+  const [sessions, transports] = [[], []];
+  const server = createServer({ settings }).on('session', (session) => sessions.push(session));
+  server.on('stream', (stream, headers) => {
+    const number = sessions.indexOf(stream.session) + 1;
+    stream.on('error', () => undefined);
+    if (intercept(stream, number, headers[':path']) === true) return;
+    stream.respond({ 'x-connection': number });
+    if (headers[':path'] !== '/events') stream.end();
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => {
+    for (const { stream } of transports) stream.destroy();
+    server.close();
+  });
+  const dial = async () => {
+    const transport = { stream: connect(server.address().port, '127.0.0.1'), isRetired: () => transport.hasMoved };
+    transports.push(transport);
+    return transport;
+  };
+  const client = new Http2UpstreamClient();
+  const open = (target) =>
+    client.send({ poolKey: 'a', dial }, { method: 'POST', target, headers: [['Host', 'app']], signal: t.signal });
+  const send = (target = '/') =>
+    open(target).then(
+      async ({ headers, release }) => release().then(() => Number(new Map(headers).get('x-connection'))),
+      ({ failure }) => failure,
+    );
+  return { open, send, sessions, transports };
+}
+
+const RESET = 'http2-reset';
+for (const [name, code, isReset, expected] of [
+  ['refuses every stream', 'REFUSED_STREAM', (number) => number === 1, [2, 2, 2]],
+  ['refuses every other stream', 'REFUSED_STREAM', (_number, count) => count % 2 === 1, [1, 1, 1]],
+  ['resets every stream', 'INTERNAL_ERROR', (number) => number === 1, [RESET, RESET, 2]],
+  ['refuses every stream, like all others', 'REFUSED_STREAM', () => true, [RESET, RESET, RESET]],
+])
+  test(`requests on a connection that ${name} end as ${expected.join(', ')}`, async (t) => {
+    let count = 0;
+    const { send, sessions } = await startNumbered(t, (stream, number) => {
+      if (!isReset(number, (count += 1))) return false;
+      stream.close(constants[`NGHTTP2_${code}`]);
+      return true;
+    });
+    assert.deepEqual([await send(), await send(), await send()], expected);
+    await eventually('only the last connection is open', () => sessions.slice(0, -1).every((each) => each.destroyed));
+  });
+
+test('a retired connection gets no new request, and closes after its last response', async (t) => {
+  const { open, send, sessions, transports } = await startNumbered(t, () => false);
+  const events = await open('/events');
+  transports[0].hasMoved = true;
+  assert.deepEqual([await send(), sessions[0].destroyed], [2, false]);
+  await events.release();
+  await eventually('the connection closes', () => sessions[0].destroyed);
+});
+
+test('requests leave a connection whose stream limit falls to zero, unless they were sent', async (t) => {
+  const held = Promise.withResolvers();
+  const hold = (stream, _number, path) => path === '/held' && (held.resolve(stream) ?? true);
+  const { send, sessions } = await startNumbered(t, hold, { maxConcurrentStreams: 1 });
+  const [sent, queued] = [send('/held'), send()];
+  const stream = await held.promise;
+  sessions[0].settings({ maxConcurrentStreams: 0 });
+  assert.deepEqual([await queued, await send()], [2, 2]);
+  stream.respond({ 'x-connection': 1 }, { endStream: true });
+  assert.equal(await sent, 1);
+  sessions[1].settings({ maxConcurrentStreams: 0 });
+  await eventually('both connections close', () => sessions.every((each) => each.destroyed));
+  assert.equal(await send(), 3);
+});
+
+test('a new connection waits until the server allows a stream', async (t) => {
+  const { send, sessions } = await startNumbered(t, () => false, { maxConcurrentStreams: 0 });
+  const sent = send();
+  await eventually('the limit is acknowledged', () => sessions[0]?.pendingSettingsAck === false);
+  sessions[0].settings({ maxConcurrentStreams: 1 });
+  assert.equal(await sent, 1);
 });

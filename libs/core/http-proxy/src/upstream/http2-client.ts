@@ -5,7 +5,14 @@ import { ForwardingError } from '../forwarding-error.ts';
 import { fromRawHeaders, headerValues, toHeaderObject, withoutHeaders } from '../headers.ts';
 import { HTTP2_SESSION_OPTIONS, endHttp2Session, readHttp2Body, sendHttp2Trailers } from '../http2-streams.ts';
 import { firstEvent, ignoreError, writeChunk } from '../streams.ts';
-import type { HttpBody, ResponseHead, UpstreamRequest, UpstreamResponse, UpstreamRoute } from '../types.ts';
+import type {
+  HttpBody,
+  ResponseHead,
+  UpstreamRequest,
+  UpstreamResponse,
+  UpstreamRoute,
+  UpstreamTransport,
+} from '../types.ts';
 import { connectUpstream, findConnectionFailure, UPSTREAM_HANDSHAKE_MS } from './connect.ts';
 import { ReplayableBody } from './replayable-body.ts';
 import { UnreadLimit } from './unread-limit.ts';
@@ -17,6 +24,8 @@ const SESSION_WINDOW_BYTES = 1_048_576;
 const MAX_REQUESTS = 1_024;
 /** A queued request can meet several GOAWAYs if the server allows few requests per connection. */
 const MAX_ATTEMPTS = 12;
+/** A session is replaced when the server has reset this many streams in a row without a response. */
+const MAX_RESETS = 2;
 /** In megabytes. Node refuses further responses above this, so it must hold the windows of 128 paused downloads. */
 const SESSION_MEMORY_MB = 48;
 
@@ -24,6 +33,7 @@ interface Connection {
   readonly session: ClientHttp2Session;
   /** Node no longer exposes this once the session is destroyed. */
   readonly transport: Duplex;
+  readonly isRetired: UpstreamTransport['isRetired'];
   readonly streams: Set<ClientHttp2Stream>;
   /** The last stream that the server may have processed, which a GOAWAY tells. */
   lastStream: number;
@@ -37,6 +47,10 @@ interface SharedSession {
   requests: number;
   /** Whether the server has answered a request on this session. */
   isAnswered?: boolean;
+  /** The streams that the server has reset since its last response. */
+  resets: number;
+  /** Set once the session is open. */
+  connection?: Connection;
   idleTimer?: NodeJS.Timeout;
 }
 
@@ -56,10 +70,11 @@ export class Http2UpstreamClient {
     const body = request.body && new ReplayableBody(request.body);
     let mayRepeat = request.isRepeatable;
     for (let attempt = 1; ; attempt += 1) {
-      const shared = this.#sessions.get(route.poolKey) ?? this.#open(route);
+      const shared = this.#findUsable(route.poolKey) ?? this.#open(route);
       try {
         const response = await this.#sendOn(shared, route, { ...request, body });
         shared.isAnswered = true;
+        shared.resets = 0;
         body?.commit();
         return response;
       } catch (error) {
@@ -82,7 +97,8 @@ export class Http2UpstreamClient {
     const leave = (): void => {
       shared.requests -= 1;
       if (shared.requests > 0) return;
-      shared.idleTimer = setTimeout(() => this.#retire(route.poolKey, shared), this.#isClosed ? 0 : IDLE_MS).unref();
+      const isKept = !this.#isClosed && this.#sessions.get(route.poolKey) === shared;
+      shared.idleTimer = setTimeout(() => this.#retire(route.poolKey, shared), isKept ? IDLE_MS : 0).unref();
     };
     let session: ClientHttp2Session | undefined;
     try {
@@ -92,6 +108,8 @@ export class Http2UpstreamClient {
       return { ...response, release: () => response.release().finally(leave) };
     } catch (error) {
       if (session?.closed === true || session?.destroyed === true) this.#forget(route.poolKey, shared);
+      if (error instanceof ForwardingError && error.failure === 'http2-reset' && !request.signal.aborted)
+        shared.resets += 1;
       leave();
       throw error;
     }
@@ -103,10 +121,30 @@ export class Http2UpstreamClient {
     for (const [key, shared] of this.#sessions) if (shared.requests === 0) this.#retire(key, shared);
   }
 
+  /** Returns the key's session if it may take a new request. Otherwise the session closes after its last request. */
+  #findUsable(key: string): SharedSession | undefined {
+    const shared = this.#sessions.get(key);
+    if (shared?.connection === undefined) return shared;
+    if (shared.resets < MAX_RESETS && shared.connection.isRetired?.() !== true) return shared;
+    if (shared.requests === 0) this.#retire(key, shared);
+    else this.#forget(key, shared);
+    return undefined;
+  }
+
   #open(route: UpstreamRoute): SharedSession {
-    const shared: SharedSession = { ready: openSession(route), requests: 0 };
+    const shared: SharedSession = { ready: openSession(route), requests: 0, resets: 0 };
     const forget = (): void => this.#forget(route.poolKey, shared);
-    shared.ready.then(({ session }) => session.once('goaway', forget).once('close', forget), forget);
+    shared.ready.then((connection) => {
+      const { session } = connection;
+      shared.connection = connection;
+      session.once('goaway', forget).once('close', forget);
+      session.on('remoteSettings', () => {
+        if (!allowsNoStreams(session)) return;
+        forget();
+        if (shared.requests === 0) this.#retire(route.poolKey, shared);
+        else refuseQueuedStreams(connection);
+      });
+    }, forget);
     this.#sessions.set(route.poolKey, shared);
     return shared;
   }
@@ -117,26 +155,30 @@ export class Http2UpstreamClient {
 
   #retire(key: string, shared: SharedSession): void {
     this.#forget(key, shared);
+    clearTimeout(shared.idleTimer);
     shared.ready.then(({ session }) => session.destroy(), ignoreError);
   }
 }
 
 async function openSession(route: UpstreamRoute): Promise<Connection> {
-  const { stream } = await connectUpstream(route, 'h2');
+  const { stream, transport } = await connectUpstream(route, 'h2');
+  const { isRetired } = transport;
   const settings = { ...HTTP2_SESSION_OPTIONS.settings, enablePush: false };
   const options = { ...HTTP2_SESSION_OPTIONS, settings, maxSessionMemory: SESSION_MEMORY_MB };
   // The URL is a placeholder: the connection is already open, and each request sets its own `:authority`.
   const session = connect('http://upstream', { ...options, createConnection: () => stream });
-  const connection: Connection = { session, transport: stream, streams: new Set(), lastStream: Infinity };
+  const connection: Connection = { session, transport: stream, isRetired, streams: new Set(), lastStream: Infinity };
   session.on('goaway', (_code: number, lastStream: number) => (connection.lastStream = lastStream));
   session.on('error', ignoreError).once('close', () => stream.destroy());
   const end = (): void => endHttp2Session(session, connection.streams);
   stream.once('end', end).once('close', end);
   const timer = setTimeout(() => {
-    const message = `the server did not complete the HTTP/2 handshake within ${UPSTREAM_HANDSHAKE_MS / 1_000} s`;
+    const step = allowsNoStreams(session) ? 'allow any HTTP/2 stream' : 'complete the HTTP/2 handshake';
+    const message = `the server did not ${step} within ${UPSTREAM_HANDSHAKE_MS / 1_000} s`;
     stream.destroy(new ForwardingError('handshake-timeout', message));
   }, UPSTREAM_HANDSHAKE_MS);
-  await firstEvent(session, 'remoteSettings', 'error', 'close');
+  do await firstEvent(session, 'remoteSettings', 'error', 'close');
+  while (allowsNoStreams(session));
   clearTimeout(timer);
   if (session.destroyed) {
     stream.destroy();
@@ -147,6 +189,19 @@ async function openSession(route: UpstreamRoute): Promise<Connection> {
   }
   session.setLocalWindowSize(SESSION_WINDOW_BYTES);
   return connection;
+}
+
+function allowsNoStreams(session: ClientHttp2Session): boolean {
+  return !session.destroyed && session.remoteSettings.maxConcurrentStreams === 0;
+}
+
+/** Fails the streams that wait for the server's stream limit as unprocessed, so that they move to another session. */
+function refuseQueuedStreams(connection: Connection): void {
+  for (const stream of connection.streams) {
+    if (stream.state.state !== constants.NGHTTP2_STREAM_STATE_IDLE || stream.closed) continue;
+    connection.lastStream = Math.min(connection.lastStream, (stream.id ?? Infinity) - 1);
+    stream.destroy();
+  }
 }
 
 async function exchange(

@@ -43,6 +43,7 @@ export class PooledConnection implements UpstreamConnection {
   }
 
   get isExpired(): boolean {
+    if (this.transport.isRetired?.() === true) return true;
     const { idleMs } = this;
     return idleMs >= SHORT_IDLE_MS && (idleMs >= LONG_IDLE_MS || this.transport.mayStayIdle?.() !== true);
   }
@@ -56,7 +57,8 @@ export class PooledConnection implements UpstreamConnection {
     // An idle connection that was evicted in this tick stays in the pool until its `close` event. A new connection is
     // used even if it has failed, so that the request gets the dial's error.
     if (this.wasIdle && this.transport.stream.destroyed) return false;
-    if (need === 'any') return !this.isExpired;
+    if (this.isExpired) return false;
+    if (need === 'any') return true;
     return performance.now() - this.usedAt < FRESH_MS && (this.isAnswered ? need === 'fresh' : !this.isExtra);
   }
 

@@ -153,6 +153,12 @@ export interface Frame {
     | //
     /** Sent at most once, between `open` and its outcome. Older agents ignore it. */
     { $case: "earlyData"; value: EarlyData }
+    | //
+    /**
+     * From an agent, before its `end`: the connection should get no new requests. Root proxies forward it, and older
+     * ones ignore it.
+     */
+    { $case: "retire"; value: Retire }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -241,6 +247,10 @@ export interface Confirmed {
   bytes: bigint;
   /** True if all payload and the final `end` were received. */
   end: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Retire {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -688,6 +698,9 @@ export const Frame: MessageFns<Frame> = {
       case "earlyData":
         EarlyData.encode(message.kind.value, writer.uint32(98).fork()).join();
         break;
+      case "retire":
+        Retire.encode(message.kind.value, writer.uint32(106).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -793,6 +806,14 @@ export const Frame: MessageFns<Frame> = {
             message.kind = { $case: "earlyData", value: EarlyData.decode(reader, reader.uint32()) };
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.kind = { $case: "retire", value: Retire.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -876,6 +897,12 @@ export const Frame: MessageFns<Frame> = {
       case "earlyData": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "earlyData", value: EarlyData.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+      case "retire": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "retire", value: Retire.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -1602,6 +1629,65 @@ export const Confirmed: MessageFns<Confirmed> = {
     const message = createBaseConfirmed();
     message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
     message.end = object.end ?? false;
+    return message;
+  },
+};
+
+function createBaseRetire(): Retire {
+  return { _unknownFields: {} };
+}
+
+export const Retire: MessageFns<Retire> = {
+  encode(message: Retire, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Retire {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRetire();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Retire>, I>>(base?: I): Retire {
+    return Retire.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Retire>, I>>(_: I): Retire {
+    const message = createBaseRetire();
     return message;
   },
 };
