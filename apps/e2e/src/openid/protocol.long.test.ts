@@ -163,7 +163,8 @@ test('A277: an authorization request goes back only to a registered address', as
     ['', { redirect_uri: 'https://unused.invalid/' }, /^refused the app wants to return/],
     [ada, { redirect_uri: '' }, /^refused .*redirect_uri/],
     [ada, { client_id: 'other.localhost' }, /^refused the app's client ID, "other.localhost", is unknown/],
-    [ada, { response_mode: 'form_post' }, /^refused .*form_post/],
+    [ada, { response_mode: 'form_post' }, /^redirect .*#code=/],
+    [ada, { redirect_uri: registered.replace('https', 'http') }, /^redirect .*code=/],
     [ada, { state: 'x'.repeat(9_000) }, /^refused .*longer than/],
     [ada, { nonce: 'x'.repeat(3_000) }, /^redirect .*error=invalid_request/],
     [ada, { response_type: 'token' }, /^redirect .*error=unsupported_response_type/],
@@ -321,6 +322,39 @@ test('A278: a wrong secret, client, address or verifier is refused, and a reused
   assert.deepEqual([await userinfo(tokens), (await refresh(tokens)).summary], [401, '400 invalid_grant']);
 });
 
+test('a client without a secret needs PKCE, may call from a page, and loses its sign-in if a refresh token is reused', async () => {
+  const client_id = 'spa.localhost';
+  await site.xylem(`apps add ${client_id} app.berlin:80 --open-to group:family`);
+  const { clientSecret } = await addClient(client_id, `--redirect ${client.redirectUris[0]}`);
+  const earlier = await redeem(await obtainCode(ada, { client_id }), { client_id, client_secret: clientSecret });
+  const unprotected = await obtainCode(ada, { client_id });
+  assert.match(await site.xylem(`apps openid set ${client_id} --no-secret`), /client secret: +none/);
+  const own = { client_id, client_secret: '' };
+  const renew = ({ refresh_token }) => post({ ...own, grant_type: 'refresh_token', refresh_token });
+  assert.deepEqual(
+    [earlier.summary, (await renew(earlier)).summary, (await redeem(unprotected, own)).summary],
+    ['200 ok', '400 invalid_grant', '400 invalid_grant'],
+  );
+  assert.match((await authorize(first, ada, parameters({ client_id }))).location, /error=invalid_request.*PKCE/);
+  const code_verifier = openid.randomPKCECodeVerifier();
+  const code_challenge = await openid.calculatePKCECodeChallenge(code_verifier);
+  const code = await obtainCode(ada, { client_id, code_challenge, code_challenge_method: 'S256' });
+  assert.equal((await redeem(code, own)).summary, '400 invalid_grant');
+  const tokens = await redeem(code, { ...own, code_verifier });
+  const renewed = await renew(await renew(tokens));
+  assert.deepEqual([renewed.summary, await userinfo(renewed)], ['200 ok', 200]);
+  assert.deepEqual(
+    [(await renew(tokens)).summary, (await renew(renewed)).summary, await userinfo(renewed)],
+    ['400 invalid_grant', '400 invalid_grant', 401],
+  );
+  for (const method of ['OPTIONS', 'GET']) {
+    const headers = { origin: `https://${client_id}` };
+    const response = await fetchThrough(first, `${client.issuer}/userinfo`, { method, headers });
+    const allowed = ['origin', 'credentials'].map((name) => response.headers.get(`access-control-allow-${name}`));
+    assert.deepEqual([response.ok, ...allowed], [method === 'OPTIONS', '*', null]);
+  }
+});
+
 test('A279: a code that is presented to two registries at once is redeemed once, and a flood of sign-ins is limited', async () => {
   const token = await site.addUser('racer', '--group', 'family');
   for (let round = 0; round < 100; round += 1) {
@@ -338,9 +372,12 @@ test('A279: a code that is presented to two registries at once is redeemed once,
   assert.equal((await authorize(first, ada, parameters())).outcome, 'redirect', 'other users are not affected');
 });
 
-test('A280: a flood without a login stores nothing, and is not audited', async () => {
+test('A280: a flood without a login stores only the latest failure, and is not audited', async () => {
   const listKeys = async () => new Set((await readStore('/xylem/openid/')).match(/^\/xylem\/.*/gm));
-  const [keys, events] = [await listKeys(), readAudit().match(/openid/g).length];
+  const [keys, events] = [
+    (await listKeys()).add(`/xylem/openid/v1/tokens/failures/${HOST}`),
+    readAudit().match(/openid/g).length,
+  ];
   for (let round = 0; round < 20; round += 1) {
     assert.equal((await authorize(first, '', parameters({ state: `s${round}` }))).outcome, 'needs-login');
     assert.equal((await redeem(`guess${round}`)).summary, '400 invalid_grant');

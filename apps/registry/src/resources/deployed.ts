@@ -5,7 +5,7 @@ import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } fr
 import { readPolicy, redactPolicyText } from '@xylem/policy';
 import { encodeSiteLabels } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../store/records/label-record.ts';
-import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../store/records/openid-records.ts';
+import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient, needsNoSecret } from '../store/records/openid-records.ts';
 import { decodePolicyRecord } from '../store/records/policy-record.ts';
 import {
   SCIM_DELETED_USERS_PREFIX,
@@ -82,8 +82,11 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   const clients = list(OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
   const hasApp = clients.length === 0 ? undefined : createAppTest(resources.get('Policy/policy')?.resource);
   // The client of a removed app may have been left behind. The next change of the policy deletes that client.
-  for (const { host: name, redirectUris, createdAtMs } of clients)
-    if (hasApp?.(name) === true) add({ kind: 'OpenIdClient', name, redirectUris }, String(createdAtMs));
+  for (const client of clients) {
+    const { host: name, redirectUris, createdAtMs } = client;
+    if (hasApp?.(name) === true)
+      add({ kind: 'OpenIdClient', name, redirectUris, noSecret: needsNoSecret(client) }, String(createdAtMs));
+  }
   const users = new Map<string, UserRecord>();
   const publications = [];
   const keyedHosts = new Set(list(KEYED_HOSTS_PREFIX, decodeKeyedHosts).flat());

@@ -60,6 +60,19 @@ test('only an owned client is pruned, and files bring it back without its secret
   assert.deepEqual(await bench.readHashes(), [hashSecret(secret)]);
 });
 
+test('files declare a client without a secret, and the old secret does not return', async (t) => {
+  const bench = await open(t);
+  const declared = `${POLICY + client()}noSecret: true\n`;
+  assert.deepEqual((await bench.apply(declared)).warnings, []);
+  assert.deepEqual(await bench.readHashes(), ['none']);
+  assert.match((await bench.exportFiles()).at(-1).text, /^noSecret: true$/m);
+  assert.deepEqual(listChanges(await bench.diff(declared)), []);
+  assert.match((await bench.apply(POLICY + client())).warnings.join(), /--new-secret/);
+  assert.deepEqual(await bench.readHashes(), ['']);
+  const events = bench.readAudit().filter(({ kind }) => kind === 'openid-client.put');
+  assert.match(JSON.stringify(events.slice(1)), /"fingerprint":"none".*"fingerprint":""/);
+});
+
 const withEmptyFile = [
   { path: 'all.yaml', text: RULES + STRICT },
   { path: 'empty.yaml', text: '' },
@@ -109,7 +122,7 @@ test('an invalid client is refused with its cause', async (t) => {
   const bench = await open(t);
   for (const [text, problem] of [
     [client(''), /needs 1 to 16 redirect addresses/],
-    [client('http://wiki.example.com/callback'), /must begin with https/],
+    [client('http://other.example.com/callback'), /must begin with https/],
     [`${client()}clientSecret: hunter2\n`, /^(?!.*hunter2).*secrets do not belong.*--new-secret/],
   ])
     assert.match((await bench.diff(POLICY + text)).problems[0].message, problem);

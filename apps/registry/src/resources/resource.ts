@@ -55,6 +55,8 @@ export interface OpenIdClientResource {
   readonly name: string;
   /** In a file, an address may be a path at the app's own URL. */
   readonly redirectUris: readonly string[];
+  /** Whether the app signs in with PKCE alone. */
+  readonly noSecret: boolean;
 }
 
 export type Resource =

@@ -166,13 +166,13 @@ function findLockout(before: AccessState, after: AccessState, { users: records }
   return isLockout ? [NO_ADMINISTRATOR] : [];
 }
 
-function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {
+function findWarnings({ before, after }: Change, { policy, users }: AccessState): string[] {
   if (isUserResource(before) && isUserResource(after)) {
     const kept = after.sshKeys.map(fingerprintSshKey);
     if (before.sshKeys.some((line) => !kept.includes(fingerprintSshKey(line))))
       return [`removing an SSH key of ${after.name} also ends all of their logins and connections`];
   }
-  if (action === 'create' && after?.kind === 'OpenIdClient')
+  if (after?.kind === 'OpenIdClient' && !after.noSecret && (before?.kind !== 'OpenIdClient' || before.noSecret))
     return [
       `files cannot give ${after.name} a secret; ${suggest('replace-openid-secret', `${after.name} --new-secret`, 'after applying them,').text}`,
     ];

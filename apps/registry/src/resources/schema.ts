@@ -161,7 +161,11 @@ const publication = z
   .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
 
 const openIdClient = z
-  .strictObject({ name: text.transform(checked(readAppHost)), redirectUris: list(text) })
+  .strictObject({
+    name: text.transform(checked(readAppHost)),
+    redirectUris: list(text),
+    noSecret: boolean.default(false),
+  })
   .transform((fields): Resource => ({ kind: 'OpenIdClient', ...fields }));
 
 const deployment = z

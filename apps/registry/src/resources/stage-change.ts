@@ -14,7 +14,13 @@ import type { ServerNameSettings } from '../access/policy/server-names.ts';
 import { checkPublishLocation, parsePublishedTarget } from '../access/publications/publications.ts';
 import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../accounts/scim/records.ts';
 import { Collection } from '../store/collection.ts';
-import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient } from '../store/records/openid-records.ts';
+import {
+  NO_SECRET,
+  OPENID_CLIENTS_PREFIX,
+  decodeOpenIdClient,
+  fingerprintSecret,
+  needsNoSecret,
+} from '../store/records/openid-records.ts';
 import { planDeletion } from '../store/transaction.ts';
 import { outlastsFiles } from '../accounts/users/disabling.ts';
 import type { PasswordHasher } from '../accounts/users/passwords.ts';
@@ -206,22 +212,23 @@ class ResourceWriter {
     if (outcome.kind === 'invalid') throw new RegistryRequestError('invalid', outcome.problems.join('; '));
   }
 
-  /** Keeps the secret. A new client gets an empty hash, which matches no secret. */
-  async #putClient({ name: host, redirectUris: uris }: OpenIdClientResource, isNew: boolean): Promise<void> {
+  /** Keeps the secret. A client that needs one and has none gets an empty hash, which matches no secret. */
+  async #putClient({ name: host, redirectUris: uris, noSecret }: OpenIdClientResource, isNew: boolean): Promise<void> {
     const redirectUris = [...uris];
-    const details = { isNew, hasNewSecret: false };
-    const entry = {
-      kind: 'openid-client.put',
-      actor: this.#actor,
-      subject: host,
-      details,
-      change: { redirectUris },
-    } as const;
     await new Collection(this.#store, OPENID_CLIENTS_PREFIX, decodeOpenIdClient).update(
       host,
       (known) => {
         if (isNew && known !== undefined) throw new RegistryRequestError('conflict', 'another command created it');
         const record = { host, secretHash: '', createdAtMs: Date.now(), ...known, redirectUris };
+        const changesKind = noSecret !== needsNoSecret(known);
+        if (changesKind) record.secretHash = noSecret ? NO_SECRET : '';
+        const entry = {
+          kind: 'openid-client.put',
+          actor: this.#actor,
+          subject: host,
+          details: { isNew, hasNewSecret: false, ...(changesKind && { fingerprint: fingerprintSecret(record) }) },
+          change: { redirectUris },
+        } as const;
         return { result: undefined, record, entry };
       },
       this.#store.audit,

@@ -72,7 +72,7 @@ function listAllFields(resource: Resource): object {
       return { labels: parseLabels(resource.labels), nodes };
     }
     case 'OpenIdClient':
-      return { redirectUris: resource.redirectUris };
+      return { redirectUris: resource.redirectUris, noSecret: resource.noSecret || undefined };
     case 'Publication': {
       const { user, to, keys, passthrough, sources } = resource;
       return { user, to, keys, passthrough, sources };

@@ -28,9 +28,14 @@ const MAX_NETWORKS = 10_000;
 const MAX_BODY_BYTES = 8_192;
 const DEADLINE_MS = 10_000;
 
+/** Any page may call an app's endpoints, because they ignore cookies, and need a code or a token of the caller's own. */
+const CORS = { 'Access-Control-Allow-Origin': '*', 'Access-Control-Expose-Headers': 'WWW-Authenticate, Retry-After' };
+const PREFLIGHT = { 'Access-Control-Allow-Headers': 'Authorization, *', 'Access-Control-Max-Age': 600 };
+
+const signOutRequest = z.strictObject({ query: z.string().max(2 * MAX_BODY_BYTES) });
 const authorizationRequest = z.strictObject({ query: z.string().max(2 * MAX_BODY_BYTES), isFresh: z.boolean() });
 
-/** A browser's GET request to the authorization endpoint loads the web UI, which then calls one of the last two routes. */
+/** A browser's GET request to the authorization or sign-out endpoint loads the web UI, which then calls a route below `/api`. */
 export const OPENID_OPERATIONS: readonly Operation<OpenIdServices>[] = [
   ...[OPENID_PATHS.discovery, OPENID_PATHS.keys, OPENID_PATHS.token, OPENID_PATHS.userinfo].map((path) =>
     webOperation<OpenIdServices>({
@@ -40,6 +45,12 @@ export const OPENID_OPERATIONS: readonly Operation<OpenIdServices>[] = [
     }),
   ),
   webOperation({ route: `POST ${OPENID_PATHS.authorization}`, caller: 'openid-client', handle: repeatAsGet }),
+  webOperation({ route: `POST ${OPENID_PATHS.signOut}`, caller: 'openid-client', handle: repeatAsGet }),
+  webOperation({
+    route: 'POST /api/openid/plan-sign-out',
+    caller: 'anyone',
+    handle: (call, { openId }) => openId.planSignOut(call),
+  }),
   webOperation({
     route: 'POST /api/openid/authorize',
     caller: 'user',
@@ -52,10 +63,10 @@ export const OPENID_OPERATIONS: readonly Operation<OpenIdServices>[] = [
   }),
 ];
 
-/** An app may post its authorization request (OpenID Connect Core, 3.1.2.1). */
-async function repeatAsGet({ request, response }: WebCall): Promise<void> {
+/** An app may post its authorization or sign-out request (OpenID Connect Core, 3.1.2.1). */
+async function repeatAsGet({ request, response, path }: WebCall): Promise<void> {
   const query = new URLSearchParams(String(await readRequestBody(request, MAX_BODY_BYTES))).toString();
-  sendResponse(response, 303, '', { Location: `${OPENID_PATHS.authorization}?${query}` });
+  sendResponse(response, 303, '', { Location: `${path}?${query}` });
 }
 
 export class OpenIdForwarder {
@@ -66,18 +77,20 @@ export class OpenIdForwarder {
     this.#link = link;
   }
 
-  /** Serves a request from an app's own server. */
+  /** Serves a request from an app's own server, or from its page. */
   async serve({ request, response, source, path }: WebCall): Promise<void> {
     const { method = '', headers } = request;
+    for (const [name, value] of Object.entries(CORS)) response.setHeader(name, value);
+    if (method === 'OPTIONS') return sendResponse(response, 200, '', PREFLIGHT);
     // RFC 6749, 5.1 requires this beside `Cache-Control`.
     response.setHeader('Pragma', 'no-cache');
     try {
       enforceRateLimit(this.#networks, source);
-      const { authorization = '', 'content-type': contentType = '' } = headers;
+      const { authorization = '', 'content-type': contentType = '', host } = headers;
       if (authorization.length + contentType.length > MAX_BODY_BYTES)
         throw new HttpStatusError(431, 'A header is too long.');
       const body = String(await readRequestBody(request, MAX_BODY_BYTES));
-      const forwarded = { method: method === 'HEAD' ? 'GET' : method, path, authorization, contentType, body };
+      const forwarded = { method: method === 'HEAD' ? 'GET' : method, path, authorization, contentType, body, host };
       // A second use of a code would revoke the tokens of the first.
       const send = new URLSearchParams(body).has('code') ? 'unary' : 'repeatable';
       const answer = await this.#link[send](RegistryService.openId, forwarded, DEADLINE_MS).catch(explainFailure);
@@ -100,11 +113,25 @@ export class OpenIdForwarder {
     enforceRateLimit(this.#networks, source);
     const { data } = authorizationRequest.safeParse(await readJsonBody(request));
     if (data === undefined) throw new HttpStatusError(400, "The app's request is malformed or too long.");
-    const { outcome, location, detail, app } = await this.#link
-      .repeatable(RegistryService.authorizeOpenId, { ...data, accessToken, address: extractHost(source) }, DEADLINE_MS)
+    const forwarded = { ...data, accessToken, address: extractHost(source), host: request.headers.host };
+    const answer = await this.#link
+      .repeatable(RegistryService.authorizeOpenId, forwarded, DEADLINE_MS)
       .catch(explainFailure);
-    if (outcome === 'needs-second-factor') throw new SecondFactorRequiredError(detail);
-    sendJsonResponse(response, { outcome, location, detail, app });
+    if (answer.outcome === 'needs-second-factor') throw new SecondFactorRequiredError(answer.detail);
+    sendJsonResponse(response, answer);
+  }
+
+  /** Tells the web UI where a sign-out request leads. It ends no login. Rejects with an HttpStatusError. */
+  async planSignOut({ request, response, source }: WebCall): Promise<void> {
+    enforceRateLimit(this.#networks, source);
+    const { data } = signOutRequest.safeParse(await readJsonBody(request));
+    if (data === undefined) throw new HttpStatusError(400, "The app's request is malformed or too long.");
+    const { host } = request.headers;
+    const forwarded = { method: 'POST', path: OPENID_PATHS.signOut, authorization: '', contentType: '', host };
+    const { status, body } = await this.#link
+      .repeatable(RegistryService.openId, { ...forwarded, body: data.query }, DEADLINE_MS)
+      .catch(explainFailure);
+    sendResponse(response, 200, status === 200 ? body : '{}', { 'Content-Type': 'application/json' });
   }
 }
 

@@ -76,6 +76,8 @@ export const HTTP_REQUESTS: readonly string[] = [
   'POST /openid/token',
   'GET /openid/userinfo',
   'POST /openid/authorize',
+  'POST /openid/logout',
+  'POST /api/openid/plan-sign-out',
   'POST /api/openid/authorize',
   'POST /api/openid/authorize-signed-out',
   'GET /api/unknown',

@@ -3,6 +3,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
+import { Tick } from '../ui/choice.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
@@ -45,6 +46,8 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
   const [typed, base] = [useSignal<string | undefined>(undefined), useSignal<string | undefined>(undefined)];
   /** `fingerprints` includes that of the previous secret, which the dialog has until it refreshes. */
   const secret = useSignal({ text: '', fingerprints: [client?.secretFingerprint] });
+  const ticked = useSignal<boolean | undefined>(undefined);
+  const hadNoSecret = client?.hasNoSecret === true;
   const isCurrent = secret.value.fingerprints.includes(client?.secretFingerprint);
   const put = async (request: Omit<admin.PutOpenIdClientRequest, 'host'>): Promise<void> => {
     const { secret: text, client: saved } = await call(AdminService.putOpenIdClient, { host, ...request });
@@ -58,8 +61,9 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
     base.value = undefined;
     const redirectUris = splitAddresses(typed.value ?? registered);
     if (redirectUris.length === 0) throw new Error('Enter at least one redirect address.');
-    await put({ redirectUris, expectedRedirectUris, isUpdate: expectedRedirectUris !== '', replacesSecret: false });
-    typed.value = undefined;
+    const kind = { hasNoSecret: ticked.value === true, replacesSecret: hadNoSecret && ticked.value === false };
+    await put({ redirectUris, expectedRedirectUris, isUpdate: expectedRedirectUris !== '', ...kind });
+    [typed.value, ticked.value] = [undefined, undefined];
   };
   return (
     <>
@@ -68,7 +72,9 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
       ) : (
         <ClientSettings client={client} secret={isCurrent ? secret.value.text : ''} />
       )}
-      {client && secret.value.text && !isCurrent && <Problem of="Someone else has replaced the client secret." />}
+      {client && secret.value.text && !isCurrent && !hadNoSecret && (
+        <Problem of="Someone else has replaced the client secret." />
+      )}
       <AccountForm verb={client === undefined ? 'Turn on' : 'Save'} onSubmit={submit}>
         <Field
           label="Redirect addresses, separated by spaces"
@@ -78,30 +84,53 @@ function Client({ host, client, onSaved, onClose }: ClientProps) {
           required
         />
         {client && <small class="dim">Registered: {client.redirectUris.join(', ')}</small>}
+        <Tick
+          label="No secret: the app runs in the browser or on a phone, and uses PKCE"
+          value={ticked.value ?? hadNoSecret}
+          onTick={(isTicked) => (ticked.value = isTicked)}
+        />
       </AccountForm>
       {client !== undefined && (
-        <p class="openid-actions">
-          <ConfirmButton
-            name={host}
-            confirmation={{
-              title: 'Replace the client secret?',
-              consequences: ['Nobody can sign in to the app until it has the new secret.'],
-              verb: 'Replace secret',
-            }}
-            act={() => put({ redirectUris: [], isUpdate: true, replacesSecret: true })}
-          />
-          <ConfirmButton
-            name={host}
-            confirmation={{
-              title: `Turn off OpenID sign-in to ${host}?`,
-              consequences: ["The app's secret and tokens stop working. Its users need another way to sign in to it."],
-              verb: 'Turn off',
-            }}
-            act={() => call(AdminService.removeOpenIdClient, { host }).then(onClose)}
-          />
-        </p>
+        <ClientActions
+          host={host}
+          onClose={onClose}
+          replaceSecret={
+            hadNoSecret ? undefined : () => put({ redirectUris: [], isUpdate: true, replacesSecret: true })
+          }
+        />
       )}
     </>
+  );
+}
+
+interface ActionProps extends OpenIdProps {
+  readonly replaceSecret: (() => Promise<void>) | undefined;
+}
+
+function ClientActions({ host, onClose, replaceSecret }: ActionProps) {
+  return (
+    <p class="openid-actions">
+      {replaceSecret && (
+        <ConfirmButton
+          name={host}
+          confirmation={{
+            title: 'Replace the client secret?',
+            consequences: ['Nobody can sign in to the app until it has the new secret.'],
+            verb: 'Replace secret',
+          }}
+          act={replaceSecret}
+        />
+      )}
+      <ConfirmButton
+        name={host}
+        confirmation={{
+          title: `Turn off OpenID sign-in to ${host}?`,
+          consequences: ["The app's secret and tokens stop working. Its users need another way to sign in to it."],
+          verb: 'Turn off',
+        }}
+        act={() => call(AdminService.removeOpenIdClient, { host }).then(onClose)}
+      />
+    </p>
   );
 }
 

@@ -8,4 +8,5 @@ export const OPENID_PATHS = {
   token: `${ISSUER}/token`,
   userinfo: `${ISSUER}/userinfo`,
   keys: `${ISSUER}/keys`,
+  signOut: `${ISSUER}/logout`,
 } as const;

@@ -20,6 +20,7 @@ import {
   refuseIfNeeded,
 } from '../../shared/admin/address-usage.ts';
 import type { AddressUsage } from '../../shared/admin/address-usage.ts';
+import { fetchIssuerUsers, refuseIfIssuer } from '../../shared/admin/issuer-usage.ts';
 
 export function addAddressesCommand(program: Command, terminal: Terminal): void {
   const group = addCommandGroup(program, 'addresses', 'manage the addresses that machines use to reach the server');
@@ -46,8 +47,8 @@ export function addAddressesCommand(program: Command, terminal: Terminal): void 
       }),
     );
   withAdminOptions(group.command('rm <address>'))
-    .description('stop announcing an address, unless a machine still needs it')
-    .option('--force', 'remove the address even if machines still need it')
+    .description('stop announcing an address, unless a machine or an app still needs it')
+    .option('--force', 'remove the address even if machines or apps still need it')
     .option(...JSON_OPTION)
     .action((text: string, { json, force }: JsonFlag & { readonly force?: boolean }, self: Command) =>
       printFromRegistry(terminal, self, async (registry) => {
@@ -55,7 +56,11 @@ export function addAddressesCommand(program: Command, terminal: Terminal): void 
         const address = readAddress(text, usage);
         if (![...usage.current, ...usage.earlier].includes(address))
           throw new CommandError(STATUS.noHost, `${escapeUnprintable(address)} is not listed; see: xylem addresses ls`);
-        if (force !== true && address !== usage.root) refuseIfNeeded(address, findDependents(usage, address), usage);
+        if (force !== true && address !== usage.root) {
+          refuseIfNeeded(address, findDependents(usage, address), usage);
+          const apps = (await fetchIssuerUsers(registry)).filter((app) => app.address === address.toLowerCase());
+          refuseIfIssuer(address, apps);
+        }
         const { removed } = await registry.channel.unary(AdminService.removeAddress, { address }, registry.deadlineMs);
         return json === true ? formatJsonOutput({ address, removed }) : `${address} is no longer announced\n`;
       }),

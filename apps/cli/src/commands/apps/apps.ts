@@ -22,7 +22,7 @@ import { checkApp } from './checks.ts';
 import { createCommandAdder } from './subcommand.ts';
 import { readHost } from './host-argument.ts';
 import { addHttp2Command, suggestHttp2 } from './http2.ts';
-import { addOpenIdCommand } from './openid.ts';
+import { addOpenIdCommand, describeOpenIdClient } from './openid.ts';
 import {
   ADMIN_DIR_OPTION,
   CERTIFICATE_OPTION,
@@ -244,7 +244,7 @@ async function showApp(registry: Registry, self: Command, mayWait: boolean): Pro
     ...describeIdentityHeaders(app),
     ...app.options.map(({ name, values }) => `${name}: ${values.join(', ')}`),
     ...app.keys.map(describeAppKey),
-    ...(app.openidClient?.redirectUris.map((uri) => `OpenID redirect: ${uri}`) ?? []),
+    ...describeOpenIdClient(app.openidClient),
     ...suggestHttp2(app, http2),
   ];
   return `${lines.map(escapeUnprintable).join('\n')}\n\n${findings.map(formatFinding).join('')}`;

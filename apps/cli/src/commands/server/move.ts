@@ -14,6 +14,7 @@ import {
   portOf,
   refuseIfNeeded,
 } from '../../shared/admin/address-usage.ts';
+import { fetchIssuerUsers, refuseIfIssuer } from '../../shared/admin/issuer-usage.ts';
 import { readPort } from '../../shared/server-files/files.ts';
 import type { ServerAddresses, ServerFiles } from '../../shared/server-files/files.ts';
 import { describeUnserved, formatServerCommand } from '../../shared/server-files/ports.ts';
@@ -25,7 +26,7 @@ export interface ServerMove {
   readonly closedPorts: readonly number[];
 }
 
-/** Rejects with a CommandError if a machine may need a port that the flags close. Call it before applying the flags. */
+/** Rejects with a CommandError if a machine or an app may need a port that the flags close. Call it before applying the flags. */
 export async function planMove(files: ServerFiles, flags: ServerAddresses, force = false): Promise<ServerMove> {
   const closedPorts = (flags.closePort ?? []).map((text) => readPort(text, '--close-port'));
   const outcome = existsSync(files.registry) ? loadServer(files) : undefined;
@@ -48,7 +49,9 @@ export async function planMove(files: ServerFiles, flags: ServerAddresses, force
   const mayMove = (flags.port ?? flags.address) !== undefined;
   const open = [...(mayMove ? [proxy.listen] : []), ...proxy.extraListen].map(portOf);
   for (const port of force ? [] : closedPorts.filter((each) => open.includes(each))) {
-    const usage = await withRegistry(serverAdminFlags(registry, files), fetchAddressUsage).catch((cause: unknown) => {
+    const [usage, apps] = await withRegistry(serverAdminFlags(registry, files), (running) =>
+      Promise.all([fetchAddressUsage(running), fetchIssuerUsers(running)]),
+    ).catch((cause: unknown) => {
       const problem = `cannot find out which machines need port ${port} (${errorMessage(cause)})`;
       const remedy = 'check with xylem addresses ls while the server runs, and add --force';
       throw new CommandError(STATUS.unavailable, `${problem}; ${remedy}`, { cause });
@@ -61,6 +64,8 @@ export async function planMove(files: ServerFiles, flags: ServerAddresses, force
       usage.agents.filter((agent) => dependents.has(agent)),
       usage,
     );
+    const needy = apps.filter(({ address }) => portOf(address) === port);
+    refuseIfIssuer(`port ${port}`, needy);
   }
   return { previousRoot: registry.root, closedPorts };
 }
@@ -86,6 +91,7 @@ export async function finishMove(
     ...(hasMoved ? await checkResolution(settings) : []),
     ...(hasMoved ? await checkAnnouncedPorts({ channel, deadlineMs }, settings, directory) : []),
     ...(hasMoved ? describeMove(previousRoot, settings) : []),
+    ...(hasMoved ? await describeIssuers({ channel, deadlineMs }, settings) : []),
     ...kept.map(
       (port) => `port ${port} stays open until you run: ${formatServerCommand(directory, '--close-port', port)}`,
     ),
@@ -111,6 +117,15 @@ async function checkAnnouncedPorts(
   if (proxy.http.listen !== undefined) return [];
   const unserved = findUnserved(await fetchAddressUsage(registry), [proxy.listen, ...proxy.extraListen].map(portOf));
   return unserved.map((address) => `warning: ${describeUnserved(address, directory)}`);
+}
+
+async function describeIssuers(registry: Registry, settings: ServerSettings): Promise<readonly string[]> {
+  const { root = '' } = settings.registry;
+  const apps = (await fetchIssuerUsers(registry)).filter(({ address }) => address !== root.toLowerCase());
+  return [...Map.groupBy(apps, ({ issuer }) => issuer)].map(([issuer, users]) => {
+    const hosts = users.map(({ host }) => host).join(', ');
+    return `the OpenID issuer of ${hosts} remains ${issuer}; keep that address working, with a certificate that apps trust`;
+  });
 }
 
 function describeMove(previous: string, { registry: { root = '', oidc, acme } }: ServerSettings): readonly string[] {

@@ -18,10 +18,10 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
     )
     .option(
       '--close-port <number>',
-      'stop listening on a port that was kept open, unless a machine still needs that port (repeatable)',
+      'stop listening on a port that was kept open, unless a machine or an app still needs it (repeatable)',
       append,
     )
-    .option('--force', 'with --close-port, close the port even if machines need it')
+    .option('--force', 'with --close-port, close the port even if machines or apps need it')
     .option(
       '--acme <email>',
       "get a TLS certificate from Let's Encrypt and accept its terms of service; requires --port 443, and a public name or IP address",

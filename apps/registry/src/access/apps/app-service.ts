@@ -103,8 +103,11 @@ export class AppService {
       (recordedBy ?? sealedBy) === undefined ? user : [],
     );
     const old = findOldAppAgents(this.#deps.store.mirror, activePolicy.rules.policy);
+    const latestFailure = await this.#deps.openIdClients.describeFailure(host);
+    const { openidClient, ...general } = this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users);
     const described = {
-      ...this.#describe(host, app, this.#listAgents([leaf]), old.get(host), users),
+      ...general,
+      openidClient: openidClient && { ...openidClient, latestFailure },
       identityHeaders: indexIdentityHeaders(activePolicy.rules.policy.apps).get(host),
     };
     const rule = users.length === 0 ? (allowed[0]?.recordedBy ?? allowed[0]?.sealedBy) : undefined;

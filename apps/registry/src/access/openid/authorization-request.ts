@@ -2,8 +2,7 @@
 import { isRecentLogin } from '../../accounts/users/issue-times.ts';
 import type { Login } from './sign-ins.ts';
 
-/** `form_post` is missing because the web UI may not post a form to another origin. */
-export const RESPONSE_MODES = ['query', 'fragment'];
+export const RESPONSE_MODES = ['query', 'fragment', 'form_post'];
 
 /**
  * Removes the demand for a new sign-in, which the web UI reports as met, and returns whether it did so. A tab that was
@@ -25,6 +24,19 @@ export function formatErrorResponse(params: URLSearchParams, issuer: string, err
   if (params.get('response_mode') === 'fragment') url.hash = fields.toString();
   else for (const [name, value] of fields) url.searchParams.set(name, value);
   return url.href;
+}
+
+/** Has the library put the fields of a `form_post` into the fragment, and returns whether the app asked for one. */
+export function replaceFormPost(params: URLSearchParams): boolean {
+  if (params.getAll('response_mode').join() !== 'form_post') return false;
+  params.set('response_mode', 'fragment');
+  return true;
+}
+
+/** Gives a response the scheme and the port of `target`, which is all in which the app's own address may differ. */
+export function redirectTo(target: string, response: string): string {
+  const [url, { protocol, port }] = [new URL(response), new URL(target)];
+  return Object.assign(url, { protocol, port }).href;
 }
 
 /** Returns the description in an error response of the library. */

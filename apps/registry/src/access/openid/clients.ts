@@ -1,18 +1,26 @@
 import type { AuditLog } from '@xylem/audit';
-import { OPENID_PATHS } from '@xylem/api';
 import { explain, formatExplanation, suggest } from '@xylem/base';
-import { parseHostPort } from '@xylem/net';
+import type { Explanation } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { admin } from '@xylem/wire/admin';
 import { Collection } from '../../store/collection.ts';
 import { hashSecret, issueSecret } from '../../store/hashed-secrets.ts';
-import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient, fingerprintSecret } from '../../store/records/openid-records.ts';
+import {
+  OPENID_CLIENTS_PREFIX,
+  NO_SECRET,
+  decodeOpenIdClient,
+  fingerprintSecret,
+  needsNoSecret,
+} from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
+import { ADDRESSES_KEY, decodeAddresses } from '../../store/records/public-address-record.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { removeOpenIdClients } from '../policy/app-clients.ts';
 import { formatAppUrl, missingAppError, readAppHost } from '../policy/host-names.ts';
 import { warnOfEmails } from './claims.ts';
+import { OpenIdFailures, formatClientArguments } from './failures.ts';
+import { Issuers } from './issuers.ts';
 import { parseRedirectUris } from './redirect-uris.ts';
 
 export interface OpenIdClientDeps {
@@ -31,15 +39,22 @@ const SECRET_PREFIX = 'xylem-openid.';
  * RegistryRequestError, a StoreDownError or an AuditError.
  */
 export class OpenIdClients {
-  /** Empty if the registry does not know its public address. */
-  readonly issuer: string;
+  readonly failures: OpenIdFailures;
   readonly #deps: OpenIdClientDeps;
   readonly #clients: Collection<OpenIdClientRecord>;
+  #issuers: { readonly text: string; readonly value: Issuers } | undefined;
 
   constructor(deps: OpenIdClientDeps) {
     this.#deps = deps;
     this.#clients = new Collection(deps.store, OPENID_CLIENTS_PREFIX, decodeOpenIdClient);
-    this.issuer = parseHostPort(deps.root) ? new URL(OPENID_PATHS.issuer, `https://${deps.root}`).href : '';
+    this.failures = new OpenIdFailures(deps.store);
+  }
+
+  get issuers(): Issuers {
+    const { root, store } = this.#deps;
+    const text = store.mirror.get(ADDRESSES_KEY) ?? '';
+    if (this.#issuers?.text !== text) this.#issuers = { text, value: new Issuers(root, decodeAddresses(text)) };
+    return this.#issuers.value;
   }
 
   get isEmpty(): boolean {
@@ -50,6 +65,23 @@ export class OpenIdClients {
   async find(clientId: string): Promise<OpenIdClientRecord | undefined> {
     const isApp = this.#deps.activePolicy.rules.policy.apps?.has(clientId) === true;
     return isApp ? (await this.#clients.read(clientId)).record : undefined;
+  }
+
+  /** Records the issuer at which an app has got tokens. It never rejects, because the app's next request tries again. */
+  async noteIssuer({ host, issuer: known }: OpenIdClientRecord, issuer: string): Promise<void> {
+    if (known === issuer) return;
+    await this.#clients
+      .update(
+        host,
+        (client) => ({ result: undefined, ...(client && { record: { ...client, issuer } }) }),
+        this.#deps.audit,
+      )
+      .catch(() => undefined);
+  }
+
+  async describeFailure(host: string): Promise<admin.OpenIdFailure | undefined> {
+    const client = this.#clients.peek(host);
+    return client && this.failures.describe(client);
   }
 
   /** @param users The names of the users who may open the app. */
@@ -66,43 +98,43 @@ export class OpenIdClients {
         explain('the client has no secret yet', suggest('replace-openid-secret', args, 'to create one,')),
       );
     }
+    const issuer = this.issuers.ofClient(client);
+    if (issuer !== this.issuers.current) explanations.push(explainEarlierIssuer(issuer, this.issuers.current));
     return {
-      issuer: this.issuer,
+      issuer,
       clientId: host,
       redirectUris: client.redirectUris,
       warnings: explanations.map((warning) => formatExplanation(warning)),
       ...(explanations.length > 0 && { explainedWarnings: { explanations } }),
       secretFingerprint: fingerprintSecret(client),
+      ...(needsNoSecret(client) && { hasNoSecret: true }),
+      latestFailure: undefined,
     };
   }
 
   async put(request: admin.PutOpenIdClientRequest, actor: string): Promise<admin.PutOpenIdClientResponse> {
     const { activePolicy, audit, root } = this.#deps;
-    const { isUpdate, replacesSecret, expectedRedirectUris: expected } = request;
+    const { isUpdate, replacesSecret, hasNoSecret = false, expectedRedirectUris: expected } = request;
     const host = readAppHost(request.host);
     await activePolicy.catchUp();
     const app = activePolicy.rules.policy.apps?.get(host);
     if (app === undefined) throw missingAppError(host);
-    if (this.issuer === '')
+    if (hasNoSecret && replacesSecret)
+      throw new RegistryRequestError(
+        'invalid',
+        'a client cannot get both a new secret and none',
+        'ask for one of them',
+      );
+    if (this.issuers.current === '')
       throw new RegistryRequestError('invalid', 'the issuer is unknown', "set root in the registry's configuration");
     const keepsUris = isUpdate && request.redirectUris.length === 0;
     const uris = keepsUris ? undefined : parseRedirectUris(request.redirectUris, formatAppUrl(host, root));
-    const secret = isUpdate && !replacesSecret ? '' : SECRET_PREFIX + issueSecret().secret;
+    const secret = hasNoSecret || (isUpdate && !replacesSecret) ? '' : SECRET_PREFIX + issueSecret().secret;
+    const secretHash = hasNoSecret ? NO_SECRET : secret && hashSecret(secret);
     const stored = await this.#clients.update(
       host,
       (known) => {
-        if (isUpdate && known === undefined)
-          throw notFoundError(
-            'invalid',
-            `${host} has no OpenID client`,
-            suggest('add-openid-client', host, 'to create one,', `create one with: xylem apps openid add ${host}`),
-          );
-        if (!isUpdate && known !== undefined)
-          throw new RegistryRequestError(
-            'exists',
-            `${host} already has an OpenID client`,
-            suggest('edit-openid-client', host, 'to change it,'),
-          );
+        if (isUpdate !== (known !== undefined)) throw wrongVerbError(host, known, uris, hasNoSecret);
         if (known !== undefined && expected !== undefined && expected !== known.redirectUris.join(' '))
           throw new RegistryRequestError(
             'conflict',
@@ -111,12 +143,13 @@ export class OpenIdClients {
           );
         const record = {
           host,
-          secretHash: secret === '' ? (known?.secretHash ?? '') : hashSecret(secret),
+          secretHash: secretHash || (known?.secretHash ?? ''),
+          issuer: known === undefined ? this.issuers.current : this.issuers.ofClient(known),
           redirectUris: uris ?? known?.redirectUris ?? [],
           createdAtMs: known?.createdAtMs ?? Date.now(),
         };
         // The replay of a restore relies on the event naming only what was set.
-        const fingerprint = secret !== '' && { fingerprint: fingerprintSecret(record) };
+        const fingerprint = secretHash !== '' && { fingerprint: fingerprintSecret(record) };
         const details = { isNew: known === undefined, hasNewSecret: secret !== '', ...fingerprint };
         const change = uris === undefined ? {} : { redirectUris: uris };
         return { result: record, record, entry: { kind: 'openid-client.put', actor, subject: host, details, change } };
@@ -134,4 +167,29 @@ export class OpenIdClients {
     const host = readAppHost(text);
     return (await removeOpenIdClients(this.#deps, (each) => each === host, actor)).length > 0;
   }
+}
+
+function explainEarlierIssuer(issuer: string, current: string): Explanation {
+  return explain(
+    `the app uses the issuer ${issuer}, which works only while the server answers at that earlier address with a certificate that the app trusts`,
+    `you can change it in the app to ${current}, but an app that stores the issuer with each account then no longer recognizes its users`,
+  );
+}
+
+/** Returns the error for adding a client that exists, or changing one that does not. Its remedy does what was meant. */
+function wrongVerbError(
+  host: string,
+  known: OpenIdClientRecord | undefined,
+  uris: readonly string[] | undefined,
+  hasNoSecret: boolean,
+): RegistryRequestError {
+  const all = [...(known?.redirectUris ?? []), ...(uris ?? ['CALLBACK_PATH'])];
+  const args = formatClientArguments(host, all) + (hasNoSecret ? ' --no-secret' : '');
+  return known === undefined
+    ? notFoundError('invalid', `${host} has no OpenID client`, suggest('add-openid-client', args, 'to create one,'))
+    : new RegistryRequestError(
+        'exists',
+        `${host} already has an OpenID client`,
+        suggest('edit-openid-client', args, 'to change it,'),
+      );
 }

@@ -1,18 +1,29 @@
 import { randomUUID } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
 import type { StoredRecord } from '../../store/collection.ts';
+import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
+import { needsNoSecret } from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { OpenIdClients } from './clients.ts';
+import { resolveRedirect } from './redirect-uris.ts';
 import { judgeSignIn } from './sign-ins.ts';
 import type { Login, SignInDeps, SignInVerdict } from './sign-ins.ts';
 import type { OpenIdTokens, SignIn, TokenRecord } from './tokens.ts';
 
 export interface ExchangeDeps extends SignInDeps {
-  readonly clients: Pick<OpenIdClients, 'find'>;
+  readonly clients: Pick<OpenIdClients, 'find' | 'issuers'>;
   readonly tokens: OpenIdTokens;
   readonly audit: Pick<AuditLog, 'commit'>;
-  /** Throws if a user has been issued too many access tokens. */
-  readonly limitTokens: (user: string, host: string) => void;
+  /** Throws if a user has been issued too many tokens of a kind. */
+  readonly limitTokens: (kind: 'access' | 'refresh', user: string, host: string) => void;
+}
+
+interface ExchangeRequest {
+  readonly login?: Login | undefined;
+  /** The browser's IP address. */
+  readonly address?: string;
+  readonly redirectUri?: string;
+  readonly secret?: string;
 }
 
 /**
@@ -28,16 +39,32 @@ export class OpenIdExchange {
   /** The prompt of the library at which an authorization request has stopped. */
   prompt: string | undefined;
   verdict: SignInVerdict | undefined;
+  /** Why the library has refused the request, unless it only needs something of the user. */
+  refusal: { readonly code: string; readonly detail: string } | undefined;
   /** An error that the library has turned into status 500. */
   fault: Error | undefined;
   readonly #deps: ExchangeDeps;
-  readonly #address: string;
+  readonly #request: ExchangeRequest;
   #presented: StoredRecord<TokenRecord> | undefined;
 
-  constructor(deps: ExchangeDeps, login?: Login, address = '') {
+  constructor(deps: ExchangeDeps, request: ExchangeRequest = {}) {
     this.#deps = deps;
-    this.login = login;
-    this.#address = address;
+    this.login = request.login;
+    this.#request = request;
+  }
+
+  /** The request's secret, if it is the client's. */
+  get verifiedSecret(): string | undefined {
+    const { secret = '' } = this.#request;
+    return isSameHash(hashSecret(secret), this.client?.secretHash ?? '') ? secret : undefined;
+  }
+
+  /** The address that an authorization request asks for, and where it leads, if it is registered. */
+  get redirect(): { readonly asked: string; readonly target: string } | undefined {
+    const { redirectUri: asked } = this.#request;
+    if (asked === undefined || this.client === undefined) return undefined;
+    const target = resolveRedirect(asked, this.client, this.#deps.clients.issuers);
+    return target === undefined ? undefined : { asked, target };
   }
 
   async findClient(clientId: string): Promise<OpenIdClientRecord | undefined> {
@@ -56,11 +83,14 @@ export class OpenIdExchange {
     if (client === undefined || login === undefined) return undefined;
     if (signIn !== undefined && (signIn.host !== client.host || signIn.clientCreatedAtMs !== client.createdAtMs))
       return { kind: 'ended', detail: 'the token belongs to another client' };
+    const hasNoSecret = needsNoSecret(client);
+    if (hasNoSecret && signIn !== undefined && signIn.hasNoSecret !== true)
+      return { kind: 'ended', detail: 'the token was protected by a secret that the client no longer has' };
     this.verdict ??= await judgeSignIn(this.#deps, login, client.host);
     if (this.verdict.kind === 'allowed') {
       const { host, createdAtMs: clientCreatedAtMs } = client;
       const untilMs = Math.min(this.verdict.untilMs, signIn?.untilMs ?? Infinity);
-      this.signIn = { id: signIn?.id ?? randomUUID(), login, host, clientCreatedAtMs, untilMs };
+      this.signIn = { id: signIn?.id ?? randomUUID(), login, host, clientCreatedAtMs, hasNoSecret, untilMs };
     }
     return this.verdict;
   }
@@ -69,13 +99,15 @@ export class OpenIdExchange {
     const { signIn } = this;
     if (signIn === undefined || this.verdict?.kind !== 'allowed')
       throw new Error('assertion failed: a token was issued without a decision');
-    if (kind === 'access') this.#deps.limitTokens(signIn.login.user, signIn.host);
+    if (kind === 'access') this.#deps.limitTokens(kind, signIn.login.user, signIn.host);
     if (kind === 'code') await this.audit('done');
     await this.#deps.tokens.add(kind, token, { signIn, payload }, ttlMs);
   }
 
-  /** Resolves with whether this request is the first to use the presented code. A second use ends the sign-in. */
-  async redeemCode(): Promise<boolean> {
+  /** Resolves with whether this request is the first to use the presented token. A second use ends the sign-in. */
+  async redeem(kind: string): Promise<boolean> {
+    // The limit comes first, so that a refused app keeps its token.
+    if (kind === 'refresh' && this.signIn) this.#deps.limitTokens(kind, this.signIn.login.user, this.signIn.host);
     if (this.#presented !== undefined && (await this.#deps.tokens.redeem(this.#presented))) return true;
     await this.revoke();
     return false;
@@ -90,7 +122,7 @@ export class OpenIdExchange {
     if (login === undefined || client === undefined) return;
     const details = {
       login: login.id,
-      address: this.#address,
+      address: this.#request.address ?? '',
       ...(verdict?.kind === 'denied' && { detail: verdict.detail }),
     };
     await this.#deps.audit.commit({

@@ -5,13 +5,13 @@
  * or from the record of the token that is presented, so none can outlive that login or stand in for it.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { randomUUID } from 'node:crypto';
 import type { RequestListener } from 'node:http';
 import { OPENID_PATHS } from '@xylem/api';
 import type { JWK } from 'jose';
 import { Provider, errors, interactionPolicy } from 'oidc-provider';
 import type { Adapter, AdapterPayload, Configuration, KoaContextWithOIDC } from 'oidc-provider';
-import { hashSecret, isSameHash } from '../../store/hashed-secrets.ts';
-import { RESPONSE_MODES } from './authorization-request.ts';
+import { needsNoSecret } from '../../store/records/openid-records.ts';
 import { CLAIM_NAMES } from './claims.ts';
 import type { OpenIdExchange } from './exchange.ts';
 
@@ -22,6 +22,8 @@ const TOKEN_LIFETIME_S = 3_600;
 const MAX_PAYLOAD_BYTES = 2_048;
 const SESSION = 'login';
 const MS_PER_SECOND = 1_000;
+/** Stands in for a secret or a redirect address that no request can match. */
+const UNGUESSABLE = `https://${randomUUID()}.invalid/`;
 
 const exchanges = new AsyncLocalStorage<OpenIdExchange>();
 
@@ -33,24 +35,22 @@ function current(): OpenIdExchange {
 
 /** Returns a function that makes the HTTP handler for one request. `keys` are private, and the first one signs. */
 export function createProvider(issuer: string, keys: JWK[]): (exchange: OpenIdExchange) => RequestListener {
-  const provider = new Provider(issuer, { ...CONFIGURATION, jwks: { keys } });
+  const discovery = { end_session_endpoint: new URL(OPENID_PATHS.signOut, issuer).href };
+  const provider = new Provider(issuer, { ...CONFIGURATION, discovery, jwks: { keys } });
   provider.proxy = true;
   provider.on('server_error', (_context, error) => (current().fault = error));
-  // Only a hash of the secret is stored.
-  provider.Client.prototype.compareClientSecret = (secret) =>
-    isSameHash(hashSecret(secret), current().client?.secretHash ?? '');
-  // The library would refuse a client with both a web address and a phone app's, so it never sees the real list.
-  provider.Client.prototype.redirectUriAllowed = (uri) => current().client?.redirectUris.includes(uri) === true;
-  provider.use(async (context, next) => {
-    await next();
-    if (context.path === '/.well-known/openid-configuration')
-      Object.assign(context.body as object, { response_modes_supported: RESPONSE_MODES });
-  });
+  provider.on('grant.error', noteRefusal);
+  provider.on('authorization.error', noteRefusal);
   const handle = provider.callback();
   return (exchange) => (request, response) => {
     request.headers.cookie = `${SESSION}=${SESSION}`;
     void exchanges.run(exchange, handle, request, response);
   };
+}
+
+function noteRefusal(_context: unknown, error: errors.OIDCProviderError): void {
+  const { error: code, error_detail: detail = error.error_description ?? code } = error;
+  if (!/_required$|^access_denied$/.test(code)) current().refusal = { code, detail };
 }
 
 const NOT_STORED: Adapter = {
@@ -73,18 +73,33 @@ function createTokenAdapter(kind: string): Adapter {
     },
     async find(token) {
       const record = await current().findToken(kind, token);
-      // A refresh keeps the granted scope (RFC 6749, 3.3). The library would refuse an app that repeats its first
-      // request's scope, if that had a value which was ignored, such as `offline_access`.
-      if (kind === 'refresh') delete Provider.ctx?.oidc.params?.['scope'];
       return record && { ...record.payload, jti: token, consumed: record.redemption !== undefined };
     },
     async consume() {
       // The library lets a request with PKCE omit the address, which RFC 6749, 4.1.3 does not.
-      if (Provider.ctx?.oidc.params?.['redirect_uri'] === undefined)
+      if (kind === 'code' && Provider.ctx?.oidc.params?.['redirect_uri'] === undefined)
         throw new errors.InvalidRequest("missing required parameter 'redirect_uri'");
-      // The library has checked that the code is unused, but another registry may have done the same.
-      if (!(await current().redeemCode())) throw new errors.InvalidGrant('authorization code already consumed');
+      // The library has checked that the token is unused, but another registry may have done the same.
+      if (!(await current().redeem(kind))) throw new errors.InvalidGrant('the code or token was already used');
     },
+  };
+}
+
+/**
+ * Describes a client as far as this request needs it. Only a hash of the secret is stored, and the library would refuse
+ * a client with both a web address and a phone app's, so it gets the request's own values once they are verified.
+ */
+async function findClient(id: string): Promise<AdapterPayload | undefined> {
+  const client = await current().findClient(id);
+  if (client === undefined) return undefined;
+  const { redirect, verifiedSecret = UNGUESSABLE } = current();
+  const uri = redirect?.asked ?? UNGUESSABLE;
+  return {
+    client_id: id,
+    ...(needsNoSecret(client) ? { token_endpoint_auth_method: 'none' } : { client_secret: verifiedSecret }),
+    application_type: /^https?:/.test(uri) ? 'web' : 'native',
+    redirect_uris: [uri],
+    grant_types: ['authorization_code', 'refresh_token'],
   };
 }
 
@@ -92,16 +107,7 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
   AuthorizationCode: createTokenAdapter('code'),
   AccessToken: createTokenAdapter('access'),
   RefreshToken: createTokenAdapter('refresh'),
-  Client: {
-    ...NOT_STORED,
-    find: async (id): Promise<AdapterPayload | undefined> =>
-      (await current().findClient(id)) && {
-        client_id: id,
-        client_secret: 'unused',
-        redirect_uris: ['https://unused.invalid/'],
-        grant_types: ['authorization_code', 'refresh_token'],
-      },
-  },
+  Client: { ...NOT_STORED, find: findClient },
   Session: {
     ...NOT_STORED,
     async find() {
@@ -124,7 +130,7 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
         }
       );
     },
-    // The library calls this when a code is presented again.
+    // The library calls this when a code or a rotated refresh token is presented again.
     destroy: () => current().revoke(),
   },
 };
@@ -184,15 +190,16 @@ const CONFIGURATION: Configuration = {
         throw new errors.InvalidScope('the scope must include openid', 'openid');
     },
   },
-  clientAuthMethods: ['client_secret_basic', 'client_secret_post'],
+  clientAuthMethods: ['client_secret_basic', 'client_secret_post', 'none'],
   enabledJWA: { idTokenSigningAlgValues: ['RS256'] },
   allowOmittingSingleRegisteredRedirectUri: false,
-  pkce: { required: () => false },
+  pkce: { required: () => needsNoSecret(current().client) },
   clockTolerance: 0,
   cookies: { names: { session: SESSION } },
   expiresWithSession: () => false,
   issueRefreshToken: () => true,
-  rotateRefreshToken: false,
+  // RFC 9700, 4.14.2. A client with a secret keeps its token, so that a lost response does not sign its user out.
+  rotateRefreshToken: () => needsNoSecret(current().client),
   clientBasedCORS: () => false,
   ttl: {
     AuthorizationCode: lifetime(CODE_LIFETIME_S),

@@ -1,4 +1,6 @@
 import { RegistryRequestError } from '@xylem/operations/errors';
+import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
+import type { Issuers } from './issuers.ts';
 
 const MAX_REDIRECT_URIS = 16;
 const MAX_LENGTH = 512;
@@ -6,10 +8,14 @@ const LOOPBACK = /^(?:localhost|127\.[\d.]+|\[::1\])$/;
 
 /**
  * Checks the addresses to which sign-ins may return, and expands paths to the app's own URL. An address is kept as it was
- * written, because apps must send exactly the same text.
+ * written, because apps must send the same text. Only `http://` at the app's own host becomes `https://`.
  */
 export function parseRedirectUris(written: readonly string[], appUrl: string): string[] {
-  const uris = [...new Set(written.map((text) => (text.startsWith('/') ? appUrl + text : text)))];
+  const expand = (text: string): string => {
+    if (text.startsWith('/')) return appUrl + text;
+    return URL.parse(text)?.hostname === new URL(appUrl).hostname ? toHttps(text) : text;
+  };
+  const uris = [...new Set(written.map(expand))];
   if (uris.length === 0 || uris.length > MAX_REDIRECT_URIS)
     throw new RegistryRequestError(
       'invalid',
@@ -25,6 +31,44 @@ export function parseRedirectUris(written: readonly string[], appUrl: string): s
       );
   }
   return uris;
+}
+
+/**
+ * Returns where the browser goes if an app asks to return to `asked`, or undefined if that is not registered. Beside an
+ * exact match, an app may ask for the `http://` form, as it does if it does not know that TLS ends in front of it. At the
+ * app's own host, a registered address also follows the server to another port.
+ */
+export function resolveRedirect(
+  asked: string,
+  { host, redirectUris }: Pick<OpenIdClientRecord, 'host' | 'redirectUris'>,
+  issuers: Issuers,
+): string | undefined {
+  const wanted = redirectUris.includes(asked) ? asked : toHttps(asked);
+  const findPath = (uri: string, among: readonly string[]): string | undefined => {
+    const [, origin, path] = /^(https:\/\/[^/?]+)(.*)$/.exec(uri) ?? [];
+    return among.some((issuer) => formatAppOrigin(host, issuer) === origin) ? path : undefined;
+  };
+  const path = findPath(wanted, issuers.all);
+  if (path === undefined) return redirectUris.includes(wanted) ? wanted : undefined;
+  if (!redirectUris.some((uri) => findPath(uri, issuers.all) === path)) return undefined;
+  // Something else may listen on a port that the server has given up.
+  return findPath(wanted, issuers.announced) === undefined ? formatAppOrigin(host, issuers.current) + path : wanted;
+}
+
+/** Apps share the issuer's port. */
+export function formatAppOrigin(host: string, issuer: string): string {
+  const { port } = new URL(issuer);
+  return `https://${host}${port && `:${port}`}`;
+}
+
+/** Returns the address as it would be registered, if it is a valid one at the app's own host. */
+export function toOwnAddress(asked: string, host: string): string | undefined {
+  const uri = toHttps(asked);
+  return URL.parse(uri)?.hostname === host && findProblem(uri) === undefined ? uri : undefined;
+}
+
+function toHttps(uri: string): string {
+  return uri.replace(/^http:\/\/([^/?]+?)(?::443)?(?=[/?]|$)/, 'https://$1');
 }
 
 function findProblem(uri: string): string | undefined {

@@ -5,6 +5,7 @@ import type { StoredRecord } from '../../store/collection.ts';
 import { hashSecret } from '../../store/hashed-secrets.ts';
 import { OPENID_TOKENS_PREFIX } from '../../store/records/openid-records.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
+import { findFailureEndMs } from './failures.ts';
 import { loginSchema } from './sign-ins.ts';
 
 /** One authorization. Its code and all the tokens that follow from the code carry a copy. */
@@ -14,6 +15,8 @@ const signInSchema = z.object({
   login: loginSchema,
   host: z.string(),
   clientCreatedAtMs: z.int(),
+  /** Set if the client had no secret, so that the code was protected by PKCE. */
+  hasNoSecret: z.boolean().optional(),
   /** When it ends at the latest. */
   untilMs: z.int(),
 });
@@ -22,7 +25,7 @@ const tokenRecord = z.object({
   signIn: signInSchema,
   /** The library's data, without the token itself. */
   payload: z.record(z.string(), z.unknown()),
-  /** Set once a code is redeemed. It is random, so that a write with an unknown outcome can recognize itself. */
+  /** Set once a code or a rotating refresh token is used. It is random, so that a write with an unknown outcome can recognize itself. */
   redemption: z.string().optional(),
 });
 
@@ -31,10 +34,10 @@ export type TokenRecord = z.output<typeof tokenRecord>;
 
 const decodeToken = jsonDecoder(tokenRecord);
 
-/** Returns when a stored token, or the mark of a revoked sign-in, ends. The marks of release 0.8 do not say. */
+/** Returns when a stored token, a failure or the mark of a revoked sign-in ends. The marks of release 0.8 do not say. */
 export function findTokenEndMs(text: string): number | undefined {
   const { signIn, payload } = decodeToken(text) ?? {};
-  if (signIn === undefined) return Number(text) || undefined;
+  if (signIn === undefined) return Number(text) || findFailureEndMs(text);
   return typeof payload?.['exp'] === 'number' ? payload['exp'] * 1_000 : signIn.untilMs;
 }
 
@@ -58,7 +61,7 @@ export class OpenIdTokens {
     return read && (await this.#revoked.find(read.record.signIn.id)) === undefined ? read : undefined;
   }
 
-  /** Marks a code as used. Of several registries that have read the same code, only one gets true. */
+  /** Marks a code or a refresh token as used. Of several registries that have read the same one, only one gets true. */
   redeem(read: StoredRecord<TokenRecord>): Promise<boolean> {
     return this.#tokens.replace(read, { ...read.record, redemption: randomUUID() });
   }

@@ -41,6 +41,19 @@ saved openid-clients/git {secretHash: '', redirectUris: [/a]}
 > withdrawn: OpenID client of wiki: removed, because its secret was replaced
 > lost: ... => xylem apps openid add wiki --redirect /a
 
+# a secret that was given up does not return
+110s openid-client.put wiki {fingerprint: none}
+> - openid-clients/wiki
+> withdrawn: OpenID client of wiki: removed, because its secret was replaced
+> lost: the OpenID client of wiki gave up its secret => xylem apps openid add wiki --redirect /a --redirect /b --no-secret
+
+# a client that was given a secret does not work without one again
+saved openid-clients/git {secretHash: none, redirectUris: [/a]}
+110s openid-client.put git {fingerprint: s2}
+> - openid-clients/git
+> withdrawn: OpenID client of git: removed, because its secret was replaced
+> lost: the OpenID client of git got a new secret; ... => xylem apps openid add git --redirect /a
+
 # a client without any of its addresses is removed
 110s openid-client.put wiki {${sets('/c')}}
 > - openid-clients/wiki

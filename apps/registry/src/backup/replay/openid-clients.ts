@@ -1,6 +1,11 @@
 /** Replays what happened to the OpenID clients of apps. */
 import * as z from 'zod';
-import { OPENID_CLIENTS_PREFIX, decodeOpenIdClient, fingerprintSecret } from '../../store/records/openid-records.ts';
+import {
+  NO_SECRET,
+  OPENID_CLIENTS_PREFIX,
+  decodeOpenIdClient,
+  fingerprintSecret,
+} from '../../store/records/openid-records.ts';
 import type { OpenIdClientRecord } from '../../store/records/openid-records.ts';
 import type { ReplayEvent } from './events.ts';
 import type { LoggedChange } from './logged-change.ts';
@@ -35,9 +40,11 @@ export function replayOpenIdClients(
     const remove = (cause: string): void => {
       if (store.delete(key)) store.withdrawn.add(`OpenID client of ${host}: removed${cause}`);
     };
+    const hasNoSecret =
+      ending?.values.fingerprint === NO_SECRET || (ending === undefined && client?.secretHash === NO_SECRET);
     const reportLost = (what: string, wanted: readonly string[] = ['URL']): void => {
-      const text = `the OpenID client of ${host} ${what}; give the app the secret that this command prints`;
-      store.lost.push({ text, command: formatCommand('add', host, wanted) });
+      const text = `the OpenID client of ${host} ${what}${hasNoSecret ? '' : '; give the app the secret that this command prints'}`;
+      store.lost.push({ text, command: formatCommand('add', host, wanted) + (hasNoSecret ? ' --no-secret' : '') });
     };
     if (ending?.kind === 'openid-client.removed') remove('');
     else if (misuse !== undefined) {
@@ -48,7 +55,7 @@ export function replayOpenIdClients(
     } else if (ending !== undefined && (ending.values.fingerprint ?? '') !== fingerprintSecret(client)) {
       // A client that a file has created has neither a secret nor a fingerprint.
       remove(', because its secret was replaced');
-      reportLost('got a new secret', uris ?? client.redirectUris);
+      reportLost(hasNoSecret ? 'gave up its secret' : 'got a new secret', uris ?? client.redirectUris);
     } else if (uris?.some((uri) => client.redirectUris.includes(uri)) === false) {
       remove(', because all its redirect addresses were replaced');
       reportLost('got new redirect addresses', uris);

@@ -934,6 +934,7 @@ export interface GetAppResponse {
 
 /** What an app needs in order to sign its users in with OpenID Connect, apart from the secret. */
 export interface OpenIdClient {
+  /** The issuer that the app was given, or at which it last got tokens. After a move, it may be at an earlier address. */
   issuer: string;
   /** The app's host name. */
   clientId: string;
@@ -945,7 +946,23 @@ export interface OpenIdClient {
     | Explanations
     | undefined;
   /** Changes with the secret. It is the `fingerprint` of the audit event that set the secret. */
-  secretFingerprint?: string | undefined;
+  secretFingerprint?:
+    | string
+    | undefined;
+  /** Set if the app signs in with PKCE and without a secret. */
+  hasNoSecret?:
+    | boolean
+    | undefined;
+  /** Only in GetApp: the latest request of the app that the provider refused, if there was one in the last day. */
+  latestFailure?: OpenIdFailure | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface OpenIdFailure {
+  /** RFC 3339. */
+  failedAt: string;
+  /** The cause and its remedy. It may quote a request that anyone could have sent. */
+  detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -961,7 +978,11 @@ export interface PutOpenIdClientRequest {
   /** Whether an update replaces the secret. */
   replacesSecret: boolean;
   /** If set, an update fails with ABORTED unless the client has exactly these addresses, separated by spaces. */
-  expectedRedirectUris?: string | undefined;
+  expectedRedirectUris?:
+    | string
+    | undefined;
+  /** Makes it a client without a secret, which must use PKCE. `replaces_secret` gives it a secret again. */
+  hasNoSecret?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9577,6 +9598,8 @@ function createBaseOpenIdClient(): OpenIdClient {
     warnings: [],
     explainedWarnings: undefined,
     secretFingerprint: undefined,
+    hasNoSecret: undefined,
+    latestFailure: undefined,
     _unknownFields: {},
   };
 }
@@ -9600,6 +9623,12 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
     }
     if (message.secretFingerprint !== undefined) {
       writer.uint32(50).string(message.secretFingerprint);
+    }
+    if (message.hasNoSecret !== undefined) {
+      writer.uint32(56).bool(message.hasNoSecret);
+    }
+    if (message.latestFailure !== undefined) {
+      OpenIdFailure.encode(message.latestFailure, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9673,6 +9702,22 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
             message.secretFingerprint = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.hasNoSecret = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.latestFailure = OpenIdFailure.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9706,6 +9751,93 @@ export const OpenIdClient: MessageFns<OpenIdClient> = {
       ? Explanations.fromPartial(object.explainedWarnings)
       : undefined;
     message.secretFingerprint = object.secretFingerprint ?? undefined;
+    message.hasNoSecret = object.hasNoSecret ?? undefined;
+    message.latestFailure = (object.latestFailure !== undefined && object.latestFailure !== null)
+      ? OpenIdFailure.fromPartial(object.latestFailure)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseOpenIdFailure(): OpenIdFailure {
+  return { failedAt: "", detail: "", _unknownFields: {} };
+}
+
+export const OpenIdFailure: MessageFns<OpenIdFailure> = {
+  encode(message: OpenIdFailure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.failedAt !== "") {
+      writer.uint32(10).string(message.failedAt);
+    }
+    if (message.detail !== "") {
+      writer.uint32(18).string(message.detail);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenIdFailure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenIdFailure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.failedAt = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OpenIdFailure>, I>>(base?: I): OpenIdFailure {
+    return OpenIdFailure.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OpenIdFailure>, I>>(object: I): OpenIdFailure {
+    const message = createBaseOpenIdFailure();
+    message.failedAt = object.failedAt ?? "";
+    message.detail = object.detail ?? "";
     return message;
   },
 };
@@ -9717,6 +9849,7 @@ function createBasePutOpenIdClientRequest(): PutOpenIdClientRequest {
     isUpdate: false,
     replacesSecret: false,
     expectedRedirectUris: undefined,
+    hasNoSecret: undefined,
     _unknownFields: {},
   };
 }
@@ -9737,6 +9870,9 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
     }
     if (message.expectedRedirectUris !== undefined) {
       writer.uint32(42).string(message.expectedRedirectUris);
+    }
+    if (message.hasNoSecret !== undefined) {
+      writer.uint32(48).bool(message.hasNoSecret);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9802,6 +9938,14 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
             message.expectedRedirectUris = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasNoSecret = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9832,6 +9976,7 @@ export const PutOpenIdClientRequest: MessageFns<PutOpenIdClientRequest> = {
     message.isUpdate = object.isUpdate ?? false;
     message.replacesSecret = object.replacesSecret ?? false;
     message.expectedRedirectUris = object.expectedRedirectUris ?? undefined;
+    message.hasNoSecret = object.hasNoSecret ?? undefined;
     return message;
   },
 };

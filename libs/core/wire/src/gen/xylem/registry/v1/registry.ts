@@ -898,6 +898,8 @@ export interface OpenIdRequest {
   authorization: string;
   contentType: string;
   body: string;
+  /** The Host header, which selects the issuer. */
+  host?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -920,6 +922,8 @@ export interface AuthorizeOpenIdRequest {
   isFresh: boolean;
   /** The browser's IP address. */
   address: string;
+  /** The Host header, which selects the issuer. */
+  host?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -927,14 +931,17 @@ export interface AuthorizeOpenIdResponse {
   /** `redirect`, `needs-login`, `needs-second-factor` or `refused`. */
   outcome: string;
   /**
-   * For `redirect`: a registered address of the app, with a code or an error. For `needs-login` and `refused`: such an
-   * address with an error, for a user who gives up. It is empty if the app cannot be answered.
+   * For `redirect`: a registered address of the app, with a code or an error, or the same request at the server's
+   * current address. For `needs-login` and `refused`: a registered address with an error, for a user who gives up. It
+   * is empty if the app cannot be answered.
    */
   location: string;
   /** For `refused` and `needs-second-factor`: the cause, for the person at the browser. */
   detail: string;
   /** The app's title or host name, if the request names a client. */
   app: string;
+  /** For `response_mode=form_post`: the app's host name. A page there must post the fields in the fragment of `location`. */
+  postingHost?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8550,7 +8557,7 @@ export const ScimResponse: MessageFns<ScimResponse> = {
 };
 
 function createBaseOpenIdRequest(): OpenIdRequest {
-  return { method: "", path: "", authorization: "", contentType: "", body: "", _unknownFields: {} };
+  return { method: "", path: "", authorization: "", contentType: "", body: "", host: undefined, _unknownFields: {} };
 }
 
 export const OpenIdRequest: MessageFns<OpenIdRequest> = {
@@ -8569,6 +8576,9 @@ export const OpenIdRequest: MessageFns<OpenIdRequest> = {
     }
     if (message.body !== "") {
       writer.uint32(42).string(message.body);
+    }
+    if (message.host !== undefined) {
+      writer.uint32(50).string(message.host);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8634,6 +8644,14 @@ export const OpenIdRequest: MessageFns<OpenIdRequest> = {
             message.body = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8664,6 +8682,7 @@ export const OpenIdRequest: MessageFns<OpenIdRequest> = {
     message.authorization = object.authorization ?? "";
     message.contentType = object.contentType ?? "";
     message.body = object.body ?? "";
+    message.host = object.host ?? undefined;
     return message;
   },
 };
@@ -8764,7 +8783,7 @@ export const OpenIdResponse: MessageFns<OpenIdResponse> = {
 };
 
 function createBaseAuthorizeOpenIdRequest(): AuthorizeOpenIdRequest {
-  return { query: "", accessToken: "", isFresh: false, address: "", _unknownFields: {} };
+  return { query: "", accessToken: "", isFresh: false, address: "", host: undefined, _unknownFields: {} };
 }
 
 export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
@@ -8780,6 +8799,9 @@ export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
     }
     if (message.address !== "") {
       writer.uint32(34).string(message.address);
+    }
+    if (message.host !== undefined) {
+      writer.uint32(42).string(message.host);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8837,6 +8859,14 @@ export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
             message.address = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8866,12 +8896,13 @@ export const AuthorizeOpenIdRequest: MessageFns<AuthorizeOpenIdRequest> = {
     message.accessToken = object.accessToken ?? "";
     message.isFresh = object.isFresh ?? false;
     message.address = object.address ?? "";
+    message.host = object.host ?? undefined;
     return message;
   },
 };
 
 function createBaseAuthorizeOpenIdResponse(): AuthorizeOpenIdResponse {
-  return { outcome: "", location: "", detail: "", app: "", _unknownFields: {} };
+  return { outcome: "", location: "", detail: "", app: "", postingHost: undefined, _unknownFields: {} };
 }
 
 export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
@@ -8887,6 +8918,9 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
     }
     if (message.app !== "") {
       writer.uint32(34).string(message.app);
+    }
+    if (message.postingHost !== undefined) {
+      writer.uint32(42).string(message.postingHost);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8944,6 +8978,14 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
             message.app = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.postingHost = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8973,6 +9015,7 @@ export const AuthorizeOpenIdResponse: MessageFns<AuthorizeOpenIdResponse> = {
     message.location = object.location ?? "";
     message.detail = object.detail ?? "";
     message.app = object.app ?? "";
+    message.postingHost = object.postingHost ?? undefined;
     return message;
   },
 };
