@@ -50,7 +50,7 @@ const siteProxy = z
     advertise: address({ example: '192.168.1.10:7200' })
       .optional()
       .describe(
-        "host:port that the site's agents connect to (default: this machine's first address, and the port of listen)",
+        "host:port that the site's agents connect to (default: this machine's address on its default route, and the port of listen)",
       ),
   })
   .describe('settings of a root proxy that its join token has bound to one site');
