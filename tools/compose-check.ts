@@ -157,6 +157,15 @@ function startEngine(): ChildProcess | undefined {
   });
 }
 
+async function restartEngine(): Promise<void> {
+  const readPid = (): string => run('cat', [ENGINE_PID_FILE]).stdout.trim();
+  const before = readPid();
+  writeFileSync(join(HOME, 'restart'), '');
+  runOrThrow('sh', ['-c', 'kill "$0"', before]);
+  const isBack = (): boolean => ![before, ''].includes(readPid()) && run('docker', ['info']).status === 0;
+  await eventually('the restarted Docker engine', isBack, { timeoutMs: READY_LIMIT_MS });
+}
+
 function expectOutput(what: string, args: readonly string[], expected: string): void {
   const { status, stdout, stderr } = asUser(args);
   if (status !== 0 || stdout.trim() !== expected) {
@@ -450,6 +459,7 @@ async function main(): Promise<void> {
       home: join(HOME, 'self-hosting'),
       socket: SOCKET,
       run: runInEngineNetwork,
+      restartEngine,
       log,
     });
     log('all checks passed');

@@ -1,9 +1,9 @@
 /**
  * Runs the Compose files in deploy/server and deploy/agent through restarts, an upgrade and a second join. The agent then
- * offers a Docker network, with an app from another Compose project.
+ * offers a Docker network, with an app from another Compose project, which is updated and outlives a restart of the engine.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freeAddress } from '@xylem/testkit';
 import { LONG_WAIT_MS } from '@xylem/testkit/deadlines';
@@ -18,6 +18,8 @@ interface ComposeTools {
   readonly socket: string;
   /** Runs a program against an engine that has the image localhost/xylem. Returns its output, or throws if it fails. */
   readonly run: (command: string, args: readonly string[], limitMs?: number) => string;
+  /** Leaves the containers running, as `live-restore` does. */
+  readonly restartEngine: () => Promise<void>;
   readonly log: (text: string) => void;
 }
 
@@ -65,10 +67,53 @@ interface RunningProject {
   readonly addApp: (host: string, upstream: string) => () => string;
 }
 
-async function checkOfferedNetwork(
-  { home, run, log }: ComposeTools,
-  { compose, inAgent, addApp }: RunningProject,
+/** Polls like a sync client, and notes each status in the file $0, until that file is removed. */
+const SYNC_CLIENT = `while [ -e "$0" ]; do
+  curl -sk --noproxy '*' -m 30 -X PROPFIND -o /dev/null -w '%{http_code}\\n' "$@" | dd of="$0" oflag=append conv=nocreat,notrunc
+  sleep 0.1
+done`;
+
+/** Checks that a sync client never gets a 404 while its app is away, and that the app returns by itself. */
+async function checkAbsences(
+  { home, run, log, restartEngine }: ComposeTools,
+  { compose }: RunningProject,
+  wiki: readonly string[],
 ): Promise<void> {
+  const file = join(home, 'statuses');
+  const read = (): string => readFileSync(file, 'utf8');
+  // The engine's own proxy for published ports stops with the engine.
+  const format = '--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}';
+  const server = run('docker', ['inspect', format, compose('ps', '-q', 'server').trim()]).trim();
+  const request = ['-H', `@${join(home, WIKI)}`, '--connect-to', `::${server}:443`, `https://${WIKI}/`];
+  const steps: Readonly<Record<string, () => unknown>> = {
+    // The update comes second, because only an agent that has found the new socket can follow it.
+    'a restart of the engine': restartEngine,
+    'an update': () => run('docker-compose', [...wiki, 'up', '-d', '--force-recreate'], LONG_WAIT_MS),
+    'a long stop': async () => {
+      run('docker', ['stop', 'wiki']);
+      await eventually(read, /503/, LONG_WAIT);
+      run('docker', ['start', 'wiki']);
+    },
+  };
+  writeFileSync(file, '');
+  run('sh', ['-c', `(${SYNC_CLIENT}) >/dev/null 2>&1 &`, file, ...request]);
+  try {
+    for (const [what, step] of Object.entries(steps)) {
+      await step();
+      const { length } = read();
+      await eventually(() => read().slice(length), /(?:200\n){5}/, LONG_WAIT);
+      const statuses = [...new Set(read().trim().split('\n'))].join(' ');
+      assert.match(statuses, /^(?:(?:200|50[234]) ?)+$/, what);
+      log(`a sync client has seen ${statuses} during ${what}`);
+      writeFileSync(file, '');
+    }
+  } finally {
+    rmSync(file);
+  }
+}
+
+async function checkOfferedNetwork(tools: ComposeTools, project: RunningProject): Promise<void> {
+  const [{ home, run, log }, { compose, inAgent, addApp }] = [tools, project];
   const wiki = writeWikiProject(home);
   try {
     run('docker-compose', [...wiki, 'up', '-d'], LONG_WAIT_MS);
@@ -81,6 +126,8 @@ async function checkOfferedNetwork(
     run('docker-compose', [...wiki, 'up', '-d', '--force-recreate'], LONG_WAIT_MS);
     await eventually(fetchWiki, /^the wiki$/, LONG_WAIT);
     assert.match(inAgent('nodes ls'), /photos\.home +80 +app:80.*kept\.home/s);
+    await checkAbsences(tools, project, wiki);
+    assert.doesNotMatch(inAgent('doctor'), /no container is offered/);
   } finally {
     run('docker-compose', [...wiki, 'down'], LONG_WAIT_MS);
   }

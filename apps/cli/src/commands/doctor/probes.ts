@@ -2,6 +2,7 @@
 import { connect } from 'node:net';
 import { escapeUnprintable, formatPort, isUdp } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
+import { locateDockerSocket } from '@xylem/agent/config-keys/discover';
 import { runsInContainer } from '@xylem/platform';
 import { parseServiceAddress } from '@xylem/service';
 import type { Finding } from '@xylem/client/terminal/finding';
@@ -47,7 +48,7 @@ export async function probeDockerSocket(
   isInContainer = runsInContainer(),
 ): Promise<readonly Finding[]> {
   if (!docker.enabled || !isInContainer) return [];
-  const failure = await probe(`unix:${docker.socket.replace(/^unix:\/\//, '')}`);
+  const failure = await probe(`unix:${locateDockerSocket(docker.socket, isInContainer)}`);
   if (failure === undefined) return [];
   const remedy =
     "mount the engine's socket there, and add the socket's group to the container (DOCKER_GID in deploy/agent)";

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { isName } from '@xylem/base';
 import { usesNamedPipes } from '@xylem/platform';
 import * as z from 'zod';
@@ -56,3 +57,15 @@ export const serviceDiscoverySchema = z
   .prefault({});
 
 export type ServiceDiscoverySettings = z.output<typeof serviceDiscoverySchema>;
+
+/** Where deploy/agent/network.yml mounts the directory of the engine's socket, below its path on the host. */
+const HOST_FILES = '/run/host';
+
+/**
+ * Returns the path at which to open `discover.docker.socket`. A restarted engine creates a new socket, which a container
+ * sees only through a mounted directory. The mounted file remains for a socket that is a symbolic link on the host.
+ */
+export function locateDockerSocket(configured: string, isInContainer: boolean, hostFiles = HOST_FILES): string {
+  const path = configured.replace(/^unix:\/\//, '');
+  return isInContainer && existsSync(hostFiles + path) ? hostFiles + path : path;
+}

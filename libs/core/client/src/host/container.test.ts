@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findContainerService, readOverride, replacesNodesAtStart } from './container.ts';
+import { findContainerService, findServiceInput, readOverride, replacesNodesAtStart } from './container.ts';
 
 test("a container's service is found with its configuration file and flags", () => {
   const find = (command) => findContainerService('leaf-agent', command.split(' '));
@@ -13,6 +13,18 @@ test("a container's service is found with its configuration file and flags", () 
   assert.equal(find('xylem leaf-agent').file, '/etc/xylem/leaf-agent.yaml');
   assert.equal(find('xylem root-proxy --id leaf-agent'), undefined);
   assert.equal(find('/sbin/init'), undefined);
+});
+
+test("variables configure a service only in that service's container", (t) => {
+  process.env.XYLEM_DISCOVER_DOCKER_SOCKET = '/a.sock';
+  t.after(() => delete process.env.XYLEM_DISCOVER_DOCKER_SOCKET);
+  for (const [name, command, expected] of [
+    ['leaf-agent', 'xylem leaf-agent -c /a.yaml', '/a.sock'],
+    ['leaf-agent', 'xylem join --if-needed', '/a.sock'],
+    ['root-proxy', 'xylem join --if-needed', undefined],
+    ['leaf-agent', '/sbin/init', undefined],
+  ])
+    assert.equal(findServiceInput(name, '/a.yaml', command.split(' ')).env.XYLEM_DISCOVER_DOCKER_SOCKET, expected);
 });
 
 test('a flag overrides a variable', () => {

@@ -17,7 +17,7 @@ interface ContainerService {
 
 /** Returns the service if it is the container's main command, with or without an init program before it. */
 export function findContainerService(name: ServiceName, command = readMainCommand()): ContainerService | undefined {
-  const index = command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === name);
+  const index = findSubcommand(command, name);
   if (index === -1) return undefined;
   const argv = command.slice(index + 2);
   const { config } = parseArgs({
@@ -40,11 +40,11 @@ export function findContainerService(name: ServiceName, command = readMainComman
  * Returns the arguments and environment from which a service loads its configuration. The environment is used only in
  * the service's container. On a host, variables such as XYLEM_ROOT belong to the user, not the service.
  */
-export function findServiceInput(name: ServiceName, file: string): ConfigInput {
-  const service = findContainerService(name);
-  return service?.file === file
-    ? { argv: service.argv, env: serviceEnvironment() }
-    : { argv: ['--config', file], env: {} };
+export function findServiceInput(name: ServiceName, file: string, command = readMainCommand()): ConfigInput {
+  const service = findContainerService(name, command);
+  if (service?.file === file) return { argv: service.argv, env: serviceEnvironment() };
+  const isRunByJoin = name === 'leaf-agent' && findSubcommand(command, 'join') !== -1;
+  return { argv: ['--config', file], env: isRunByJoin ? serviceEnvironment() : {} };
 }
 
 /** Returns the value that a flag or a variable gives to a key, even if the rest of the configuration is invalid. */
@@ -56,8 +56,12 @@ export function readOverride({ argv, env }: ConfigInput, path: readonly string[]
 
 /** Whether the container's main command is a join with `--node`, which replaces the agent's nodes at each start. */
 export function replacesNodesAtStart(command = readMainCommand()): boolean {
-  const index = command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === 'join');
+  const index = findSubcommand(command, 'join');
   return index !== -1 && command.slice(index).some((word) => /^--node(?:=|$)/.test(word));
+}
+
+function findSubcommand(command: readonly string[], name: string): number {
+  return command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === name);
 }
 
 function readMainCommand(): readonly string[] {

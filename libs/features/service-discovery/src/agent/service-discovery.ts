@@ -1,11 +1,13 @@
 /** Merges discovered services with the agent's configured nodes, and watches for changes. Import this module lazily. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { locateDockerSocket } from '@xylem/agent/config-keys/discover';
 import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 import { checkListLimits } from '@xylem/agent/config-keys/nodes';
 import { KubernetesApiClient } from './api-client.ts';
 import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
 import type { ListedNode } from '@xylem/agent/nodes/list';
 import { errorMessage, nextBackoffMs } from '@xylem/base';
+import { runsInContainer } from '@xylem/platform';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { excludeOpsPort } from './candidate.ts';
@@ -147,7 +149,10 @@ function listSources({ settings, kubernetes }: ServiceDiscoveryOptions, signal: 
       name: 'docker',
       remedy: 'check that the engine is running and that the agent may open discover.docker.socket',
       keepsServices: false,
-      follow: (onChange) => followDockerContainers(docker, onChange, signal),
+      follow: (onChange) => {
+        const socket = locateDockerSocket(docker.socket, runsInContainer());
+        return followDockerContainers({ ...docker, socket }, onChange, signal);
+      },
     });
   }
   if (!services.enabled || kubernetes.server === undefined) return sources;
