@@ -396,7 +396,7 @@ export function reviewConnections(before: State, after: State, action: Action): 
     const watched = connection.watches === undefined ? 'open' : (fates.get(connection.watches) ?? 'unknown');
     const own =
       connection.path === 'openid'
-        ? fateOfSignIn(after, action, name, connection)
+        ? fateOfSignIn(before, after, action, name, connection)
         : (fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection));
     const fate = watched === 'open' || own === 'closed' ? own : watched;
     fates.set(name, fate);

@@ -15,8 +15,12 @@ export const CLIENT_EFFECTS = {
   setClient: {
     succeeds: ({ client }) => when(client !== undefined),
     apply(state, action) {
-      const change = 'redirects' in action ? { redirects: action.redirects } : { secret: ++state.clientSecrets };
+      const change =
+        'redirects' in action
+          ? { redirects: action.redirects }
+          : { secret: 'hasNoSecret' in action ? 0 : ++state.clientSecrets };
       state.client &&= { ...state.client, ...change };
+      state.hasClientLackedSecret ||= 'hasNoSecret' in action;
     },
     afterBackup: () => 'withdrawal',
   },
@@ -48,9 +52,10 @@ function judge(state: State, name: string, ignoresAge: boolean): Verdict {
 }
 
 export function judgeSignIn(state: State, attempt: Attempt): Verdict {
-  const { as = '', redirect = 'main', withOldSecret, isPrompt = false } = attempt;
+  const { as = '', redirect = 'main', withOldSecret, flaw, isPrompt = false } = attempt;
   if (!state.logins.has(as)) return undefined;
-  return all(state.client?.redirects.includes(redirect), withOldSecret !== true, judge(state, as, isPrompt));
+  const isProven = withOldSecret !== true && (flaw !== 'no-pkce' || state.client?.secret !== 0);
+  return all(state.client?.redirects.includes(redirect), isProven, judge(state, as, isPrompt));
 }
 
 /** Whether only brief approvals let the user open the app. */
@@ -60,10 +65,19 @@ export function isBriefSignIn(state: State, user: User): boolean {
 }
 
 /** A sign-in is no connection, so neither a restart nor `cutOpenConnections` affects it. */
-export function fateOfSignIn(state: State, action: Action, name: string, { login = '' }: Connection): Fate {
+export function fateOfSignIn(
+  before: State,
+  state: State,
+  action: Action,
+  name: string,
+  { login = '' }: Connection,
+): Fate {
   if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
   if (action.do === 'logIn' && action.login === login) return 'unknown';
   if (action.do === 'restore') return 'closed';
+  // The tokens of a client with a secret do not work without one. Those from an earlier time without a secret do.
+  if (state.client?.secret === 0 && before.client?.secret !== 0)
+    return before.hasClientLackedSecret ? 'unknown' : 'closed';
   const hasAlwaysLasted = state.policy.apps === 'lasting' && state.logins.get(login)?.longSignIn === undefined;
   const verdict = judge(state, login, hasAlwaysLasted && state.users.get(userNameOf(login))?.kind === 'password');
   return verdict === undefined ? 'unknown' : verdict ? 'open' : 'closed';

@@ -272,9 +272,10 @@ export interface State {
   /** The published host as a user last published it, even if that has ended. */
   lastHost?: Publication | undefined;
   readonly connections: Map<string, Connection>;
-  /** The first app's OpenID client. Secrets are numbered in the order in which they were issued. */
+  /** The first app's OpenID client. Secrets are numbered in the order in which they were issued, and 0 is none. */
   client: { readonly secret: number; readonly redirects: readonly Redirect[] } | undefined;
   clientSecrets: number;
+  hasClientLackedSecret: boolean;
   /** The number of the key that signs ID tokens. */
   signingKey: number;
   labels: Record<Labelled, Labels>;
@@ -324,6 +325,7 @@ export function createState(): State {
     connections: new Map(),
     client: undefined,
     clientSecrets: 0,
+    hasClientLackedSecret: false,
     signingKey: 1,
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
     withdrawn: new Set(),

@@ -162,7 +162,10 @@ export interface Actions {
   setApp: { readonly isPresent: boolean; readonly isReviewed?: boolean };
   /** These change the first app's OpenID client. The app is given each new secret. */
   addClient: { readonly redirects: readonly Redirect[] };
-  setClient: { readonly redirects: readonly Redirect[] } | { readonly hasNewSecret: true };
+  setClient:
+    | { readonly redirects: readonly Redirect[] }
+    | { readonly hasNewSecret: true }
+    | { readonly hasNoSecret: true };
   removeClient: object;
   /** Revokes every key of the published host but one, in one run of `xylem apply`. */
   revokeKeys: { readonly except: string };
@@ -262,6 +265,8 @@ export interface Attempt {
   readonly isSecondApp?: true;
   /** The address to which an OpenID sign-in returns, by default `main`. */
   readonly redirect?: Redirect;
+  /** The app sends no PKCE challenge, or asks for the `http://` form of its address. */
+  readonly flaw?: 'no-pkce' | 'http';
   /** The app presents the client secret before the latest one. */
   readonly withOldSecret?: true;
   /** An OpenID sign-in follows its login at once, so even a brief login has not expired. */

@@ -8,8 +8,9 @@ const APP: Rule = { name: 'app', effect: 'allow', subjects: ['group:dev'], apps:
 const LOG_IN: Step = { do: 'logIn', login: ALICE };
 const SIGN_ON: Step = { do: 'logIn', login: SAM, signOnGroups: ['dev'] };
 const NEW_SECRET: Step = { do: 'setClient', hasNewSecret: true };
+const NO_SECRET: Step = { do: 'setClient', hasNoSecret: true };
 const ONLY_OTHER: Step = { do: 'setClient', redirects: ['other'] };
-const EVERY_WAY = [{}, { redirect: 'other' }, { withOldSecret: true }] as const;
+const EVERY_WAY = [{}, { redirect: 'other' }, { withOldSecret: true }, { flaw: 'no-pkce' }, { flaw: 'http' }] as const;
 
 const tryEveryWay = (): readonly Step[] => EVERY_WAY.map((more) => signInToApp(ALICE, more));
 const signingKey = (login: string): Step => ({ check: 'signingKey', login });
@@ -87,6 +88,22 @@ export const OPENID_OPENINGS = {
     signInToApp(ALICE),
     ADD_CLIENT,
     ...around(ALICE, apply({ do: 'setPolicy', policy: { rules: [EVERYTHING] } })),
+  ],
+  'openid-no-secret': [
+    policy([APP]),
+    ADD_CLIENT,
+    ...join(ALICE, 'dev'),
+    keep(ALICE),
+    NO_SECRET,
+    ...tryEveryWay(),
+    ...around(ALICE, { do: 'logOut', login: ALICE }, LOG_IN),
+    ...around(ALICE, policy([]), policy([APP])),
+    keep(ALICE),
+    { do: 'backUp' },
+    NEW_SECRET,
+    ...tryEveryWay(),
+    { do: 'restore' },
+    signInToApp(ALICE, { withOldSecret: true }),
   ],
   'openid-keys': [
     policy([APP]),

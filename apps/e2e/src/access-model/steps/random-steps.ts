@@ -386,7 +386,8 @@ function proposeTry(source: Source): Attempt | Check {
     ...(open === 'web-app' && state.browser !== undefined && random.chance(0.6) && { as: state.browser }),
     ...((open === 'published-host' || open === 'published-app') && { isRespelled: index % 2 === 0 }),
     ...(open === 'web-app' && state.policy.secondApp && random.chance(0.5) && { isSecondApp: true as const }),
-    ...(open === 'openid' && random.pick([{}, {}, { redirect: 'other' }, { withOldSecret: true }] as const)),
+    ...(open === 'openid' &&
+      random.pick([{}, {}, { redirect: 'other' }, { withOldSecret: true }, { flaw: 'http' }] as const)),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),
     ...(channels.length > 1 && { channel: random.pick(channels) }),

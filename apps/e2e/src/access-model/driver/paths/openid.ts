@@ -13,6 +13,7 @@ import type { ModelDeployment } from '../deployment.ts';
 import { APP_HOSTS } from '../policy-text.ts';
 
 const claimsSchema = z.object({ sub: z.string(), name: z.string(), groups: z.array(z.string()) });
+const renewalSchema = z.object({ refresh_token: z.string().optional() });
 const keyId = z.object({ kid: z.string() });
 const keySet = z.object({ keys: z.array(keyId) });
 
@@ -24,26 +25,44 @@ export async function putClient(
   action: Actions['setClient'],
   isUpdate: boolean,
 ): Promise<void> {
+  const hasNoSecret = 'hasNoSecret' in action;
   const change =
-    'redirects' in action ? { redirectUris: action.redirects.map(formatRedirect) } : { replacesSecret: true };
+    'redirects' in action
+      ? { redirectUris: action.redirects.map(formatRedirect) }
+      : { replacesSecret: !hasNoSecret, hasNoSecret };
   const request = admin.PutOpenIdClientRequest.fromPartial({ host: APP_HOSTS.first, isUpdate, ...change });
   const { secret } = await registry.call(AdminService.putOpenIdClient, request);
-  if (secret !== '') openId.secrets.push(secret);
+  if (secret !== '' || (hasNoSecret && openId.secrets.at(-1) !== '')) openId.secrets.push(secret);
 }
 
 /** Resolves with the app's configuration and tokens, or with the reason for a refusal. */
 async function signIn(deployment: ModelDeployment, attempt: Omit<Attempt, 'open' | 'target'>) {
   const { root, people, openId } = deployment;
-  const { as = '', redirect = 'main', withOldSecret } = attempt;
-  const [clientId, redirectUri] = [APP_HOSTS.first, formatRedirect(redirect)];
-  const params = { client_id: clientId, redirect_uri: redirectUri, response_type: 'code', scope: 'openid' };
+  const { as = '', redirect = 'main', withOldSecret, flaw } = attempt;
+  const [clientId, registered] = [APP_HOSTS.first, formatRedirect(redirect)];
+  const redirectUri = flaw === 'http' ? registered.replace('https', 'http') : registered;
+  const pkceCodeVerifier = openid.randomPKCECodeVerifier();
+  const challenge = {
+    code_challenge: await openid.calculatePKCECodeChallenge(pkceCodeVerifier),
+    code_challenge_method: 'S256',
+  };
+  const params = {
+    ...{ client_id: clientId, redirect_uri: redirectUri, response_type: 'code', scope: 'openid' },
+    ...(flaw !== 'no-pkce' && challenge),
+  };
   const answer = await authorize(root, people.session(as).token, params);
   if (answer.status === 429 || answer.status >= 500) throw new Error(JSON.stringify(answer));
-  if (answer.outcome !== 'redirect') return JSON.stringify(answer);
+  if (answer.outcome !== 'redirect' || answer.location?.includes('PKCE')) return JSON.stringify(answer);
+  assert.ok(answer.location?.startsWith(`${registered}?`), answer.location);
+  const callback = new URL(redirectUri + new URL(answer.location ?? '').search);
   const clientSecret = openId.secrets.at(withOldSecret ? -2 : -1) ?? 'none';
-  const config = await discover(root, { issuer: formatIssuer(deployment), clientId, clientSecret, redirectUris: [] });
+  const settings = { issuer: formatIssuer(deployment), clientId, clientSecret, redirectUris: [] };
+  const config = await discover(root, settings, clientSecret === '' ? openid.None : openid.ClientSecretBasic);
   try {
-    return { config, tokens: await openid.authorizationCodeGrant(config, new URL(answer.location ?? '')) };
+    return {
+      config,
+      tokens: await openid.authorizationCodeGrant(config, callback, flaw === 'no-pkce' ? {} : { pkceCodeVerifier }),
+    };
   } catch (error) {
     if (withOldSecret && Object(error).status === 401) return 'the secret is wrong';
     throw error;
@@ -56,15 +75,18 @@ export async function openSignIn(deployment: ModelDeployment, attempt: Attempt):
   const { config, tokens } = signedIn;
   const claims = claimsSchema.parse(tokens.claims());
   assert.partialDeepStrictEqual(await openid.fetchUserInfo(config, tokens.access_token, claims.sub), claims);
+  let refreshToken = tokens.refresh_token ?? '';
   const works = async (path: string, options: Parameters<typeof fetchThrough>[2]): Promise<boolean> => {
     const response = await fetchThrough(deployment.root, `${formatIssuer(deployment)}/${path}`, options);
     if (![200, 400, 401, 404].includes(response.status)) throw new Error(await response.text());
+    const { refresh_token: rotated } = renewalSchema.parse(await response.json());
+    refreshToken = rotated ?? refreshToken;
     return response.ok;
   };
   const isOpen = async (): Promise<boolean> => {
     const body = new URLSearchParams({
       ...{ client_id: APP_HOSTS.first, client_secret: deployment.openId.secrets.at(-1) ?? '' },
-      ...{ grant_type: 'refresh_token', refresh_token: tokens.refresh_token ?? '' },
+      ...{ grant_type: 'refresh_token', refresh_token: refreshToken },
     });
     const [refreshes, informs] = await Promise.all([
       works('token', { method: 'POST', body }),
